@@ -1,8 +1,8 @@
 # WORK QUEUE ON REDIS: a queue that goes on when a machine is lost
 #
 # The words of texts are counted as in compose/workqueue.yml. Here the items are in a Redis Cluster of six
-# nodes, three of which are replicas. Two processes can serve the queue: one does, and the other one waits
-# to take its place.
+# nodes, three of which are replicas. Two processes answer for the queue: one serves it, and the other one
+# passes requests on and is ready to take its place.
 #
 # Type the commands below in the root folder of this repository, in one terminal and in this order.
 # Lines that begin with `#` show what a command prints, with `...` for any text. With docker-compose
@@ -113,7 +113,7 @@ x-queue: &queue
     - "./workqueue-redis:/etc/workqueue:ro"
     - "./workqueue/tokens:/etc/tokens:ro"
   tmpfs: ["/tmp:mode=1777"]
-  # Workers find both processes under this name. Only the one that serves the queue accepts connections.
+  # Workers find both processes under this name, and may ask either.
   networks: {default: {aliases: [queue]}}
   ports: ["127.0.0.1::8650"]
   mem_limit: 64m
@@ -121,8 +121,7 @@ x-queue: &queue
   depends_on:
     cluster: {condition: service_completed_successfully}
   healthcheck:
-    # The process that waits is alive, but not ready.
-    test: ["CMD", "/workqueue-worker", "healthcheck", "live"]
+    test: ["CMD", "/workqueue-worker", "healthcheck"]
     interval: 2s
     timeout: 5s
     retries: 30

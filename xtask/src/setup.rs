@@ -6,7 +6,7 @@ mod policy;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use e2e::{compose, docker, wait};
 
 use self::policy::Policy;
@@ -14,6 +14,10 @@ use crate::process::{cargo, command, run as run_command, succeeds};
 
 /// The version for which `deny.toml` was written.
 const CARGO_DENY: &str = "cargo-deny@0.20.2";
+/// Debian 12 has this package only in its backports.
+const VALKEY: &str = "valkey-server";
+/// File with the source of these backports.
+const BACKPORTS_FILE: &str = "/etc/apt/sources.list.d/bookworm-backports.list";
 /// How long Docker may take from its start to its first answer.
 const ENGINE_WITHIN: Duration = Duration::from_secs(30);
 
@@ -146,7 +150,12 @@ const PEERS: [Need; 17] = [
 
 /// Packages that also start a service when they are installed. Only their programs are needed, and
 /// the services would occupy well-known ports.
-const PROGRAMS: [Need; 7] = [
+const PROGRAMS: [Need; 8] = [
+    Need {
+        package: VALKEY,
+        purpose: "a store of workqueue-worker that has the command WAITAOF",
+        is_installed: || on_path("valkey-server"),
+    },
     Need {
         package: "docker-registry",
         purpose: "a registry to which the tests publish a release",
@@ -299,6 +308,9 @@ fn install_programs() -> Result<()> {
     }
 
     let will_install = !services.is_empty() && is_root() && is_debian();
+    if will_install && services.contains(&VALKEY) {
+        add_backports()?;
+    }
     let policy = if will_install {
         Policy::deny(&services)?
     } else {
@@ -318,6 +330,17 @@ fn install_programs() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Lets Debian 12 find the packages of its backports, unless it knows Valkey already. They are installed only by name.
+fn add_backports() -> Result<()> {
+    let version = std::fs::read_to_string("/etc/debian_version").unwrap_or_default();
+    if !version.starts_with("12.") || succeeds("apt-cache", &["show", VALKEY]) {
+        return Ok(());
+    }
+    println!("setup: adding {BACKPORTS_FILE}, for {VALKEY}");
+    let source = "deb http://deb.debian.org/debian bookworm-backports main\n";
+    std::fs::write(BACKPORTS_FILE, source).with_context(|| format!("write {BACKPORTS_FILE}"))
 }
 
 /// Installs the packages that are missing. `options` are for `apt-get install`.

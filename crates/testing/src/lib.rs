@@ -22,6 +22,7 @@ pub mod promtool;
 pub mod proxy;
 pub mod python;
 pub mod readme;
+pub mod redis;
 pub mod released;
 pub mod rng;
 pub mod seaweed;

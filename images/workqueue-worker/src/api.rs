@@ -120,6 +120,9 @@ impl Api {
             }
         }
         let reply = match request {
+            request if self.broker.is_elsewhere() => {
+                self.broker.ask(request).await.map_err(Into::into)
+            }
             Request::Forget(_) => self.collect().await.map(Reply::Collected),
             Request::Leftovers => self.leftovers().await.map(Reply::Leftovers),
             Request::Check => self.check().await,
@@ -322,7 +325,7 @@ async fn with_common_headers(mut response: Response) -> Response {
     let no_sniffing = HeaderValue::from_static("nosniff");
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, no_sniffing);
     if status == StatusCode::SERVICE_UNAVAILABLE {
-        // The client's next connection may reach another process, which serves the queue now.
+        // The client's next connection may reach another process, which still has its Redis server.
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     if status == StatusCode::UNAUTHORIZED {
@@ -367,7 +370,7 @@ async fn outcome(
     };
     Ok(Json(LastState {
         outcome,
-        stages: api.broker.status().0.stages,
+        stages: api.broker.figures().status.stages,
         failures,
     }))
 }
@@ -378,10 +381,17 @@ async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Respo
     api.admit(&headers, Scope::Submit)?;
     let transactions = api.broker.transactions();
     let next = async move |(api, mut transactions): (Arc<Api>, watch::Receiver<u64>)| {
-        transactions.changed().await.ok()?;
+        // The transactions of another process are not announced here.
+        if !api.broker.is_elsewhere() {
+            transactions.changed().await.ok()?;
+        }
         tokio::time::sleep(PAUSE).await;
         transactions.borrow_and_update();
-        let status = json!(api.broker.status().0);
+        let status = if api.broker.is_elsewhere() {
+            json!(api.broker.ask(Request::Status).await.ok()?)
+        } else {
+            json!(api.broker.figures().status)
+        };
         Some((
             Ok::<_, std::convert::Infallible>(format!("data: {status}\n\n")),
             (api, transactions),

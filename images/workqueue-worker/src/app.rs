@@ -2,6 +2,7 @@
 
 mod folder;
 mod run_page;
+mod scaling;
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -80,6 +81,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
             "install" => commands::install(matches),
             "export" => commands::export(matches, &loaded.args),
             "import" => commands::import(matches, &loaded.args),
+            "scale" => scaling::run(&loaded, matches),
             "shim" => shim(&loaded, matches),
             "docs" => document(matches),
             name => commands::run(name, matches, &loaded.args),
@@ -123,17 +125,14 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     match config {
         Some(config) => {
             tokens.suffice(args.listen)?;
-            if args.is_shared() && config.blobs.is_none() {
-                tracing::warn!(
-                    "large files are stored on this machine only, so another process cannot go on with their items; \
-                     set `blobs` to a store that all processes reach"
-                );
+            if args.is_shared() {
+                warn_of_local_blobs(&config, &state);
             }
             let (broker, blobs) = open_patiently(|| {
                 let mut store = args.open_store()?;
                 let folder = state.join("blobs");
                 let blobs = Blobs::open(config.blobs.as_ref(), &folder, &mut store, &runtime)?;
-                let broker = Broker::start(store, config.pipeline.clone(), &handle)?;
+                let broker = Broker::start(store, config.pipeline.clone(), &tokens, &handle)?;
                 Ok((broker, blobs))
             })?;
             shared_queue = args.is_shared().then(|| broker.clone());
@@ -148,7 +147,9 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
                 keep_ms: config.keep_ms,
                 outcome: None,
             });
-            work.listener = Some(serve_api(&handle, &api, args.listen)?);
+            let listener = serve_api(&handle, &api, args.listen)?;
+            // The other processes of a shared queue send their requests here, so the port stays open to the end.
+            work.listener = (!args.is_shared()).then_some(listener);
             handle.spawn("collect", remove_old(api));
             source = Arc::new(Local { broker, blobs });
             pipeline = config.pipeline;
@@ -179,8 +180,21 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     Ok(reason.into())
 }
 
-/// Opens the queue. Waits while the disk is full, the Redis server does not answer, or another process serves the
-/// queue; this process is not ready then.
+/// Warns if the blobs of a queue on Redis are in a folder, which processes on other machines may not have.
+fn warn_of_local_blobs(config: &Config, state: &Path) {
+    let store = match &config.blobs {
+        None => state.join("blobs").display().to_string(),
+        Some(store) if store.url().starts_with("file:") => store.url(),
+        Some(_) => return,
+    };
+    tracing::warn!(
+        store,
+        "files above 32 KiB (blobs) are stored in a local folder, so processes on other machines cannot read them; \
+         set `blobs` to an object store, unless all processes mount this folder"
+    );
+}
+
+/// Opens the queue. Waits while the disk is full or the Redis server does not answer; this process is not ready then.
 fn open_patiently<T>(open: impl Fn() -> Result<T>) -> Result<T> {
     let mut logged = LoggedReasons::default();
     loop {
@@ -230,6 +244,9 @@ fn serve_api(handle: &Handle, api: &Arc<Api>, listen: SocketAddr) -> Result<Arc<
 async fn remove_old(api: Arc<Api>) {
     loop {
         tokio::time::sleep(COLLECT_EVERY).await;
+        if api.broker.is_elsewhere() {
+            continue;
+        }
         if let Err(error) = api.collect().await {
             tracing::warn!(
                 error = format!("{error:#}"),
@@ -323,10 +340,7 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
 /// Adds the metrics and the health check of the queue.
 fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let queue = broker.clone();
-    handle.set_metrics(move |all| {
-        let (status, counters) = queue.status();
-        metrics::read(&status, &counters, all);
-    });
+    handle.set_metrics(move |all| metrics::read(&queue.figures(), all));
 
     let queue = broker.clone();
     let state = state.to_owned();
@@ -343,7 +357,7 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
                 state.display()
             )
         });
-        std::future::ready(queue.disk_error().or(replaced).map_or(Ok(()), Err))
+        std::future::ready(queue.error().or(replaced).map_or(Ok(()), Err))
     });
 }
 

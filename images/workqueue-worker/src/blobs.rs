@@ -103,7 +103,7 @@ impl Blobs {
         let config = store.unwrap_or(&default_config);
         let (store, _) = object_storage::connect(config)?;
 
-        let home = records.write(|records| Home::find(records, &config.id()))?;
+        let home = records.constant(home::KEY, |records| Home::find(records, &config.id()))?;
         let earlier = home.earlier.map(|earlier| Earlier {
             until: SystemTime::UNIX_EPOCH + Duration::from_millis(earlier.until_ms),
             is_same_store: earlier.store == config.id(),

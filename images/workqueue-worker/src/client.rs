@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use http_client::Error;
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
@@ -62,7 +63,7 @@ impl Client {
         let mut url = self.url.clone();
         if let Ok(mut parts) = url.path_segments_mut() {
             // Ids and keys contain file names, so any character must be encoded.
-            parts.pop_if_empty().push("v1").extend(path);
+            parts.pop_if_empty().extend(path);
         }
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
@@ -75,7 +76,7 @@ impl Client {
     }
 
     /// The URL without its password.
-    fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         management::secret::redact_text(self.url.as_str())
     }
 
@@ -100,9 +101,19 @@ impl Client {
     }
 
     async fn ask_once(&self, request: Request) -> Result<Reply, Unavailable> {
-        let unavailable = |error: String| Unavailable(format!("{}: {error}", self.shown()));
+        let reply = self.call(request).await;
+        reply.map_err(|error| self.unavailable(&error))
+    }
+
+    /// Adds the URL of the queue to an error of [`Client::call`].
+    pub(crate) fn unavailable(&self, error: &Error) -> Unavailable {
+        Unavailable(format!("{}: {error}", self.shown()))
+    }
+
+    /// Sends a request once. The error says whether the queue may have received it.
+    pub(crate) async fn call(&self, request: Request) -> Result<Reply, Error> {
         let Some((method, path, value)) = sent(request) else {
-            return Err(unavailable(
+            return Err(Error::Lost(
                 "this request is only possible inside the process of the queue".to_owned(),
             ));
         };
@@ -111,17 +122,11 @@ impl Client {
             _ if value.is_null() => self.request(Method::POST, &path, &[]),
             _ => self.request(Method::POST, &path, &[]).json(&value),
         };
-        let answer = asked
-            .timeout(TIMEOUT)
-            .send()
-            .await
-            .map_err(http_client::Error::from);
-        let answer = answer.map_err(|error| unavailable(error.to_string()))?;
+        let answer = asked.timeout(TIMEOUT).send().await?;
         let status = answer.status();
-        let body = http_client::body(answer, ANSWER_BYTES_MAX).await;
-        let body = body.map_err(|error| unavailable(error.to_string()))?;
+        let body = http_client::body(answer, ANSWER_BYTES_MAX).await?;
         if status.is_success() {
-            return serde_json::from_slice(&body).map_err(|error| unavailable(error.to_string()));
+            return serde_json::from_slice(&body).map_err(|error| Error::Lost(error.to_string()));
         }
         let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
         let detail = problem["detail"]
@@ -130,7 +135,7 @@ impl Client {
             .to_owned();
         match status.is_client_error() {
             true => Ok(Reply::Refused(detail)),
-            false => Err(unavailable(detail)),
+            false => Err(Error::Lost(detail)),
         }
     }
 
@@ -154,7 +159,7 @@ impl Client {
     }
 
     fn blob(&self, method: Method, key: &str) -> RequestBuilder {
-        let path: Vec<&str> = ["blobs"].into_iter().chain(key.split('/')).collect();
+        let path: Vec<&str> = ["v1", "blobs"].into_iter().chain(key.split('/')).collect();
         self.request(method, &path, &[])
     }
 
@@ -210,7 +215,7 @@ async fn well(answer: reqwest::Result<Response>) -> Result<Response> {
 }
 
 fn away(error: reqwest::Error) -> Unavailable {
-    Unavailable(http_client::Error::from(error).to_string())
+    Unavailable(Error::from(error).to_string())
 }
 
 impl Source for Client {

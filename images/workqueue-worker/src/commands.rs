@@ -437,6 +437,7 @@ impl Asked<'_> {
         let Reply::Checked(Checked {
             checked: items,
             problems,
+            mended,
         }) = reply
         else {
             return other();
@@ -444,8 +445,15 @@ impl Asked<'_> {
         for problem in &problems {
             let _ = writeln!(io::stderr(), "{problem}");
         }
+        let mut result = json!({"items": items, "problems": problems});
+        if mended > 0 {
+            wait::explain(&format!(
+                "{mended} records were changed or deleted on the Redis server by another program, and were restored"
+            ));
+            result["mended"] = mended.into();
+        }
         let text = format!("fsck: items={items} problems={}", problems.len());
-        self.say(&text, &json!({"items": items, "problems": problems}))?;
+        self.say(&text, &result)?;
         Ok(FINDING * u8::from(!problems.is_empty()))
     }
 }

@@ -3,6 +3,7 @@
 mod command;
 mod file;
 mod place;
+mod scale;
 mod stage;
 
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use crate::store::redis::Durability;
 pub(crate) use command::command;
 pub(crate) use file::{Config, read_settings};
 pub(crate) use place::StorePlace;
+pub(crate) use scale::{Platform, ScaleConfig};
 
 /// The image's own flags.
 #[derive(clap::Args, Clone, Debug)]
@@ -29,7 +31,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR", default_value = "workqueue")]
     pub(crate) state: PathBuf,
     /// Where the queue keeps its items: `redb:DIR` for files in a folder, or the URL of a Redis or Valkey server, such
-    /// as `redis://localhost:6379`. With a server, another process can go on with the queue if this one fails
+    /// as `redis://localhost:6379`. With a server, several processes can serve the queue, and it goes on if one
+    /// of them fails
     /// [default: files in --state]
     #[arg(long, value_name = "STORE", value_parser = place::StorePlace::parse)]
     pub(crate) store: Option<StorePlace>,
@@ -41,8 +44,12 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     pub(crate) redis_password_file: Option<PathBuf>,
     /// Beginning of all keys in Redis. Each queue needs its own
-    #[arg(long, value_name = "PREFIX", default_value = "workqueue")]
+    #[arg(long, value_name = "PREFIX", default_value = "workqueue", value_parser = place::redis_prefix)]
     pub(crate) redis_prefix: String,
+    /// URL at which the other processes of a queue on Redis reach this one. Default: the address with which this
+    /// machine reaches Redis, and the port of --listen
+    #[arg(long, value_name = "URL", value_parser = place::http_url)]
+    pub(crate) advertise_url: Option<String>,
     /// How many commands may run at the same time. 0 means one for each processor
     #[arg(long, short, value_name = "N", default_value_t = 0)]
     pub(crate) jobs: u64,

@@ -5,8 +5,8 @@
 //!
 //! Reading order: `config` and [`pipeline`] (what was asked for), [`queue`] (the state machine), [`store`]
 //! and `broker` (where it is kept, and asked), [`notify`] (webhooks), `worker`, `attempt` and `exec` (running commands), `blobs`,
-//! `name` and `walk` (files), `api` and `client` (over HTTP), `each` and `commands` (the command line). [`app`]
-//! wires them.
+//! `name` and `walk` (files), `api` and `client` (over HTTP), `each` and `commands` (the command line),
+//! `scale` (the number of workers). [`app`] wires them.
 
 pub mod app;
 mod config;
@@ -32,6 +32,7 @@ mod client;
 mod commands;
 mod each;
 mod metrics;
+mod scale;
 
 use management::Image;
 

@@ -3,10 +3,14 @@
 use management::Families;
 use management::Metric;
 
-use crate::queue::{Counters, State, Status};
+use crate::broker::Figures;
+use crate::queue::{StageStatus, State};
 
 /// Reads all of them.
-pub(crate) fn read(status: &Status, counters: &Counters, all: &mut Families) {
+pub(crate) fn read(figures: &Figures, all: &mut Families) {
+    let Figures {
+        status, counters, ..
+    } = figures;
     let items = status.stages.iter().flat_map(|stage| {
         let sample = |(state, count): (&State, &u64)| {
             ([stage.name.clone(), state.as_str().to_owned()], *count)
@@ -39,6 +43,13 @@ pub(crate) fn read(status: &Status, counters: &Counters, all: &mut Families) {
         "1 if the stage is paused and starts no items, otherwise 0. A stage pauses itself if its command cannot be run",
         paused,
     );
+    let demand = status
+        .stages
+        .iter()
+        .map(|stage| ([stage.name.clone()], demand(stage)));
+    let help = "Items that are running or could start now. An autoscaler divides this by the --jobs of a \
+                worker to get the number of workers";
+    all.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
     all.counter(
         "workqueue_worker_done_total",
         "Items that succeeded, with their outputs saved",
@@ -55,12 +66,26 @@ pub(crate) fn read(status: &Status, counters: &Counters, all: &mut Families) {
     let help = "Results that were rejected because the lease of the item had expired or the item \
                 was cancelled";
     all.counter("workqueue_worker_fenced_total", help, counters.fenced);
+    all.counter(
+        "workqueue_worker_transactions_lost_total",
+        "Confirmed changes of the queue that the Redis server lost in a restart or failover",
+        figures.lost_transactions,
+    );
+}
+
+/// Number of items of a stage that need a worker now.
+fn demand(stage: &StageStatus) -> u64 {
+    let count = |state| stage.items.get(&state).copied().unwrap_or(0);
+    match stage.paused {
+        Some(_) => count(State::Leased),
+        None => count(State::Leased) + count(State::Ready),
+    }
 }
 
 /// All of them, for the README.
 #[must_use]
 pub(crate) fn declared() -> Vec<Metric> {
     let mut all = Families::default();
-    read(&Status::default(), &Counters::default(), &mut all);
+    read(&Figures::default(), &mut all);
     all.declared()
 }

@@ -40,7 +40,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 pub use causes::{Cause, CauseList};
 pub use events::Events;
-pub(crate) use key::is_item;
+pub(crate) use key::{IMPORTING, is_item};
 
 pub use item::{Content, Failure, File, Item, Meta, Part, Run, State, Usage, Verdict};
 pub use message::{
@@ -59,6 +59,10 @@ mod tests;
 /// Error when an index names an item that has no record.
 const MISSING_ITEM: &str = "the data of the queue is damaged: an item has no record; `fsck` lists \
                             all damage";
+
+/// Error when the queue has the record [`IMPORTING`].
+pub(crate) const IMPORT_UNFINISHED: &str =
+    "an `import` into this queue was interrupted, so items are missing; repeat the `import`";
 
 /// Longest id of an item in bytes.
 pub const ID_BYTES_MAX: usize = 1024;
@@ -201,6 +205,7 @@ impl Queue {
     /// # Errors
     /// The records cannot be read, or the pipeline lacks a stage that has unfinished items.
     pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Self> {
+        ensure!(records.get(IMPORTING)?.is_none(), IMPORT_UNFINISHED);
         let mut summary: Summary = read(records, key::SUMMARY)?.unwrap_or_default();
         summary.now_ms = summary.now_ms.max(now);
         let mut numbers = Vec::new();
@@ -302,6 +307,12 @@ impl Queue {
             ..Self::open(records, pipeline, now)?
         };
         Ok(())
+    }
+
+    /// The pipeline that new items use.
+    #[must_use]
+    pub fn pipeline(&self) -> &Pipeline {
+        &self.pipeline
     }
 
     /// The latest time that the queue has seen, in milliseconds since 1970.

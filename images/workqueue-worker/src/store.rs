@@ -36,10 +36,19 @@ pub trait Records {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Record>>;
 }
 
+/// Greater than all keys.
+pub const LAST_KEY: &[u8] = &[0xff];
+
+/// The smallest key that is greater than this one.
+#[must_use]
+pub fn key_after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
 /// Key and value.
 pub type Record = (Vec<u8>, Vec<u8>);
 
-/// Records in memory, for tests.
+/// Records in memory.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Memory(pub BTreeMap<Vec<u8>, Vec<u8>>);
 

@@ -488,9 +488,10 @@ impl Received {
 /// Returns the method, the parts of the path, and the query or body for a request to the queue. Returns
 /// `None` for requests that the API does not offer.
 pub(crate) fn sent(request: Request) -> Option<(&'static str, Vec<String>, Value)> {
-    let named = |kind: &str, name| vec![kind.to_owned(), name];
-    let get = |path: &str, query| Some(("get", vec![path.to_owned()], query));
-    let post = |path: &str, body| Some(("post", vec![path.to_owned()], body));
+    let named = |kind: &str, name| vec!["v1".to_owned(), kind.to_owned(), name];
+    let path = |name: &str| vec!["v1".to_owned(), name.to_owned()];
+    let get = |name: &str, query| Some(("get", path(name), query));
+    let post = |name: &str, body| Some(("post", path(name), body));
     match request {
         Request::Status => get("status", Value::Null),
         Request::Pipeline => get("pipeline", Value::Null),
@@ -504,46 +505,17 @@ pub(crate) fn sent(request: Request) -> Option<(&'static str, Vec<String>, Value
         Request::Claim(claim) => post("claim", json!(claim)),
         Request::Beat(beats) => post("beat", json!(beats)),
         Request::Report(reports) => {
-            // Workers report each item in a request of its own.
-            let Report {
-                id,
-                epoch,
-                outcome,
-                log_key,
-                usage,
-            } = reports.into_iter().next()?;
-            match outcome {
-                Outcome::Done(outputs) => post(
-                    "complete",
-                    json!([Ended {
-                        id,
-                        epoch,
-                        log_key,
-                        usage,
-                        how: Outputs { outputs }
-                    }]),
-                ),
-                Outcome::Failed(how) => post(
-                    "fail",
-                    json!([Ended {
-                        id,
-                        epoch,
-                        log_key,
-                        usage,
-                        how
-                    }]),
-                ),
-                Outcome::Released => post(
-                    "release",
-                    json!([Ended {
-                        id,
-                        epoch,
-                        log_key,
-                        usage,
-                        how: Nothing {}
-                    }]),
-                ),
-            }
+            // Each call has reports with the same kind of outcome.
+            let name = match reports.first().map(|report| &report.outcome) {
+                Some(Outcome::Done(_)) => "complete",
+                Some(Outcome::Failed(_)) => "fail",
+                Some(Outcome::Released) | None => "release",
+            };
+            post(name, reports.into_iter().map(report_as_json).collect())
+        }
+        Request::Scale { stage, slots } => {
+            let path = std::iter::once("scale".to_owned()).chain(stage).collect();
+            Some(("get", path, json!({ "slots": slots })))
         }
         Request::Requeue(choice) => post("requeue", json!(choice)),
         Request::Cancel(choice) => post("cancel", json!(choice)),
@@ -555,6 +527,22 @@ pub(crate) fn sent(request: Request) -> Option<(&'static str, Vec<String>, Value
         // Only the process of the queue can ask this.
         _ => None,
     }
+}
+
+/// A report as an element of the body of `complete`, `fail` or `release`.
+fn report_as_json(report: Report) -> Value {
+    let how = match report.outcome {
+        Outcome::Done(outputs) => json!(Outputs { outputs }),
+        Outcome::Failed(failure) => json!(failure),
+        Outcome::Released => json!(Nothing {}),
+    };
+    json!(Ended {
+        id: report.id,
+        epoch: report.epoch,
+        log_key: report.log_key,
+        usage: report.usage,
+        how,
+    })
 }
 
 /// Describes all calls as an OpenAPI document.
@@ -664,12 +652,21 @@ mod tests {
             report(Outcome::Done(vec![File::default()])),
             report(Outcome::Failed(failure)),
             report(Outcome::Released),
+            Request::Report(vec![Report::of("x".to_owned(), 3, Outcome::Released); 2]),
+            Request::Scale {
+                stage: Some("s".to_owned()),
+                slots: NonZeroU64::MAX,
+            },
         ] {
             let expected = format!("{request:?}");
             let (method, path, value) = sent(request).unwrap();
             let fits = |call: &&Call| {
-                let parts: Vec<_> = call.path.split('/').skip(2).collect();
-                call.method == method && parts.len() == path.len() && parts[0] == path[0]
+                let parts: Vec<_> = call.path.split('/').skip(1).collect();
+                let is_same =
+                    |(part, sent): (&&str, &String)| part == sent || part.starts_with('{');
+                call.method == method
+                    && parts.len() == path.len()
+                    && parts.iter().zip(&path).all(is_same)
             };
             let call = CALLS.iter().find(fits).unwrap();
             let received = Received {

@@ -15,6 +15,7 @@ use super::run_page::RunPage;
 use super::{LAST_PATIENCE, Work, machine, observe, watch};
 use crate::IMAGE;
 use crate::api::RunOutcome;
+use crate::api::Tokens;
 use crate::blobs::{Blobs, Local};
 use crate::broker::Broker;
 use crate::config::Args;
@@ -93,7 +94,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     let each = Arc::new(each);
     let mut store = QueueStore::files(&state)?;
     let blobs = Blobs::open(None, &state.join("blobs"), &mut store, &runtime)?;
-    let broker = Broker::start(store, pipeline.clone(), &handle)?;
+    let broker = Broker::start(store, pipeline.clone(), &Tokens::default(), &handle)?;
     observe(&handle, &broker, &state);
     let page = RunPage::start(loaded, &broker, &blobs, &handle)?.map(Arc::new);
 
@@ -206,7 +207,7 @@ impl Driver {
                 looked = Instant::now();
             }
 
-            let (status, _) = self.broker.status();
+            let status = self.broker.figures().status;
             let Some(stage) = status.stages.first() else {
                 continue;
             };

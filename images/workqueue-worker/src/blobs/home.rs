@@ -7,12 +7,10 @@ use anyhow::{Context, Result};
 use management::duration::millis;
 use serde::{Deserialize, Serialize};
 
-use crate::store::Records;
+use crate::store::{LAST_KEY, Records};
 
 /// The record. Keys of the queue's other records begin with other letters.
-const KEY: &[u8] = b"blobs";
-/// Greater than all keys.
-const END: &[u8] = &[0xff];
+pub(super) const KEY: &[u8] = b"blobs";
 
 /// Where a queue stores its blobs.
 #[derive(Debug, Deserialize, PartialEq, Serialize)]
@@ -44,7 +42,7 @@ impl Home {
                  restore the state folder from a backup",
             );
         }
-        let has_records = !records.scan(&[], END, 1)?.is_empty();
+        let has_records = !records.scan(&[], LAST_KEY, 1)?.is_empty();
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();

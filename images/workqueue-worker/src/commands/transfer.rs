@@ -13,17 +13,15 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
 
 use crate::config::Args;
-use crate::queue::is_item;
-use crate::store::Record;
+use crate::queue::{IMPORT_UNFINISHED, IMPORTING, is_item};
 use crate::store::queue_store::QueueStore;
+use crate::store::{LAST_KEY, Record, key_after};
 
 const FIRST_LINE: &[u8] = b"workqueue-worker export 1\n";
 /// Stands in place of the length of a key behind the last record.
 const END: u32 = u32::MAX;
 /// Records in one transaction.
 const CHUNK: usize = 1000;
-/// Greater than all keys.
-const LAST_KEY: &[u8] = &[0xff];
 
 /// Writes all records of the queue in `--store` to a file, and prints the number of items.
 ///
@@ -31,7 +29,14 @@ const LAST_KEY: &[u8] = &[0xff];
 /// The queue is in use, or the file cannot be written.
 pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let path = file(matches)?;
-    let mut store = args.open_store()?;
+    let mut store = args.open_store_alone()?;
+    let first_record = store.write(|records| records.scan(&[], LAST_KEY, 1))?;
+    match first_record.first() {
+        None => bail!("there is no queue in --store; check the folder, or --redis-prefix"),
+        Some((key, _)) if key == IMPORTING => bail!(IMPORT_UNFINISHED),
+        Some(_) => {}
+    }
+
     let part = part_of(path);
     let items = write_file(&mut store, &part)
         .with_context(|| format!("writing {} failed", path.display()))?;
@@ -43,36 +48,76 @@ pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
 /// Reads such a file into the empty queue in `--store`, and prints the number of items.
 ///
 /// # Errors
-/// The queue is in use or not empty, or the file cannot be read or is incomplete. Then the queue stays empty.
+/// The queue is in use or not empty, or the file cannot be read or is incomplete.
 pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let path = file(matches)?;
     // An incomplete file is refused before anything is written.
-    read_file(path, |_| Ok(()))?;
+    let mut expected = 0;
+    read_file(path, |(key, _)| {
+        expected += u64::from(is_item(&key));
+        Ok(())
+    })?;
 
-    let mut store = args.open_store()?;
-    let first_record = store.write(|records| records.scan(&[], LAST_KEY, 1))?;
+    let mut store = args.open_store_alone()?;
     ensure!(
-        first_record.is_empty(),
+        may_be_replaced(&mut store)?,
         "the queue in --store is not empty; import into a new one"
     );
+    // If this process is killed, the mark keeps the incomplete queue from being served.
+    store.write(|records| records.put(IMPORTING, b""))?;
+    remove_all_but_mark(&mut store)?;
 
-    let mut items = 0;
     let mut chunk = Vec::new();
-    let result = read_file(path, |record| {
-        items += u64::from(is_item(&record.0));
+    read_file(path, |record| {
         chunk.push(record);
         if chunk.len() == CHUNK {
             write_records(&mut store, &mut chunk)?;
         }
         Ok(())
-    });
-    let result = result.and_then(|()| write_records(&mut store, &mut chunk));
-    if let Err(error) = result {
-        empty(&mut store).context("removing the imported part failed; use a new queue")?;
-        return Err(error);
-    }
+    })?;
+    write_records(&mut store, &mut chunk)?;
+
+    // The records on a Redis server are compared with the copy, in which the items are counted.
+    store.mend(&|| {})?;
+    let mut items = 0;
+    for_each_record(&mut store, |(key, _)| {
+        items += u64::from(is_item(key));
+        Ok(())
+    })?;
+    ensure!(
+        items == expected,
+        "the file has {expected} items, and the queue has {items}; repeat the import"
+    );
+    store.write(|records| records.remove(IMPORTING))?;
     writeln!(io::stdout(), "items={items}")?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether a queue has never had an item, or has only the rest of an interrupted import.
+fn may_be_replaced(store: &mut QueueStore) -> Result<bool> {
+    /// A queue that was only started has its summary, and the place of its blobs.
+    const UNUSED_RECORDS: usize = 2;
+    store.write(|records| {
+        let is_unused = records.scan(&[], LAST_KEY, UNUSED_RECORDS + 1)?.len() <= UNUSED_RECORDS;
+        Ok(is_unused || records.get(IMPORTING)?.is_some())
+    })
+}
+
+/// Calls `take` for each record of a queue, in the order of their keys.
+fn for_each_record(
+    store: &mut QueueStore,
+    mut take: impl FnMut(&Record) -> Result<()>,
+) -> Result<()> {
+    let mut from = Vec::new();
+    loop {
+        store.renew()?;
+        let records = store.write(|records| records.scan(&from, LAST_KEY, CHUNK))?;
+        records.iter().try_for_each(&mut take)?;
+        let Some((last_key, _)) = records.last() else {
+            return Ok(());
+        };
+        from = key_after(last_key);
+    }
 }
 
 fn file(matches: &ArgMatches) -> Result<&PathBuf> {
@@ -94,24 +139,15 @@ fn write_file(store: &mut QueueStore, path: &Path) -> Result<u64> {
 
     let mut records_written = 0_u64;
     let mut items = 0;
-    let mut from = Vec::new();
-    loop {
-        let records = store.write(|records| records.scan(&from, LAST_KEY, CHUNK))?;
-        for (key, value) in &records {
-            output.write_all(&u32::try_from(key.len())?.to_be_bytes())?;
-            output.write_all(&u32::try_from(value.len())?.to_be_bytes())?;
-            output.write_all(key)?;
-            output.write_all(value)?;
-            records_written += 1;
-            items += u64::from(is_item(key));
-        }
-        let Some((last_key, _)) = records.into_iter().next_back() else {
-            break;
-        };
-        // The next possible key.
-        from = last_key;
-        from.push(0);
-    }
+    for_each_record(store, |(key, value)| {
+        output.write_all(&u32::try_from(key.len())?.to_be_bytes())?;
+        output.write_all(&u32::try_from(value.len())?.to_be_bytes())?;
+        output.write_all(key)?;
+        output.write_all(value)?;
+        records_written += 1;
+        items += u64::from(is_item(key));
+        Ok(())
+    })?;
     output.write_all(&END.to_be_bytes())?;
     output.write_all(&records_written.to_be_bytes())?;
     output.into_inner()?.sync_all()?;
@@ -176,11 +212,11 @@ fn write_records(store: &mut QueueStore, chunk: &mut Vec<Record>) -> Result<()> 
     })
 }
 
-/// Removes all records.
-fn empty(store: &mut QueueStore) -> Result<()> {
+/// Removes all records that follow the mark of an import, which is the first one.
+fn remove_all_but_mark(store: &mut QueueStore) -> Result<()> {
     loop {
         let removed = store.write(|records| {
-            let found = records.scan(&[], LAST_KEY, CHUNK)?;
+            let found = records.scan(&key_after(IMPORTING), LAST_KEY, CHUNK)?;
             for (key, _) in &found {
                 records.remove(key)?;
             }

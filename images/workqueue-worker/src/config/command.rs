@@ -70,6 +70,7 @@ pub(crate) fn command() -> Command {
                 .about("Fill the empty queue in --store with the items of a file that `export` has written")
                 .arg(file("File to read")),
         )
+        .subcommand(super::scale::command())
         .subcommand(submit::command())
         .subcommand(asking(
             "status",

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
-use management::{ConfigError, Location};
+use anyhow::{Result, ensure};
+use reqwest::Url;
 
 use super::Args;
 use crate::store::queue_store::QueueStore;
-use crate::store::redis::RedisConfig;
 use crate::store::redis::url::RedisUrl;
+use crate::store::redis::{Contact, RedisConfig};
 
 /// Value of `--store`.
 #[derive(Clone, Debug)]
@@ -50,25 +50,60 @@ impl Args {
         matches!(self.store, Some(StorePlace::Redis(_)))
     }
 
-    /// Opens the records of the queue.
+    /// Opens the records of the queue for a process that serves them.
     ///
     /// # Errors
     /// See [`QueueStore::files`] and [`QueueStore::redis`].
     pub(crate) fn open_store(&self) -> Result<QueueStore> {
+        let contact = match &self.advertise_url {
+            Some(url) => Contact::Url(url.clone()),
+            None => Contact::Listener(self.listen),
+        };
+        self.open(contact)
+    }
+
+    /// Opens the records of the queue for this process alone, as `export` and `import` need them.
+    ///
+    /// # Errors
+    /// Another process serves the queue, or see [`Args::open_store`].
+    pub(crate) fn open_store_alone(&self) -> Result<QueueStore> {
+        let store = self.open(Contact::Unreachable)?;
+        ensure!(
+            store.is_open(),
+            "another process serves the queue in --store; stop all its processes first. After a \
+             crash of one, wait 10 seconds"
+        );
+        Ok(store)
+    }
+
+    fn open(&self, contact: Contact) -> Result<QueueStore> {
         let state = self.state_folder()?;
         let Some(StorePlace::Redis(url)) = &self.store else {
             return QueueStore::files(&state);
         };
-        if self.redis_prefix.contains(['{', '}']) || self.redis_prefix.is_empty() {
-            let message = "--redis-prefix: expected a text without braces, such as my-queue";
-            return Err(ConfigError::message(Location::Start, message).into());
-        }
         let config = RedisConfig {
             url: url.clone(),
             password_file: self.redis_password_file.clone(),
             prefix: self.redis_prefix.clone(),
             durability: self.redis_durability,
+            contact,
         };
         QueueStore::redis(&config, &state)
+    }
+}
+
+/// Reads `--redis-prefix`. The keys have the prefix in braces, as their hash tag.
+pub(super) fn redis_prefix(text: &str) -> Result<String, String> {
+    if text.is_empty() || text.contains(['{', '}']) {
+        return Err("expected a text without braces, such as my-queue".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+/// Reads the URL of an HTTP server.
+pub(super) fn http_url(text: &str) -> Result<String, String> {
+    match text.parse::<Url>() {
+        Ok(url) if ["http", "https"].contains(&url.scheme()) => Ok(text.to_owned()),
+        _ => Err("expected a URL that begins with http:// or https://".to_owned()),
     }
 }

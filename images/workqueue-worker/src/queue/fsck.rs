@@ -41,6 +41,7 @@ impl Turn<'_> {
         Ok(Reply::Checked(Checked {
             checked: fsck.items,
             problems: fsck.problems,
+            mended: 0,
         }))
     }
 }

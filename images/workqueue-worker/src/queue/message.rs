@@ -208,6 +208,9 @@ pub struct Checked {
     pub checked: u64,
     /// One sentence for each problem that was found.
     pub problems: Vec<String>,
+    /// Number of records that another program had changed on the Redis server, and that were restored.
+    #[serde(default)]
+    pub mended: u64,
 }
 
 /// Progress of submitted items.

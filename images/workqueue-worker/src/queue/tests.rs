@@ -473,6 +473,7 @@ fn a_damaged_record_is_named() {
     let Reply::Checked(Checked {
         checked: 2,
         problems,
+        ..
     }) = bench.ask(Request::Check)
     else {
         panic!()

@@ -22,6 +22,7 @@ mod page;
 mod pipeline;
 mod readme;
 mod released;
+mod scale;
 mod shared;
 mod submissions;
 mod uploads;

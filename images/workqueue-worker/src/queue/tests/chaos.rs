@@ -2,15 +2,15 @@
 //! requests: every submitted item is joined once with all of its parts. Seeds replay.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpStream;
 
-use testing::{Child, Rng, child, free_port, wait};
+use testing::redis::{Cluster, Redis, Sentinel};
+use testing::{Rng, wait};
 
 use super::*;
 use crate::store::Records;
 use crate::store::queue_store::QueueStore;
 use crate::store::redis::url::RedisUrl;
-use crate::store::redis::{Durability, RedisConfig};
+use crate::store::redis::{Contact, Durability, RedisConfig};
 
 fn pipeline() -> Pipeline {
     let gather = |per, fan| Kind::Gather {
@@ -312,27 +312,49 @@ fn memory_and_disk_end_in_equal_states() {
 
 #[test]
 fn memory_and_redis_end_in_equal_states() {
-    let folder = tempfile::tempdir().unwrap();
-    let port = free_port();
-    let arguments = ["--port", &port.to_string(), "--save", ""];
-    let mut command = child::command("redis-server", &arguments);
-    command.current_dir(folder.path());
-    let _server = Child::start(command);
-    wait::until("Redis answers", || {
-        TcpStream::connect(("127.0.0.1", port)).is_ok()
-    });
+    let primary = Redis::start(&[]);
+    compare_on_redis(&primary.url(), Durability::Async);
+    let _replica = primary.replica(&[]);
+    primary.ask(&["flushall"]);
+    compare_on_redis(&primary.url(), Durability::Replicas(1));
+}
 
+#[test]
+fn memory_and_valkey_end_in_equal_states() {
+    let valkey = Redis::valkey(&["--appendonly", "yes", "--appendfsync", "always"]);
+    compare_on_redis(&valkey.url(), Durability::AppendOnlyFile);
+}
+
+#[test]
+fn memory_and_servers_of_sentinel_end_in_equal_states() {
+    let sentinel = Sentinel::start(None);
+    compare_on_redis(&sentinel.url(), Durability::Async);
+}
+
+#[test]
+fn memory_and_a_cluster_end_in_equal_states() {
+    let cluster = Cluster::start();
+    compare_on_redis(&cluster.url(), Durability::Replicas(1));
+}
+
+/// Compares queues on these servers with one in memory.
+fn compare_on_redis(url: &str, durability: Durability) {
+    let folder = tempfile::tempdir().unwrap();
     for seed in testing::rng::seeds(3) {
         println!("TEST_SEED={seed}");
         let config = RedisConfig {
-            url: RedisUrl::parse(&format!("redis://127.0.0.1:{port}")).unwrap(),
+            url: RedisUrl::parse(url).unwrap(),
             password_file: None,
             prefix: format!("seed-{seed}"),
-            durability: Durability::Async,
+            durability,
+            contact: Contact::Unreachable,
         };
         let open = |name: &str| {
             let state = folder.path().join(format!("{name}-{seed}"));
-            QueueStore::redis(&config, &state).unwrap()
+            // A new replica confirms changes only a moment after it has connected.
+            wait::until_some("the queue is open", || {
+                QueueStore::redis(&config, &state).ok()
+            })
         };
         let records = compare_with_memory(open("first"), seed);
         // A process that takes over reads the same records from the server.

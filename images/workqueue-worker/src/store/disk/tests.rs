@@ -184,6 +184,7 @@ fn what_was_durable_is_there_after_the_power_was_lost() {
         let Reply::Checked(Checked {
             checked: items,
             problems,
+            ..
         }) = reply
         else {
             panic!("{reply:?}")

@@ -5,10 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use management::{ConfigError, Location, read_text};
+use management::read_text;
 use redis::{
     Client, Connection, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo,
-    RedisConnectionInfo, RedisResult, ServerErrorKind, cmd,
+    RedisConnectionInfo, RedisError, RedisResult, ServerErrorKind, cmd,
 };
 
 use super::url::{Kind, RedisUrl};
@@ -20,6 +20,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Pause before a call is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How often a call follows a referral to another node without a pause.
+const REFERRALS_MAX: u32 = 3;
 /// Maximum size of a file with a password.
 const PASSWORD_BYTES_MAX: u64 = 64 * 1024;
 
@@ -32,6 +34,12 @@ pub(super) struct Server {
     node: Option<(String, u16)>,
     /// Whether this node only answers the next call, because it is just taking over the queue's part of the keys.
     is_asked_once: bool,
+    /// Position of the host in the URL that is asked first.
+    next_host: usize,
+    /// Number of connections that were opened.
+    connections: u64,
+    /// When a call has last failed with all its repetitions.
+    last_failure: Option<Instant>,
 }
 
 // === impl Server ===
@@ -44,7 +52,20 @@ impl Server {
             connection: None,
             node: None,
             is_asked_once: false,
+            next_host: 0,
+            connections: 0,
+            last_failure: None,
         }
+    }
+
+    /// Number of connections that were opened. After a new one, another server may answer.
+    pub(super) fn connections(&self) -> u64 {
+        self.connections
+    }
+
+    /// When a call has last failed because no server answered.
+    pub(super) fn last_failure(&self) -> Option<Instant> {
+        self.last_failure
     }
 
     /// Makes a call, and repeats it for at most this time. The call must have the same effect if it is made twice.
@@ -60,6 +81,7 @@ impl Server {
         if self.is_asked_once {
             self.disconnect();
         }
+        let mut referrals = 0;
         loop {
             let answer = match self.connection() {
                 Ok(connection) => call(connection),
@@ -74,7 +96,12 @@ impl Server {
             if !can_repeat {
                 return Err(anyhow!("the Redis server {} answers: {error}", self.url));
             }
+            if self.node.is_some() && referrals < REFERRALS_MAX {
+                referrals += 1;
+                continue;
+            }
             if Instant::now() >= until {
+                self.last_failure = Some(Instant::now());
                 let message = format!("the Redis server {} cannot be used: {error}", self.url);
                 return Err(NotYet(message).into());
             }
@@ -83,26 +110,34 @@ impl Server {
     }
 
     /// Decides after an error which server gets the next call. Returns false if no server would accept it.
-    fn redirect(&mut self, error: &redis::RedisError) -> bool {
+    fn redirect(&mut self, error: &RedisError) -> bool {
         use ServerErrorKind::{
             Ask, BusyLoading, ClusterDown, MasterDown, Moved, ReadOnly, TryAgain,
         };
+        let (asked_host, _) = self.node.as_ref().unwrap_or(self.host());
+        let node = referred_node(error, asked_host);
         self.disconnect();
         match error.kind() {
             ErrorKind::Server(Moved | Ask) => {
-                let address = error.redirect_node().map(|(address, _)| address);
-                self.node = address.and_then(|address| {
-                    let (host, port) = address.rsplit_once(':')?;
-                    Some((host.to_owned(), port.parse().ok()?))
-                });
+                self.node = node;
                 self.is_asked_once = error.kind() == ErrorKind::Server(Ask);
                 true
             }
             ErrorKind::Server(BusyLoading | ClusterDown | MasterDown | ReadOnly | TryAgain)
             | ErrorKind::Io
-            | ErrorKind::MasterNameNotFoundBySentinel => true,
-            _ => false,
+            | ErrorKind::MasterNameNotFoundBySentinel => {
+                // This node or Sentinel may be cut off from the others, and have an outdated view.
+                self.next_host += 1;
+                true
+            }
+            // The server is running a slow script, or has fewer replicas than `min-replicas-to-write`.
+            _ => matches!(error.code(), Some("BUSY" | "NOREPLICAS")),
         }
+    }
+
+    /// The host of the URL that is asked for the queue.
+    fn host(&self) -> &(String, u16) {
+        &self.url.hosts[self.next_host % self.url.hosts.len()]
     }
 
     fn disconnect(&mut self) {
@@ -119,44 +154,47 @@ impl Server {
                 cmd("ASKING").exec(&mut connection)?;
             }
             self.connection = Some(connection);
+            self.connections += 1;
         }
         Ok(self.connection.as_mut().expect("it was just opened"))
     }
 
     fn connect(&self) -> RedisResult<Connection> {
         if let Some(node) = &self.node {
-            return self.connect_to(node, true);
+            return self.connect_to(node, true, self.url.database);
         }
-        let mut last_error = None;
-        for host in &self.url.hosts {
-            let connected = match &self.url.kind {
-                Kind::Single | Kind::Cluster => self.connect_to(host, true),
-                Kind::Sentinel { group } => self
-                    .primary(host, group)
-                    .and_then(|primary| self.connect_to(&primary, true)),
-            };
-            match connected {
-                Ok(connection) => return Ok(connection),
-                Err(error) => last_error = Some(error),
+        match &self.url.kind {
+            Kind::Single | Kind::Cluster => self.connect_to(self.host(), true, self.url.database),
+            Kind::Sentinel { group } => {
+                self.connect_to(&self.primary(group)?, true, self.url.database)
             }
         }
-        Err(last_error.expect("a URL has at least one host"))
     }
 
     /// Asks Sentinel for the address of the primary server.
-    fn primary(&self, sentinel: &(String, u16), group: &str) -> RedisResult<(String, u16)> {
-        let mut connection = self.connect_to(sentinel, false)?;
-        let primary: Option<(String, u16)> = cmd("SENTINEL")
-            .arg("get-master-addr-by-name")
-            .arg(group)
-            .query(&mut connection)?;
+    fn primary(&self, group: &str) -> RedisResult<(String, u16)> {
+        let mut command = cmd("SENTINEL");
+        command.arg("get-master-addr-by-name").arg(group);
+        // A Sentinel without a password refuses a login. One with a password usually has that of the servers.
+        let primary: Option<(String, u16)> =
+            match command.query(&mut self.connect_to(self.host(), false, 0)?) {
+                Err(error) if error.code() == Some("NOAUTH") => {
+                    command.query(&mut self.connect_to(self.host(), true, 0)?)?
+                }
+                answer => answer?,
+            };
         primary.ok_or_else(|| {
             let kind = ErrorKind::MasterNameNotFoundBySentinel;
             (kind, "Sentinel does not know this group", group.to_owned()).into()
         })
     }
 
-    fn connect_to(&self, (host, port): &(String, u16), has_login: bool) -> RedisResult<Connection> {
+    fn connect_to(
+        &self,
+        (host, port): &(String, u16),
+        has_login: bool,
+        database: i64,
+    ) -> RedisResult<Connection> {
         let address = if self.url.has_tls {
             ConnectionAddr::TcpTls {
                 host: host.clone(),
@@ -167,7 +205,7 @@ impl Server {
         } else {
             ConnectionAddr::Tcp(host.clone(), *port)
         };
-        let mut settings = RedisConnectionInfo::default().set_db(self.url.database);
+        let mut settings = RedisConnectionInfo::default().set_db(database);
         if has_login {
             if let Some(user) = &self.url.user {
                 settings = settings.set_username(user);
@@ -199,89 +237,62 @@ impl Server {
         Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
     }
 
-    /// Checks whether the settings of the server would lose items. Returns whether the server has an append-only file.
-    ///
-    /// # Errors
-    /// Items would be lost. The error names the setting to change.
-    pub(super) fn check(&mut self, durability: Durability) -> Result<bool> {
-        // `CONFIG GET` is forbidden on the servers of most cloud providers.
-        let info: String = self.call(super::COMMIT_WITHIN, |connection| {
-            cmd("INFO").query(connection)
-        })?;
-        let field = |name: &str| {
-            let line = info.lines().find_map(|line| line.strip_prefix(name));
-            line.and_then(|rest| rest.strip_prefix(':'))
-                .unwrap_or_default()
-        };
-
-        let refuse = |message: String| ConfigError::message(Location::Start, message);
-        let policy = field("maxmemory_policy");
-        if !policy.is_empty() && policy != "noeviction" && field("maxmemory") != "0" {
-            return Err(refuse(format!(
-                "the Redis server {} would delete items when its memory is full (maxmemory-policy is {policy}); \
-                 set `maxmemory-policy noeviction`",
-                self.url
-            ))
-            .into());
-        }
-        let has_log = field("aof_enabled") == "1";
-        if durability == Durability::AppendOnlyFile && !has_log {
-            return Err(refuse(format!(
-                "--redis-durability waitaof needs an append-only file on the Redis server {}; set `appendonly yes`",
-                self.url
-            ))
-            .into());
-        }
-        Ok(has_log)
-    }
-
     /// Waits until the last call is stored as `--redis-durability` says.
     ///
     /// # Errors
-    /// The call was not stored in time.
+    /// The call was not stored before the deadline.
     pub(super) fn wait_until_stored(
         &mut self,
         durability: Durability,
-        within: Duration,
+        deadline: Instant,
     ) -> Result<()> {
-        let not_stored = |reason: String| {
-            anyhow::Error::from(NotYet(format!(
-                "the Redis server {} has not stored the last transaction safely: {reason}",
-                self.url
-            )))
-        };
-        let Some(connection) = &mut self.connection else {
-            return Err(not_stored("the connection was closed".to_owned()));
-        };
-        let limit_ms = within.min(ANSWER_WITHIN / 2).as_millis() as u64;
-        match durability {
-            Durability::Async => {}
-            Durability::Replicas(expected) => {
-                let replicas: u32 = cmd("WAIT")
-                    .arg(expected)
-                    .arg(limit_ms)
-                    .query(connection)
-                    .map_err(|error| not_stored(error.to_string()))?;
-                if replicas < expected {
-                    let reason = format!("{replicas} replicas have it, and {expected} are needed");
-                    return Err(not_stored(reason));
+        loop {
+            let reason = match self.missing_copies(durability) {
+                Ok(None) => return Ok(()),
+                Ok(Some(_)) if Instant::now() < deadline => continue,
+                Ok(Some(reason)) => reason,
+                Err(error) => {
+                    self.disconnect();
+                    error.to_string()
                 }
+            };
+            let message = format!(
+                "the Redis server {} has not stored the last change as --redis-durability demands: {reason}",
+                self.url
+            );
+            return Err(NotYet(message).into());
+        }
+    }
+
+    /// Waits a moment for the copies of the last call. Returns a description of those that are still missing.
+    fn missing_copies(&mut self, durability: Durability) -> RedisResult<Option<String>> {
+        // The server knows the last call only on the same connection.
+        let Some(connection) = &mut self.connection else {
+            return Err((ErrorKind::Io, "the connection was closed").into());
+        };
+        let limit_ms = (ANSWER_WITHIN / 4).as_millis() as u64;
+        match durability {
+            Durability::Async => Ok(None),
+            Durability::Replicas(expected) => {
+                let replicas: u32 = cmd("WAIT").arg(expected).arg(limit_ms).query(connection)?;
+                Ok((replicas < expected)
+                    .then(|| format!("{replicas} replicas have it, and {expected} must have it")))
             }
             Durability::AppendOnlyFile => {
-                let (local, _): (u32, u32) = cmd("WAITAOF")
-                    .arg(1)
-                    .arg(0)
-                    .arg(limit_ms)
-                    .query(connection)
-                    .map_err(|error| match error.is_io_error() {
-                        true => not_stored(error.to_string()),
-                        false => anyhow!("`waitaof` needs Redis 7.2 or Valkey: {error}"),
-                    })?;
-                if local == 0 {
-                    return Err(not_stored("it is not on the disk".to_owned()));
-                }
+                let mut command = cmd("WAITAOF");
+                let (local, _): (u32, u32) =
+                    command.arg(1).arg(0).arg(limit_ms).query(connection)?;
+                Ok((local == 0).then(|| "it is not on the disk".to_owned()))
             }
         }
-        Ok(())
     }
+}
+
+/// Reads the node in an answer such as `MOVED 3999 10.0.0.1:6379`. If the host is empty, it is that of the node which
+/// has answered.
+fn referred_node(error: &RedisError, asked_host: &str) -> Option<(String, u16)> {
+    let (address, _) = error.redirect_node()?;
+    let (host, port) = address.rsplit_once(':')?;
+    let host = if host.is_empty() { asked_host } else { host };
+    Some((host.to_owned(), port.parse().ok()?))
 }

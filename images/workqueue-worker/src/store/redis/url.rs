@@ -1,6 +1,7 @@
 //! Reads the address of a Redis server: one server, a cluster, or a primary that Sentinel knows.
 
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
@@ -45,14 +46,13 @@ impl RedisUrl {
             _ => return Err("expected a URL that begins with redis:// or rediss://".to_owned()),
         };
 
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        if !query.is_empty() {
-            return Err(format!(
-                "expected a URL without options, and found ?{query}"
-            ));
+        // Generated passwords often contain `/` or `?`, so the login is taken off first.
+        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+        if rest.contains('?') {
+            return Err("expected a URL without options after `?`".to_owned());
         }
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let path = path.trim_end_matches('/');
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
 
         let default_port = if kind == "sentinel" {
@@ -104,6 +104,25 @@ impl RedisUrl {
             hosts,
             database,
         })
+    }
+
+    /// The address with which this machine reaches the servers. `None` if their names cannot be looked up.
+    pub(super) fn local_ip(&self, only_ipv4: bool) -> Option<IpAddr> {
+        let server = self
+            .hosts
+            .iter()
+            .filter_map(|host| host.to_socket_addrs().ok())
+            .flatten()
+            .find(|server| server.is_ipv4() || !only_ipv4)?;
+        let any: IpAddr = if server.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        // Connecting a UDP socket chooses the route, and sends nothing.
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect(server).ok()?;
+        Some(socket.local_addr().ok()?.ip())
     }
 }
 
@@ -173,6 +192,10 @@ mod tests {
         assert_eq!(url.hosts, [("cache".to_owned(), 6379)]);
         assert_eq!((url.user, url.password), (None, Some("p@ss".to_owned())));
         assert_eq!((url.database, url.has_tls), (2, false));
+
+        let url = RedisUrl::parse("redis://:a/b?c@d=@cache/2/").unwrap();
+        assert_eq!(url.password.as_deref(), Some("a/b?c@d="));
+        assert_eq!(url.database, 2);
 
         assert!(
             RedisUrl::parse("rediss://me:secret@cache:1")

@@ -1,48 +1,70 @@
-//! Redis servers that need a login, TLS or Sentinel.
+//! Redis servers that need a login, TLS or Sentinel, and those that are unfit for a queue.
 
 use std::fs;
-use std::net::TcpStream;
-use std::process::Command;
 
-use testing::{Child, child, free_port, wait};
+use testing::redis::{Redis, Sentinel};
+use testing::{free_port, wait};
 
-use super::{COPY, Redis, start_redis};
-use crate::harness::{Served, program, told};
+use super::{COPY, assert_whole, stderr, submit, try_to_serve};
+use crate::harness::Served;
 
-/// Submits a file to a queue in this store, and checks that the queue has it.
-fn works(served: &Served, store: &[&str]) {
-    let _queue = served.start("serve", "queue", store);
-    served.folder.write("a.txt", "a");
-    let file = served.folder.path("a.txt");
-    let output = served.ask(&["submit", file.to_str().unwrap()]);
-    assert_eq!(output.status.code(), Some(0), "{output:?}");
-    assert_eq!(served.items().len(), 1);
+#[test]
+fn an_unfit_server_is_refused_with_the_setting_to_change() {
+    let evicting = Redis::start(&["--maxmemory-policy", "allkeys-lru"]);
+    let version_7_0 = Redis::start(&["--appendonly", "yes"]);
+    let without_files = Redis::valkey(&[]);
+    let served = Served::new(COPY);
+    for (server, durability, remedy) in [
+        (evicting, "async", "maxmemory-policy noeviction"),
+        (version_7_0, "waitaof", "Redis 7.2 or Valkey"),
+        (without_files, "waitaof", "appendonly yes"),
+    ] {
+        let store = ["--store", &server.url(), "--redis-durability", durability];
+        let output = try_to_serve(&served, &store);
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        assert!(stderr(&output).contains(remedy), "{output:?}");
+    }
+}
+
+/// Cloud providers forbid commands such as `CONFIG` and `KEYS`. The README names the rights of this user.
+#[test]
+fn a_user_with_few_rights_goes_on_after_the_password_has_changed() {
+    let redis = Redis::start(&[]);
+    let rights = "acl setuser queue on ~{workqueue}:* +@hash +exists +info +time +wait +evalsha +script|load >first";
+    assert_eq!(redis.ask(&rights.split(' ').collect::<Vec<_>>()), "OK");
+    let served = Served::new(COPY);
+    served.folder.write("password", "first\r\n");
+    let url = redis.url().replace("//", "//queue@");
+    let file = served.folder.path("password");
+    let store = [
+        "--store",
+        &url,
+        "--redis-password-file",
+        file.to_str().unwrap(),
+    ];
+    let _queue = served.start("serve", "queue", &store);
+    assert_eq!(submit(served.at, 0).status, 200);
+
+    redis.ask(&["acl", "setuser", "queue", "resetpass", ">second word"]);
+    served.folder.write("password", "second word\n");
+    redis.ask(&["client", "kill", "user", "queue"]);
+    wait::until("the queue takes items", || {
+        submit(served.at, 1).status == 200
+    });
+    assert_whole(&served, 2);
 }
 
 #[test]
-fn a_password_is_read_from_its_file() {
-    let redis = Redis::start(&["--requirepass", "secret word"]);
+fn a_wrong_password_ends_the_start_and_is_not_shown() {
+    let redis = Redis::start(&["--requirepass", "secret"]);
     let served = Served::new(COPY);
-    served.folder.write("password", "secret word\n");
-    let path = served.folder.path("password");
-    let password = ["--redis-password-file", path.to_str().unwrap()];
-    works(
-        &served,
-        &[&["--store", redis.url.as_str()], &password[..]].concat(),
-    );
-
-    // A wrong password is an error at once, and not a reason to wait.
-    let [config, state] = ["pipeline.yaml", "state"].map(|name| served.folder.path(name));
-    let [config, state] = [&config, &state].map(|path| path.to_str().unwrap());
-    let url = redis.url.replace("//", "//:wrong@");
-    let arguments = [
-        "serve", "--config", config, "--state", state, "--store", &url,
-    ];
-    let output = program(&arguments).output().unwrap();
-    let (line, code) = told(&output);
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(code, Some(1), "{line} {error}");
-    assert!(!error.contains("wrong@"), "{error}");
+    let url = redis.url().replace("//", "//:misspelt@");
+    // A URL that cannot be read must not show its password either.
+    for (url, code) in [(url.clone(), 1), (format!("{url}/no-number"), 2)] {
+        let output = try_to_serve(&served, &["--store", &url]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(!stderr(&output).contains("misspelt"), "{output:?}");
+    }
 }
 
 #[test]
@@ -55,72 +77,34 @@ fn a_server_with_tls_is_used_if_its_certificate_is_trusted() {
     fs::write(path("key.pem"), certificate.signing_key.serialize_pem()).unwrap();
 
     let port = free_port();
-    let arguments = [
-        ["--port", "0"],
+    let options = [
         ["--tls-port", &port.to_string()],
         ["--tls-cert-file", &path("cert.pem")],
         ["--tls-key-file", &path("key.pem")],
         ["--tls-auth-clients", "no"],
-        ["--save", ""],
     ];
-    let mut command = child::command("redis-server", arguments.as_flattened());
-    command.current_dir(folder.path());
-    let _server = Child::start(command);
-    wait::until("Redis answers", || {
-        TcpStream::connect(("127.0.0.1", port)).is_ok()
-    });
+    let _server = Redis::start(options.as_flattened());
 
     let mut served = Served::new(COPY);
-    let trusted: &'static str = path("cert.pem").leak();
-    served.env = vec![("SSL_CERT_FILE", trusted)];
-    works(&served, &["--store", &format!("rediss://127.0.0.1:{port}")]);
+    served.env = vec![("SSL_CERT_FILE", path("cert.pem").leak())];
+    let store = ["--store", &format!("rediss://127.0.0.1:{port}")];
+    let _queue = served.start("serve", "queue", &store);
+    assert_eq!(submit(served.at, 0).status, 200);
 }
 
 #[test]
 fn sentinel_names_the_server_that_has_taken_over() {
-    let mut primary = Redis::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    let replica_port = free_port();
-    let primary_port = primary.port.to_string();
-    let options = ["--replicaof", "127.0.0.1", &primary_port];
-    let _replica = start_redis(folder.path(), replica_port, &options);
-
-    let sentinel_port = free_port();
-    let config = format!(
-        "port {sentinel_port}\nsentinel monitor queues 127.0.0.1 {primary_port} 1\n\
-         sentinel down-after-milliseconds queues 1000\nsentinel failover-timeout queues 5000\n"
-    );
-    let config_file = folder.path().join("sentinel.conf");
-    fs::write(&config_file, config).unwrap();
-    let arguments = [config_file.to_str().unwrap(), "--sentinel"];
-    let _sentinel = Child::start(child::command("redis-server", &arguments));
-    let answer = |port: u16, command: &[&str]| {
-        let mut redis_cli = Command::new("redis-cli");
-        redis_cli.args(["-p", &port.to_string()]).args(command);
-        String::from_utf8_lossy(&redis_cli.output().unwrap().stdout).into_owned()
-    };
-    wait::until("the replica follows, and Sentinel knows it", || {
-        answer(replica_port, &["info", "replication"]).contains("master_link_status:up")
-            && answer(sentinel_port, &["sentinel", "replicas", "queues"])
-                .contains(&replica_port.to_string())
-    });
-
+    let mut sentinel = Sentinel::start(Some("secret"));
     let served = Served::new(COPY);
-    let url = format!("redis+sentinel://127.0.0.1:{sentinel_port}/queues");
+    // The first Sentinel of the list does not run, and the queue is not in the default database.
+    let login = format!("//:secret@127.0.0.1:{},", free_port());
+    let url = sentinel.url().replace("//", &login) + "/3";
     let _queue = served.start("serve", "queue", &["--store", &url]);
-    served.folder.write("files/a.txt", "a");
-    served.folder.write("files/b.txt", "b");
-    let submit = |name: &str| {
-        let path = served.folder.path("files").join(name);
-        served
-            .ask(&["submit", path.to_str().unwrap()])
-            .status
-            .code()
-    };
-    assert_eq!(submit("a.txt"), Some(0));
-    primary.process.kill();
-    wait::until("the replica takes the next file", || {
-        submit("b.txt") == Some(0)
+    assert_eq!(submit(served.at, 0).status, 200);
+
+    sentinel.primary.kill();
+    wait::until("the replica takes the next item", || {
+        submit(served.at, 1).status == 200
     });
-    assert_eq!(served.items().len(), 2);
+    assert_whole(&served, 2);
 }

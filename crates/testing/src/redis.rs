@@ -1,0 +1,181 @@
+//! Starts real Redis and Valkey servers: single ones, replicas, Sentinel and clusters. All end with the test.
+
+mod cluster;
+
+use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+pub use self::cluster::Cluster;
+use crate::{Child, child, free_port, wait};
+
+/// Name under which [`Sentinel`] knows its servers.
+pub const GROUP: &str = "queues";
+
+/// A server with a folder of its own.
+pub struct Redis {
+    /// The port on 127.0.0.1.
+    pub port: u16,
+    program: &'static str,
+    options: Vec<String>,
+    folder: TempDir,
+    /// `None` after [`Redis::kill`].
+    process: Option<Child>,
+}
+
+/// A primary server, its replica, and a Sentinel that watches them.
+pub struct Sentinel {
+    /// The server that is the primary at the start.
+    pub primary: Redis,
+    /// The server that is the replica at the start.
+    pub replica: Redis,
+    /// The port of the Sentinel.
+    pub port: u16,
+    _process: Child,
+}
+
+// === impl Redis ===
+
+impl Redis {
+    /// Starts `redis-server` with these options. Without options, it stores nothing on the disk.
+    ///
+    /// # Panics
+    /// The server does not start. This holds for all functions of this module.
+    #[must_use]
+    pub fn start(options: &[&str]) -> Self {
+        Self::start_program("redis-server", options)
+    }
+
+    /// Starts `valkey-server` with these options.
+    #[must_use]
+    pub fn valkey(options: &[&str]) -> Self {
+        Self::start_program("valkey-server", options)
+    }
+
+    fn start_program(program: &'static str, options: &[&str]) -> Self {
+        let mut server = Self {
+            port: free_port(),
+            program,
+            options: options.iter().map(ToString::to_string).collect(),
+            folder: tempfile::tempdir().unwrap(),
+            process: None,
+        };
+        server.restart();
+        server
+    }
+
+    /// Starts a replica of this server, and waits until it follows.
+    #[must_use]
+    pub fn replica(&self, options: &[&str]) -> Self {
+        let primary = ["--replicaof", "127.0.0.1", &self.port.to_string()];
+        let replica = Self::start_program(self.program, &[&primary, options].concat());
+        wait::until("the replica follows", || replica.follows());
+        replica
+    }
+
+    /// Kills the server if it runs, and starts it with what it has on its disk.
+    pub fn restart(&mut self) {
+        self.kill();
+        let port = self.port.to_string();
+        let mut command = child::command(self.program, &["--port", &port, "--save", ""]);
+        // A replica gets its first copy at once, and not after 5 seconds.
+        command.args(["--repl-diskless-sync-delay", "0"]);
+        command.args(&self.options).current_dir(self.folder.path());
+        self.process = Some(Child::start(command));
+        wait::until("the server accepts connections", || {
+            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
+        });
+    }
+
+    /// Kills the server, unless it has ended.
+    pub fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            process.kill();
+        }
+    }
+
+    /// The process of the server, which must not have been killed.
+    #[must_use]
+    pub fn process(&self) -> &Child {
+        self.process.as_ref().unwrap()
+    }
+
+    /// The address as `redis://127.0.0.1:PORT`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
+    }
+
+    /// Sends a command, and returns the answer or the error as text. The text is empty if the server does not run.
+    pub fn ask(&self, command: &[&str]) -> String {
+        ask(self.port, command)
+    }
+
+    /// Whether this server is a replica that is connected to its primary.
+    #[must_use]
+    pub fn follows(&self) -> bool {
+        self.ask(&["info", "replication"])
+            .contains("master_link_status:up")
+    }
+
+    /// Whether this server runs and is a primary.
+    #[must_use]
+    pub fn is_primary(&self) -> bool {
+        self.ask(&["role"]).starts_with("master")
+    }
+}
+
+// === impl Sentinel ===
+
+impl Sentinel {
+    /// Starts all three. `password` is that of the servers and of the Sentinel.
+    #[must_use]
+    pub fn start(password: Option<&str>) -> Self {
+        let primary = Redis::start(&[]);
+        let replica = primary.replica(&[]);
+
+        let port = free_port();
+        let config = format!(
+            "port {port}\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n\
+             sentinel down-after-milliseconds {GROUP} 3000\nsentinel failover-timeout {GROUP} 5000\n",
+            primary.port
+        );
+        let file = replica.folder.path().join("sentinel.conf");
+        fs::write(&file, config).unwrap();
+        let arguments = [file.to_str().unwrap(), "--sentinel"];
+        let process = Child::start(child::command("redis-server", &arguments));
+        wait::until("Sentinel knows the replica", || {
+            ask(port, &["sentinel", "replicas", GROUP]).contains(&replica.port.to_string())
+        });
+
+        if let Some(password) = password {
+            ask(port, &["sentinel", "set", GROUP, "auth-pass", password]);
+            replica.ask(&["config", "set", "masterauth", password]);
+            for port in [primary.port, replica.port, port] {
+                let rule = format!(">{password}");
+                ask(port, &["acl", "setuser", "default", "resetpass", &rule]);
+            }
+        }
+        Self {
+            primary,
+            replica,
+            port,
+            _process: process,
+        }
+    }
+
+    /// The address as `redis+sentinel://127.0.0.1:PORT/GROUP`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("redis+sentinel://127.0.0.1:{}/{GROUP}", self.port)
+    }
+}
+
+fn ask(port: u16, command: &[&str]) -> String {
+    let mut redis_cli = Command::new("redis-cli");
+    redis_cli.args(["-p", &port.to_string()]).args(command);
+    let output = redis_cli.output().unwrap();
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}

@@ -1,0 +1,125 @@
+//! A Redis Cluster whose nodes can fail and hand over their keys.
+
+use std::process::Command;
+
+use super::Redis;
+use crate::{free_port, python, wait};
+
+/// Three primary servers with a replica each.
+const NODES: usize = 6;
+
+/// A real cluster with append-only files.
+pub struct Cluster {
+    /// All servers.
+    pub nodes: Vec<Redis>,
+}
+
+impl Cluster {
+    /// Starts the servers, and waits until each primary has a replica.
+    ///
+    /// # Panics
+    /// The cluster does not do in time what is asked. This holds for all methods.
+    #[must_use]
+    pub fn start() -> Self {
+        let nodes = (0..NODES).map(|_| start_node()).collect();
+        let cluster = Self { nodes };
+
+        let mut create = Command::new("redis-cli");
+        create.args(["--cluster", "create"]);
+        create.args(cluster.addresses());
+        create.args(["--cluster-replicas", "1", "--cluster-yes"]);
+        python::checked(&mut create).unwrap();
+        cluster.wait_until_whole();
+        cluster
+    }
+
+    /// Waits until all nodes accept commands, and each primary has a replica that follows it.
+    pub fn wait_until_whole(&self) {
+        wait::until("all nodes have the same view", || {
+            self.nodes.iter().all(|node| {
+                let info = node.ask(&["cluster", "info"]);
+                info.contains("cluster_state:ok") && info.contains("cluster_known_nodes:6")
+            })
+        });
+        wait::until("each primary has a replica that follows it", || {
+            self.nodes.iter().filter(|node| node.follows()).count() == NODES / 2
+        });
+    }
+
+    /// The addresses as `redis+cluster://127.0.0.1:PORT,…`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("redis+cluster://{}", self.addresses().join(","))
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        let address = |node: &Redis| format!("127.0.0.1:{}", node.port);
+        self.nodes.iter().map(address).collect()
+    }
+
+    /// Position of the primary that has a key. Waits while there is none.
+    #[must_use]
+    pub fn primary_of(&self, key: &str) -> usize {
+        let has_key = |node: &Redis| ["0", "1"].contains(&node.ask(&["exists", key]).as_str());
+        wait::until_some("a node has the key", || self.nodes.iter().position(has_key))
+    }
+
+    /// Position of the replica that follows a primary. Waits while there is none.
+    #[must_use]
+    pub fn replica_of(&self, primary: usize) -> usize {
+        let line = format!("master_port:{}\r", self.nodes[primary].port);
+        let follows =
+            |node: &Redis| node.ask(&["info", "replication"]).contains(&line) && node.follows();
+        wait::until_some("the primary has a replica", || {
+            self.nodes.iter().position(follows)
+        })
+    }
+
+    /// Moves all keys with the slot of this one to another primary, a few at a time.
+    pub fn move_slot(&self, key: &str) {
+        let source = &self.nodes[self.primary_of(key)];
+        let mut others = self.nodes.iter().filter(|node| node.port != source.port);
+        let target = others.find(|node| node.is_primary()).unwrap();
+        let slot = source.ask(&["cluster", "keyslot", key]);
+        let source_id = source.ask(&["cluster", "myid"]);
+        let target_id = target.ask(&["cluster", "myid"]);
+
+        target.ask(&["cluster", "setslot", &slot, "importing", &source_id]);
+        source.ask(&["cluster", "setslot", &slot, "migrating", &target_id]);
+        let target_port = target.port.to_string();
+        loop {
+            let keys = source.ask(&["cluster", "getkeysinslot", &slot, "16"]);
+            if keys.is_empty() {
+                break;
+            }
+            let mut migrate = vec![
+                "migrate",
+                "127.0.0.1",
+                &target_port,
+                "",
+                "0",
+                "5000",
+                "keys",
+            ];
+            migrate.extend(keys.lines());
+            assert_eq!(source.ask(&migrate), "OK");
+        }
+        for node in [target, source] {
+            node.ask(&["cluster", "setslot", &slot, "node", &target_id]);
+        }
+    }
+}
+
+fn start_node() -> Redis {
+    let bus_port = free_port().to_string();
+    let options = [
+        ["--cluster-enabled", "yes"],
+        ["--cluster-port", &bus_port],
+        ["--cluster-node-timeout", "3000"],
+        // A replica takes over however long it has heard nothing from its primary.
+        ["--cluster-replica-validity-factor", "0"],
+        ["--cluster-allow-replica-migration", "no"],
+        ["--appendonly", "yes"],
+    ];
+    Redis::start(options.as_flattened())
+}

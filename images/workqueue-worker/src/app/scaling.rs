@@ -1,0 +1,113 @@
+//! Runs the command `scale` until the process is stopped.
+
+use std::process::ExitCode;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::ArgMatches;
+use management::{Builder, Critical, Drain, Load, Loaded, LoggedReasons, lock};
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::read_tokens;
+use crate::IMAGE;
+use crate::client::Client;
+use crate::config::{Args, ScaleConfig};
+use crate::scale::Scaler;
+
+/// Connects the task of the scaler with the life cycle of the process.
+struct Scaling {
+    is_drained: watch::Sender<bool>,
+    /// Whether the scaler has stopped its workers after a drain.
+    has_ended: Mutex<bool>,
+    /// Why the last attempt to adjust the workers has failed.
+    error: Mutex<Option<String>>,
+}
+
+pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
+    let config = ScaleConfig::read(matches)?;
+    let tokens = read_tokens(&loaded.args)?;
+    let builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
+    // A queue or a worker on the same machine may have the ports.
+    let handle = builder.any_port_if_taken().start()?;
+    let runtime = handle.start_runtime("io", None)?;
+    let _entered = runtime.enter();
+
+    let queue = Client::new(&loaded.args.url, &tokens, runtime.clone())?;
+    let scaler = Scaler::new(&config, queue)?;
+    let scaling = Arc::new(Scaling {
+        is_drained: watch::Sender::new(false),
+        has_ended: Mutex::new(false),
+        error: Mutex::default(),
+    });
+    handle.spawn("scale", Arc::clone(&scaling).repeat(scaler, config.every));
+
+    let checked = Arc::clone(&scaling);
+    let second = Duration::from_secs(1);
+    handle.check("scale", Critical::Yes, second, second, move || {
+        std::future::ready(lock(&checked.error).clone().map_or(Ok(()), Err))
+    });
+    handle.set_ready(true);
+    Ok(handle.run(scaling).into())
+}
+
+// === impl Scaling ===
+
+impl Scaling {
+    /// Adjusts the workers again and again, except while the process is drained.
+    async fn repeat(self: Arc<Self>, mut scaler: Scaler, every: Duration) {
+        let mut logged = LoggedReasons::default();
+        let mut is_drained = self.is_drained.subscribe();
+        loop {
+            let error = scaler.adjust().await.err();
+            let error = error.map(|error| format!("{error:#}"));
+            match &error {
+                None => logged.clear(),
+                Some(error) if logged.is_new(error) => {
+                    warn!(
+                        error,
+                        "adjusting the number of workers failed; trying again"
+                    );
+                }
+                Some(_) => {}
+            }
+            *lock(&self.error) = error;
+
+            let drained = is_drained.wait_for(|is_drained| *is_drained);
+            if tokio::time::timeout(every, drained).await.is_err() {
+                continue;
+            }
+            if let Err(error) = scaler.end().await {
+                let error = format!("{error:#}");
+                warn!(
+                    error,
+                    "copies of the worker's container may be left; stop them with `docker stop`"
+                );
+            }
+            *lock(&self.has_ended) = true;
+            // The sender is in `self`, so this cannot fail.
+            let _ = is_drained.wait_for(|is_drained| !is_drained).await;
+            *lock(&self.has_ended) = false;
+        }
+    }
+}
+
+impl Drain for Scaling {
+    fn load(&self) -> Load {
+        let is_ending = *self.is_drained.borrow() && !*lock(&self.has_ended);
+        Load {
+            in_flight: is_ending.into(),
+            taken: 0,
+        }
+    }
+
+    fn stop_accepting(&self) {
+        self.is_drained.send_replace(true);
+    }
+
+    fn undrain(&self) -> Result<(), String> {
+        self.is_drained.send_replace(false);
+        Ok(())
+    }
+}

@@ -1,0 +1,397 @@
+//! The thread that owns the queue. It answers requests in groups.
+//!
+//! All requests of a group are handled in one transaction. While this transaction is being written to the disk,
+//! the requests of the next group arrive. An answer is sent when its transaction is on the disk.
+//!
+//! If there is no item for a worker, its request waits here. The worker gets the first item that another
+//! transaction makes ready.
+
+mod recovery;
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::Result;
+use management::duration::millis;
+use management::{Handle, Heartbeat, LoggedReasons, lock};
+use tracing::{error, info, warn};
+
+use self::recovery::Closed;
+use super::{AnswerSender, Broker, Latest, Message, PendingRequest, Service, Unavailable};
+use crate::api::Tokens;
+use crate::notify::Notifier;
+use crate::pipeline::Pipeline;
+use crate::queue::{Claim, Done, Outcome, Page, Queue, Reply, Report, Request, Status};
+use crate::store::Memory;
+use crate::store::queue_store::QueueStore;
+
+/// Most requests in one transaction.
+const BATCH_MAX: usize = 512;
+/// If a sleep takes this much longer than planned, the process was stopped meanwhile.
+const STOPPED_MIN: Duration = Duration::from_secs(2);
+/// Longest time that a worker may wait for an item.
+const WAIT_MAX_MS: u64 = 60_000;
+/// Why a submission is refused while the Redis server has no room.
+const MEMORY_FULL: &str = "the memory of the Redis server is full, so new items are refused; raise its `maxmemory`, \
+                           or shorten `retention` so that finished items are removed sooner";
+
+/// Asks the queue from another thread.
+type AskQueue = Box<dyn Fn(Request) -> Option<Reply> + Send>;
+
+/// A worker that waits for an item.
+struct WaitingWorker {
+    claim: Claim,
+    until: Instant,
+    answer: AnswerSender,
+}
+
+/// The state of the thread that owns the queue.
+pub(super) struct QueueThread {
+    store: QueueStore,
+    queue: Queue,
+    /// Set while this process cannot use the records, because of an error or because another process has them.
+    closed: Option<Closed>,
+    clock: QueueClock,
+    messages: Receiver<Message>,
+    /// Set when the thread must end.
+    end: Option<Sender<()>>,
+    waiting_workers: Vec<WaitingWorker>,
+    /// Items that go back to the queue, because their workers disconnected before they got the answer.
+    returned_items: Vec<Report>,
+    latest: Arc<Latest>,
+    /// Delivers notifications, in a thread of its own that starts with the first event.
+    notifier: Option<Notifier<AskQueue>>,
+    /// Wakes the thread of the notifier.
+    wake_notifier: Option<Sender<()>>,
+    /// The last event for which the notifier was woken.
+    last_event: u64,
+    /// Why the queue could not be opened again.
+    logged_errors: LoggedReasons,
+    /// Whether the last submission was refused because the Redis server had no room.
+    is_full: bool,
+    /// Tokens and runtime for requests to another process that serves the queue.
+    tokens: Tokens,
+    runtime: tokio::runtime::Handle,
+    heartbeat: Heartbeat,
+}
+
+/// Time in milliseconds since 1970 that always advances. Changes of the system clock have no effect.
+struct QueueClock {
+    start_ms: u64,
+    started: Instant,
+}
+
+// === impl QueueThread ===
+
+impl QueueThread {
+    /// Opens the queue, or finds the process that serves it.
+    pub(super) fn open(
+        mut store: QueueStore,
+        pipeline: Pipeline,
+        broker: &Broker,
+        messages: Receiver<Message>,
+        tokens: &Tokens,
+        handle: &Handle,
+    ) -> Result<Self> {
+        let since_epoch = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let now_ms = millis(since_epoch);
+        let queue = if store.is_open() {
+            store.write(|records| Queue::open(records, pipeline, now_ms))?
+        } else {
+            // The empty queue only keeps the pipeline until this process takes over.
+            Queue::open(&mut Memory::default(), pipeline, now_ms)?
+        };
+
+        let broker_of_notifier = broker.clone();
+        let ask: AskQueue = Box::new(move |request| broker_of_notifier.ask_blocking(request).ok());
+        let mut thread = Self {
+            store,
+            clock: QueueClock::starting_at(queue.now()),
+            queue,
+            closed: None,
+            messages,
+            end: None,
+            waiting_workers: Vec::new(),
+            returned_items: Vec::new(),
+            latest: Arc::clone(&broker.latest),
+            notifier: Some(Notifier::new(ask, broker.runtime.clone())),
+            wake_notifier: None,
+            last_event: 0,
+            logged_errors: LoggedReasons::default(),
+            is_full: false,
+            tokens: tokens.clone(),
+            runtime: broker.runtime.clone(),
+            heartbeat: handle.heartbeat("queue"),
+        };
+        if !thread.store.is_open() {
+            thread.open_again();
+        } else if thread.store.is_shared() {
+            info!("this process serves the queue");
+        }
+        Ok(thread)
+    }
+
+    pub(super) fn run(mut self) {
+        let mut due_ms = Some(self.clock.now_ms());
+        loop {
+            self.heartbeat.beat();
+            if self.closed.is_none()
+                && let Err(error) = self.store.renew()
+            {
+                due_ms = Some(self.recover(format!("{error:#}")));
+            }
+            let pause = self.pause_until(due_ms);
+            let sleep_started = Instant::now();
+            let first = match self.messages.recv_timeout(pause) {
+                Ok(Message::Ask(first)) => Some(first),
+                Ok(Message::End(end)) => {
+                    self.end = Some(end);
+                    None
+                }
+                Err(RecvTimeoutError::Timeout) => None,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            if sleep_started.elapsed() > pause + STOPPED_MIN {
+                // While the process was stopped, workers could not renew their leases.
+                self.queue.extend_all(self.clock.now_ms());
+            }
+
+            let batch = self.batch(first);
+            let is_due = due_ms.is_some_and(|due_ms| due_ms <= self.clock.now_ms());
+            if !batch.is_empty() || is_due || self.has_waited_enough() {
+                due_ms = self.handle(batch);
+            }
+            if self.end.is_some() {
+                return;
+            }
+        }
+    }
+
+    /// How long the thread may sleep if no request arrives.
+    fn pause_until(&self, due_ms: Option<u64>) -> Duration {
+        let Some(due_ms) = due_ms else {
+            return Heartbeat::PAUSE_MAX;
+        };
+        let left_ms = due_ms.saturating_sub(self.clock.now_ms());
+        Duration::from_millis(left_ms).min(Heartbeat::PAUSE_MAX)
+    }
+
+    /// Adds the requests that have arrived meanwhile to the first one.
+    fn batch(&mut self, first: Option<PendingRequest>) -> Vec<PendingRequest> {
+        let mut batch: Vec<PendingRequest> = first.into_iter().collect();
+        while batch.len() < BATCH_MAX
+            && let Ok(next) = self.messages.try_recv()
+        {
+            match next {
+                Message::Ask(next) => batch.push(next),
+                Message::End(end) => self.end = Some(end),
+            }
+        }
+        batch
+    }
+
+    /// Whether a worker must get an answer, although there is no item for it.
+    fn has_waited_enough(&self) -> bool {
+        let now = Instant::now();
+        self.waiting_workers
+            .iter()
+            .any(|worker| worker.until <= now)
+    }
+
+    /// Handles requests in one transaction. Returns the time of the next change that needs no request, such as
+    /// the end of a lease.
+    fn handle(&mut self, mut batch: Vec<PendingRequest>) -> Option<u64> {
+        if let Some(retry_ms) = self.refuse_while_closed(&mut batch) {
+            return Some(retry_ms);
+        }
+        let mended = match self.prepare_store(&mut batch) {
+            Ok(mended) => mended,
+            Err(error) => {
+                let answers = batch.into_iter().map(|pending| pending.answer);
+                return Some(self.fail(&error, answers.collect()));
+            }
+        };
+
+        let now_ms = self.clock.now_ms();
+        // The workers that have waited longest come first.
+        let mut workers = std::mem::take(&mut self.waiting_workers);
+        workers.retain(|worker| !worker.answer.is_closed());
+
+        let returned_items = Request::Report(std::mem::take(&mut self.returned_items));
+        let mut requests = vec![returned_items];
+        let mut answers = Vec::new();
+        for PendingRequest { request, answer } in batch {
+            if let Request::Claim(claim) = request {
+                workers.push(WaitingWorker::new(claim, answer));
+            } else {
+                requests.push(request);
+                answers.push(answer);
+            }
+        }
+
+        let claims = workers.iter().map(|worker| &worker.claim);
+        let queue = &mut self.queue;
+        let transaction = self
+            .store
+            .write(|records| queue.transact(records, requests, claims, now_ms));
+        let done = match transaction {
+            Ok(done) => done,
+            Err(error) => {
+                answers.extend(workers.into_iter().map(|worker| worker.answer));
+                return Some(self.fail(&error, answers));
+            }
+        };
+
+        let Done {
+            replies,
+            given,
+            status,
+            due,
+        } = done;
+        // The status is published first, so that a client with an answer sees the effect of its request.
+        self.publish(status);
+        // The first reply is that for the returned items.
+        for (answer, mut reply) in answers.into_iter().zip(replies.into_iter().skip(1)) {
+            if let Reply::Checked(checked) = &mut reply {
+                checked.mended = mended;
+            }
+            // The caller may have gone.
+            let _ = answer.send(Ok(reply));
+        }
+        self.give_items(workers, given);
+        if !self.returned_items.is_empty() {
+            return Some(now_ms);
+        }
+
+        let waits = self.waiting_workers.iter();
+        let waits_end_ms = waits.map(|worker| now_ms + worker.left_ms()).min();
+        due.into_iter().chain(waits_end_ms).min()
+    }
+
+    /// Does what some requests need from a Redis server before their transaction. Submissions are refused and leave
+    /// the batch if its memory is full. For `fsck`, its records are mended; returns their number.
+    fn prepare_store(&mut self, batch: &mut Vec<PendingRequest>) -> Result<u64> {
+        let adds_items = |pending: &PendingRequest| matches!(&pending.request, Request::Submit(submission) if !submission.items.is_empty());
+        if batch.iter().any(adds_items) {
+            let was_full = self.is_full;
+            self.is_full = !self.store.has_room()?;
+            if self.is_full && !was_full {
+                warn!("{MEMORY_FULL}");
+            }
+            if self.is_full {
+                let submissions = batch.extract_if(.., |pending| adds_items(pending));
+                refuse(submissions.map(|pending| pending.answer), MEMORY_FULL);
+            }
+        }
+
+        let mut requests = batch.iter().map(|pending| &pending.request);
+        if !requests.any(|request| matches!(request, Request::Check)) {
+            return Ok(0);
+        }
+        self.store.mend(&|| self.heartbeat.beat())
+    }
+
+    /// Tells the readers and the notifier what a transaction has changed.
+    fn publish(&mut self, status: Status) {
+        if self.latest.error().is_some() {
+            self.latest.service.send_replace(Service::Here);
+            info!("the queue can write its data again");
+        }
+        let mut figures = lock(&self.latest.figures);
+        figures.status = status;
+        figures.counters = self.queue.counters;
+        drop(figures);
+        self.latest.transactions.send_modify(|number| *number += 1);
+
+        let last_event = self.queue.last_event();
+        if last_event != self.last_event {
+            self.last_event = last_event;
+            self.announce_event();
+        }
+    }
+
+    /// Wakes the thread that delivers notifications. The queue never waits for that thread.
+    fn announce_event(&mut self) {
+        if let Some(notifier) = self.notifier.take() {
+            let (wake, woken) = channel();
+            let started = thread::Builder::new()
+                .name("notify".to_owned())
+                .spawn(move || notifier.run(&woken));
+            if let Err(error) = started {
+                error!(%error, "notifications are not sent until this process is restarted");
+            }
+            self.wake_notifier = Some(wake);
+        }
+        if let Some(wake) = &self.wake_notifier {
+            // If there is no such thread, the error above was logged.
+            let _ = wake.send(());
+        }
+    }
+
+    /// Sends items to the workers. A worker without an item goes on waiting.
+    fn give_items(&mut self, workers: Vec<WaitingWorker>, replies: Vec<Reply>) {
+        let now = Instant::now();
+        for (worker, reply) in workers.into_iter().zip(replies) {
+            let has_no_item = matches!(&reply, Reply::Items(page) if page.items.is_empty());
+            if has_no_item && worker.until > now {
+                self.waiting_workers.push(worker);
+                continue;
+            }
+
+            let unsent = worker.answer.send(Ok(reply));
+            if let Err(Ok(Reply::Items(Page { items, .. }))) = unsent {
+                // The worker has disconnected, so others get its items.
+                for item in &items {
+                    self.returned_items
+                        .push(Report::new(item, Outcome::Released));
+                }
+            }
+        }
+    }
+}
+
+/// Answers requests with an error.
+fn refuse(answers: impl IntoIterator<Item = AnswerSender>, reason: &str) {
+    for answer in answers {
+        // The caller may have gone.
+        let _ = answer.send(Err(Unavailable(reason.to_owned())));
+    }
+}
+
+// === impl WaitingWorker ===
+
+impl WaitingWorker {
+    fn new(claim: Claim, answer: AnswerSender) -> Self {
+        let wait = Duration::from_millis(claim.wait_ms.min(WAIT_MAX_MS));
+        Self {
+            claim,
+            until: Instant::now() + wait,
+            answer,
+        }
+    }
+
+    /// Milliseconds after which the worker gets an answer in any case.
+    fn left_ms(&self) -> u64 {
+        let left = self.until.saturating_duration_since(Instant::now());
+        millis(left) + 1
+    }
+}
+
+// === impl QueueClock ===
+
+impl QueueClock {
+    fn starting_at(start_ms: u64) -> Self {
+        Self {
+            start_ms,
+            started: Instant::now(),
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.start_ms + millis(self.started.elapsed())
+    }
+}

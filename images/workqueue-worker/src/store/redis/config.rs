@@ -1,0 +1,86 @@
+//! The settings of a queue on Redis.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use super::url::RedisUrl;
+
+/// Where the server is, and when a transaction counts as stored.
+#[derive(Clone, Debug)]
+pub struct RedisConfig {
+    /// Addresses and login.
+    pub url: RedisUrl,
+    /// File with the password. The file is read for each new connection.
+    pub password_file: Option<PathBuf>,
+    /// Beginning of all keys of the queue.
+    pub prefix: String,
+    /// When a transaction counts as stored.
+    pub durability: Durability,
+    /// Where other processes reach this one while it owns the queue.
+    pub contact: Contact,
+}
+
+/// When a transaction counts as stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// The primary server has the transaction in memory.
+    Async,
+    /// This number of replicas has the transaction as well.
+    Replicas(u32),
+    /// The primary server has the transaction on its disk.
+    AppendOnlyFile,
+}
+
+/// Where the other processes of a queue reach this one.
+#[derive(Clone, Debug)]
+pub enum Contact {
+    /// This process has no API, as in `export`.
+    Unreachable,
+    /// The API listens on this address, which may be `0.0.0.0`.
+    Listener(SocketAddr),
+    /// The user has set this URL.
+    Url(String),
+}
+
+// === impl Durability ===
+
+impl Durability {
+    /// Reads the value of `--redis-durability`.
+    ///
+    /// # Errors
+    /// The value is neither `async` nor `wait:N` nor `waitaof`.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim().to_ascii_lowercase();
+        let replicas = text
+            .strip_prefix("wait:")
+            .and_then(|number| number.trim().parse().ok())
+            .filter(|number| *number > 0);
+        if let Some(replicas) = replicas {
+            return Ok(Self::Replicas(replicas));
+        }
+        match text.as_str() {
+            "async" => Ok(Self::Async),
+            "waitaof" => Ok(Self::AppendOnlyFile),
+            _ => Err("expected async, wait:N with a number of replicas, or waitaof".to_owned()),
+        }
+    }
+}
+
+// === impl RedisConfig ===
+
+impl RedisConfig {
+    /// The URL of this process for the others. Empty if it has no API, or its address is unknown.
+    pub(super) fn contact_url(&self) -> String {
+        match &self.contact {
+            Contact::Unreachable => String::new(),
+            Contact::Url(url) => url.clone(),
+            Contact::Listener(address) if address.ip().is_unspecified() => {
+                // Processes that reach the same Redis server are usually in the same network.
+                let ip = self.url.local_ip(address.is_ipv4());
+                ip.map(|ip| format!("http://{}", SocketAddr::new(ip, address.port())))
+                    .unwrap_or_default()
+            }
+            Contact::Listener(address) => format!("http://{address}"),
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Several processes that serve one queue.
+
+use std::fs;
+use std::net::SocketAddr;
+
+use serde_json::json;
+use testing::redis::Redis;
+use testing::{Child, Signal, free_address, http, wait};
+
+use super::{COPY, assert_whole, count, expected_results, submit, write_files};
+use crate::harness::{Served, told};
+
+const SERVES: &str = "this process serves the queue";
+
+/// Starts a process at an address of its own. Later commands of `served` go there.
+fn add_process(
+    served: &mut Served,
+    role: &str,
+    state: &str,
+    flags: &[&str],
+) -> (Child, SocketAddr) {
+    served.at = free_address();
+    (served.start(role, state, flags), served.at)
+}
+
+#[test]
+fn each_process_answers_for_the_whole_queue() {
+    let redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &redis.url()];
+    let (_first, first_address) = add_process(&mut served, "serve", "first", &store);
+    let (second, second_address) = add_process(&mut served, "serve", "second", &store);
+    let probes = second.address("probe");
+    wait::until("the second process is ready", || {
+        http::get(probes, "/readyz").unwrap().status == 200
+    });
+
+    assert_eq!(submit(first_address, 0).status, 200);
+    assert_eq!(submit(second_address, 1).status, 200);
+    let paths = [
+        "/scale/copy?slots=2",
+        "/scale/unknown",
+        "/v1/items?state=ready&limit=1",
+        "/v1/items/unknown",
+        "/v1/causes",
+        "/v1/runs",
+        "/v1/pipeline",
+    ];
+    for path in paths {
+        let [first, second] =
+            [first_address, second_address].map(|at| http::get(at, path).unwrap());
+        assert_eq!(
+            (first.status, first.text()),
+            (second.status, second.text()),
+            "{path}"
+        );
+    }
+
+    // A worker of the user's own reports several items in one request.
+    let claimed = http::post(
+        second_address,
+        "/v1/claim",
+        r#"{"worker": "mine", "max": 2}"#,
+    )
+    .unwrap();
+    let items = claimed.json()["items"].as_array().unwrap().clone();
+    let reports = items
+        .iter()
+        .map(|item| json!({"id": item["id"], "epoch": item["epoch"]}));
+    let reports = json!(reports.collect::<Vec<_>>()).to_string();
+    let answer = http::post(second_address, "/v1/complete", &reports).unwrap();
+    assert_eq!(answer.json(), json!({"held": [true, true]}));
+    assert_eq!(count(first_address, "done"), Some(2));
+    assert_whole(&served, 2);
+
+    let metrics = http::get(probes, "/metrics").unwrap().text();
+    assert!(!metrics.contains("workqueue_worker_items{"), "{metrics}");
+}
+
+#[test]
+fn a_process_that_passes_requests_on_checks_their_tokens() {
+    let redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    served
+        .folder
+        .write("tokens", "submit little-token\nadmin mighty-token\n");
+    let tokens = served.folder.path("tokens");
+    let flags = [
+        "--store",
+        &redis.url(),
+        "--token-file",
+        tokens.to_str().unwrap(),
+    ];
+    let _first = add_process(&mut served, "serve", "first", &flags);
+    let (_second, address) = add_process(&mut served, "serve", "second", &flags);
+
+    for (token, status) in [("wrong", 401), ("little-token", 403), ("mighty-token", 200)] {
+        let header = ("Authorization", &*format!("Bearer {token}"));
+        let answer = http::call(address, "POST", "/v1/resume", &[header], "{}").unwrap();
+        assert_eq!(answer.status, status, "{}", answer.text());
+    }
+}
+
+#[test]
+fn another_process_goes_on_when_the_first_one_is_killed() {
+    let redis = Redis::start(&["--appendonly", "yes"]);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &redis.url(), "--jobs", "4"];
+    let (mut first, _) = add_process(&mut served, "serve", "first", &store);
+    // The worker of this process has items while the queue changes hands.
+    let (second, address) = add_process(&mut served, "run", "second", &store);
+
+    let files = write_files(&served, 40);
+    let _ = served.ask(&["submit", &files, "--run", "all"]);
+    wait::until("some files are done", || count(address, "done") > Some(5));
+    first.kill();
+
+    // The request waits until the second process has taken over.
+    assert_eq!(submit(address, 40).status, 200);
+    second.logged(SERVES);
+    wait::until("all files are done", || count(address, "done") == Some(41));
+    let expected = "done=40 dead=0 cancelled=0 left=0".to_owned();
+    assert_eq!(told(&served.ask(&["wait", "all"])), (expected, Some(0)));
+    assert_eq!(served.folder.files("results"), expected_results(41));
+    assert_whole(&served, 41);
+}
+
+#[test]
+fn a_process_that_was_paused_changes_nothing_and_joins_the_new_owner() {
+    let redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &redis.url()];
+    let (first, first_address) = add_process(&mut served, "serve", "first", &store);
+    let (second, second_address) = add_process(&mut served, "serve", "second", &store);
+    first.freeze();
+    second.logged(SERVES);
+    assert_eq!(submit(second_address, 0).status, 200);
+
+    first.signal(Signal::SIGCONT);
+    // If the first process still took itself for the owner, it would confirm the item as new.
+    let answer = wait::until_some("the first process answers again", || {
+        let answer = submit(first_address, 0);
+        (answer.status == 200).then(|| answer.json())
+    });
+    assert_eq!((&answer["new"], &answer["known"]), (&json!(0), &json!(1)));
+    assert_whole(&served, 1);
+}
+
+#[test]
+fn a_process_that_starts_again_does_not_wait_for_its_own_lease() {
+    let redis = Redis::start(&[]);
+    let served = Served::new(COPY);
+    let store = ["--store", &redis.url()];
+    let mut first = served.start("serve", "queue", &store);
+    assert_eq!(submit(served.at, 0).status, 200);
+    first.kill();
+    // The lease is made endless, so that the test depends on no clock.
+    redis.ask(&["hset", super::QUEUE_KEY, "until_ms", "99999999999999"]);
+
+    let _again = served.start("serve", "queue", &store);
+    assert_whole(&served, 1);
+}
+
+#[test]
+fn a_process_takes_over_with_the_pipeline_that_it_has_reloaded() {
+    let redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &redis.url()];
+    let (mut first, _) = add_process(&mut served, "serve", "first", &store);
+    let (second, _) = add_process(&mut served, "serve", "second", &store);
+
+    let pipeline = "stages: {renamed: {run: [cat]}}";
+    fs::write(served.folder.path("pipeline.yaml"), pipeline).unwrap();
+    let admin = second.address("admin");
+    let answer = http::call(admin, "POST", "/mgmt/v1/reload", &[("X-Mgmt", "1")], "").unwrap();
+    assert_eq!(answer.status, 200, "{}", answer.text());
+
+    first.signal(Signal::SIGTERM);
+    assert!(first.end().success());
+    second.logged(SERVES);
+    assert_eq!(served.get("status")["stages"][0]["name"], "renamed");
+}
