@@ -49,6 +49,8 @@ pub(crate) fn read(
     all.counters("log_sidecar_lost_bytes_total", &["cause"], help, lost);
     let help = "Uploads that found an object of the same name from another process; two sidecars save to the same place in the store";
     all.counter("log_sidecar_conflicts_total", help, snapshot.conflicts);
+    let help = "Files that were saved once more, because they were overwritten with the same lines, or may differ from what is in the store";
+    all.counter("log_sidecar_saved_again_total", help, snapshot.saved_again);
     let help = "0 while uploads to the store fail, otherwise 1, also before the first upload";
     all.gauge("log_sidecar_store_up", help, snapshot.store_error.is_none());
     let help = "Secrets that `redact` replaced before upload";

@@ -211,6 +211,7 @@ fn every_line_is_saved_once() {
             .without_time();
         log.with_ansi(false).init();
     }
+    let mut red_seeds = Vec::new();
     for seed in seeds {
         let last_life = match seed.is_multiple_of(4) {
             true => LONG_LIFE,
@@ -219,8 +220,12 @@ fn every_line_is_saved_once() {
         let result = catch_unwind(AssertUnwindSafe(|| {
             play(seed, last_life, None, prints_events)
         }));
-        assert!(result.is_ok(), "replay with TEST_SEED={seed}");
+        if result.is_err() {
+            println!("replay with TEST_SEED={seed}");
+            red_seeds.push(seed);
+        }
     }
+    assert!(red_seeds.is_empty(), "red seeds: {red_seeds:?}");
 }
 
 #[test]

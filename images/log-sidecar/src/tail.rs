@@ -129,6 +129,8 @@ pub struct Tail<D: Disk> {
     unread: BTreeMap<PathBuf, String>,
     lost: BTreeMap<Cause, u64>,
     conflicts: u64,
+    /// See [`Tail::saved_again`].
+    saved_again: u64,
     /// Why saved logs could not be deleted since the last one that was.
     removal_failures: LoggedReasons,
     /// Bytes in memory of all logs together.
@@ -162,6 +164,7 @@ impl<D: Disk> Tail<D> {
             unread: BTreeMap::new(),
             lost: memory.lost,
             conflicts: 0,
+            saved_again: 0,
             removal_failures: LoggedReasons::default(),
             memory_bytes: 0,
             draining: None,
@@ -269,6 +272,12 @@ impl<D: Disk> Tail<D> {
     #[must_use]
     pub fn conflicts(&self) -> u64 {
         self.conflicts
+    }
+
+    /// Number of files that are saved once more, although they may have the content that is in the store.
+    #[must_use]
+    pub fn saved_again(&self) -> u64 {
+        self.saved_again
     }
 
     /// Looks at files that may have changed: each time at those that did of late, and less often at
@@ -458,7 +467,14 @@ impl<D: Disk> Tail<D> {
             folder: Arc::clone(&generation.place),
         };
         let path = generation.path.display();
-        tracing::debug!(%path, "the file has other content than before; it is saved as a new log");
+        let has_same_lines = matches!(followed.trust, Trust::WrittenAgain { .. })
+            && stat.is_as_written(&followed.stat);
+        if has_same_lines {
+            self.saved_again += 1;
+            tracing::info!(%path, "the file was written again with the same lines; it is saved as a new log");
+        } else {
+            tracing::debug!(%path, "the file has other content than before; it is saved as a new log");
+        }
         log.apply(Event::Replaced, now.ms, scans);
         self.disown(slot);
         self.rescan = true;

@@ -70,6 +70,8 @@ pub(crate) struct Snapshot {
     /// Lost bytes by cause.
     pub(crate) lost: Vec<(&'static str, u64)>,
     pub(crate) conflicts: u64,
+    /// Number of files that are saved once more.
+    pub(crate) saved_again: u64,
     /// Why uploads fail.
     pub(crate) store_error: Option<String>,
     /// Whether files have been searched for. Before that, the numbers say nothing.
@@ -148,6 +150,7 @@ impl Tailer {
         snapshot.unread.clone_from(tail.unread());
         snapshot.lost = lost.into();
         snapshot.conflicts = tail.conflicts();
+        snapshot.saved_again = tail.saved_again();
         snapshot.has_searched = true;
     }
 

@@ -18,7 +18,9 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
 
     let mut written = BTreeSet::new();
     let mut may_be_lost = BTreeSet::new();
+    let mut may_be_twice = BTreeSet::new();
     for world in worlds {
+        may_be_twice.extend(world.may_be_twice());
         written.extend(world.written());
         may_be_lost.extend(world.may_be_lost());
     }
@@ -41,7 +43,7 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
 
     let double: Vec<&String> = saved
         .iter()
-        .filter(|(_, count)| **count > 1)
+        .filter(|(line, count)| **count > 1 && !may_be_twice.contains(*line))
         .map(|(line, _)| line)
         .collect();
     let places = double.first().map(|line| places_of(&logs, line));

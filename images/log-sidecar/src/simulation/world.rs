@@ -63,6 +63,8 @@ struct State {
     written: BTreeSet<String>,
     /// Lines that may be missing in the store, such as those written between a copy and the emptying of its file.
     may_be_lost: BTreeSet<String>,
+    /// Lines that may be in the store twice, because nothing tells their file from one that was written anew.
+    may_be_twice: BTreeSet<String>,
     line_count: u64,
 
     /// The patterns of log-sidecar match rotated names too.
@@ -150,6 +152,7 @@ impl World {
             emptied_ms: 0,
             written: BTreeSet::new(),
             may_be_lost: BTreeSet::new(),
+            may_be_twice: BTreeSet::new(),
             line_count: 0,
             matches_rotated,
             has_report: !seed.is_multiple_of(3),
@@ -248,6 +251,11 @@ impl World {
         self.state().may_be_lost.clone()
     }
 
+    /// Lines that may be in the store twice.
+    pub(super) fn may_be_twice(&self) -> BTreeSet<String> {
+        self.state().may_be_twice.clone()
+    }
+
     /// Prepares the next life of the process after a crash. Applications write on meanwhile.
     pub(super) fn restart(&self) {
         let mut state = self.state();
@@ -336,6 +344,13 @@ impl State {
                 println!("file {number} loses {} lines", lost.lines().count());
             }
             self.may_be_lost.extend(lost.lines().map(str::to_owned));
+
+            // The file has the time of a write whose lines are gone. So it looks like a report that a job has
+            // written again with the same lines.
+            if !lost.is_empty() && file.text.len() <= file.synced {
+                let text = String::from_utf8_lossy(&file.text);
+                self.may_be_twice.extend(text.lines().map(str::to_owned));
+            }
         }
     }
 

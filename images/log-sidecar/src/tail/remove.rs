@@ -98,6 +98,7 @@ impl<D: Disk> Tail<D> {
         };
         let path = log.generation.path.display();
         tracing::info!(%path, "saving a file again: it may have other content than what was saved");
+        self.saved_again += 1;
         self.replace(slot, stat, now);
     }
 }

@@ -3,11 +3,12 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use testing::wait;
+use testing::{http, wait};
 
 use crate::harness::{Rig, assert_same, lines};
 
@@ -416,6 +417,27 @@ fn a_file_that_is_written_anew_loses_nothing() {
             "night {night}"
         );
     }
+}
+
+#[test]
+fn a_file_that_is_overwritten_with_the_same_lines_is_saved_again_and_counted() {
+    let rig = Rig::new("cut: {age: 100ms}");
+    let log = rig.logs().join("report.log");
+    let text = report("no orders");
+    fs::write(&log, &text).unwrap();
+    let child = rig.start();
+    rig.until_saved(text.len() as u64);
+
+    // The file is not emptied first, so that log-sidecar never sees other content.
+    let file = File::options().write(true).open(&log).unwrap();
+    file.write_all_at(text.as_bytes(), 0).unwrap();
+    let probes = child.address("probe");
+    wait::until("the file is counted", || {
+        let metrics = http::get(probes, "/metrics").unwrap().text();
+        metrics.contains("log_sidecar_saved_again_total 1\n")
+    });
+    assert_eq!(rig.stop(child), 0);
+    assert_eq!(times_saved(&rig, "no orders"), 2);
 }
 
 #[test]
