@@ -1,5 +1,5 @@
 //! Compares `workqueue-worker` with beanstalkd, which keeps a queue on disk, with GNU parallel,
-//! which runs a command for each file, and with Celery and RQ, whose workers are processes that
+//! which runs a command for each file, and with Celery, RQ and BullMQ, whose workers are processes that
 //! keep running.
 //!
 //! In reading order: `server` starts the queue and has a client for it. The groups of measurements
@@ -18,7 +18,7 @@ use crate::Image;
 
 pub(crate) const IMAGE: Image = Image {
     name: "workqueue-worker",
-    peers: "beanstalkd, GNU parallel, Celery and RQ",
+    peers: "beanstalkd, GNU parallel, Celery, RQ and BullMQ",
     peer: "beanstalkd",
     programs: &[
         ("beanstalkd", "-v"),

@@ -8,6 +8,7 @@ mod metrics;
 mod scatter_gather;
 mod sharded_cache;
 mod workqueue;
+mod workqueue_redis;
 
 use anyhow::{Result, bail, ensure};
 use e2e::compose::{self, Compose};
@@ -24,7 +25,7 @@ struct Demo {
 }
 
 /// All demos, in the order in which they run.
-const DEMOS: [Demo; 6] = [
+const DEMOS: [Demo; 7] = [
     Demo {
         recipe: "sharded-cache",
         image: "ambassador-proxy",
@@ -51,6 +52,11 @@ const DEMOS: [Demo; 6] = [
         run: workqueue::run,
     },
     Demo {
+        recipe: "workqueue-redis",
+        image: "workqueue-worker",
+        run: workqueue_redis::run,
+    },
+    Demo {
         recipe: "scatter-gather",
         image: "scatter-gather",
         run: scatter_gather::run,
@@ -72,7 +78,8 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<()> {
     let demos = chosen(args.recipe.as_deref())?;
     // The images are built together, because they share most of their dependencies.
-    let images: Vec<String> = demos.iter().map(|demo| demo.image.to_owned()).collect();
+    let mut images: Vec<String> = demos.iter().map(|demo| demo.image.to_owned()).collect();
+    images.dedup();
     prepare(&images, &args.profile)?;
     for demo in demos {
         (demo.run)(args)?;

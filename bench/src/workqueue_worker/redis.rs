@@ -23,22 +23,27 @@ const CLAIMS: usize = 300;
 /// The only stage of the full queue.
 const STAGE: &str = "a: {run: [\"true\"]}";
 
-/// Starts a Redis server that writes its append-only file to the disk once a second. Returns the flag with which
-/// workqueue-worker uses it.
-fn start_redis(bench: &Bench) -> Result<(Child, String)> {
+/// Starts a Redis server that writes its append-only file to the disk once a second. Returns the server and its
+/// port.
+pub(super) fn start_redis(bench: &Bench) -> Result<(Child, u16)> {
     let folder = tempfile::tempdir_in(bench.folder())?.keep();
     let port = free_port();
     let arguments = format!("--port {port} --bind 127.0.0.1 --appendonly yes --save ");
     let program = find("redis-server")?;
     let mut redis = child::start(&program, arguments.trim(), &bench.layout.all, &folder);
     child::await_listening(&mut redis, port)?;
-    Ok((redis, format!("--store redis://127.0.0.1:{port}")))
+    Ok((redis, port))
+}
+
+/// The flag with which workqueue-worker uses the Redis server at this port.
+pub(super) fn store_flag(port: u16) -> String {
+    format!("--store redis://127.0.0.1:{port}")
 }
 
 /// Measures persistent commands, and a queue with a million items.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
-    let (redis, store) = start_redis(bench)?;
-    let server = Server::start(bench, "run", &format!("-j 32 {store}"), CAT)?;
+    let (redis, port) = start_redis(bench)?;
+    let server = Server::start(bench, "run", &format!("-j 32 {}", store_flag(port)), CAT)?;
     let cpu_before = usage::cpu(redis.pid())?;
     let count = bench.scaled(ITEMS);
     let rate = items_per_second(&server, count)?;
@@ -46,8 +51,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let cpu_us = cpu.as_secs_f64() * 1e6 / count as f64;
     drop(server);
 
-    let (redis, store) = start_redis(bench)?;
-    let server = Server::start(bench, "serve", &store, STAGE)?;
+    let (redis, port) = start_redis(bench)?;
+    let server = Server::start(bench, "serve", &store_flag(port), STAGE)?;
     let mut queue = server.client()?;
     let memory_before = usage::anonymous(redis.pid())?;
     let count = bench.scaled(MANY);

@@ -6,15 +6,16 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use testing::{free_port, python};
+use testing::python;
 
+use super::redis::{start_redis, store_flag};
 use super::server::Server;
 use crate::report::{Report, Section, thousands};
 use crate::{Bench, child, until};
 
 /// Number of items for workqueue-worker.
 const ITEMS: usize = 40_000;
-/// Number of items for Celery and RQ, which are slower.
+/// Number of items for the other queues, which are slower.
 const PEER_ITEMS: usize = 2_000;
 /// Number of items that are submitted in one request.
 const CHUNK: usize = 1000;
@@ -57,28 +58,53 @@ if __name__ == '__main__':
     print(count / (time.time() - start))
 ";
 
-/// Measures workqueue-worker with 32 processes, Celery with one process for each of two cores, and
-/// RQ with its worker that does not fork.
+/// The task for BullMQ, and a client that measures items per second.
+const BULLMQ: &str = "
+import asyncio, sys, time
+from bullmq import Queue, Worker
+async def measure(port: str, count: int) -> float:
+    connection = f'redis://127.0.0.1:{port}/2'
+    async def nothing(job: object, token: str) -> None: return None
+    queue = Queue('bench', {'connection': connection})
+    worker = Worker('bench', nothing, {'connection': connection, 'concurrency': 32})
+    start = time.time()
+    await queue.addBulk([{'name': 'nothing', 'data': {'text': 'some payload'}} for _ in range(count)])
+    while await queue.getCompletedCount() < count: await asyncio.sleep(0.01)
+    seconds = time.time() - start
+    await worker.close()
+    await queue.close()
+    return count / seconds
+print(asyncio.run(measure(sys.argv[1], int(sys.argv[2]))))
+";
+
+/// Measures workqueue-worker with 32 processes, Celery with one process for each of two cores, RQ
+/// with its worker that does not fork, and BullMQ with 32 tasks in one process.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let celery_programs = python::programs("celery[redis]==5.5.3").context("install Celery")?;
     // `python3` may be a script that selects a version, and takes longer to start than Python itself.
     let interpreter = celery_programs.join("python").display().to_string();
 
-    let cat = measure_worker(bench, CAT)?;
-    let python = measure_worker(bench, &PYTHON_STAGE.replace("PYTHON", &interpreter))?;
+    let python_stage = PYTHON_STAGE.replace("PYTHON", &interpreter);
+    let cat = measure_worker(bench, "", CAT)?;
+    let python = measure_worker(bench, "", &python_stage)?;
+    let (_redis, port) = start_redis(bench)?;
+    let on_redis = measure_worker(bench, &store_flag(port), &python_stage)?;
     println!("workqueue-worker: {cat:.0} items/s with cat, {python:.0} with Python");
-    let [celery, rq] = measure_peers(bench, &celery_programs)?;
-    println!("Celery: {celery:.0} items/s, RQ: {rq:.0}");
+    let [celery, rq, bullmq] = measure_peers(bench, &celery_programs, port)?;
+    println!("Celery: {celery:.0} items/s, RQ: {rq:.0}, BullMQ: {bullmq:.0}");
     let mut section = Section::new("Persistent commands", &["", "items/s"]);
     section.note(
         "Each process handles many items with a small payload and does nothing with them. An item \
-         counts once it is submitted and done.",
+         counts once it is submitted and done. All queues on Redis use the same server, which writes \
+         its append-only file to the disk once a second.",
     );
     let rates = [
         ("workqueue-worker, `cat`", cat),
         ("workqueue-worker, Python", python),
+        ("workqueue-worker on Redis, Python", on_redis),
         ("Celery", celery),
         ("RQ", rq),
+        ("BullMQ for Python", bullmq),
     ];
 
     for (what, rate) in rates {
@@ -92,13 +118,18 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         python / celery,
         "×",
     );
+    for (peer, rate) in [("Celery", celery), ("RQ", rq)] {
+        let figure =
+            format!("Queue on Redis: items of a persistent command in Python, ratio to {peer}");
+        report.at_least(&figure, 10.0, on_redis / rate, "×");
+    }
 
     Ok(())
 }
 
 /// Returns the items per second of workqueue-worker.
-fn measure_worker(bench: &Bench, stages: &str) -> Result<f64> {
-    let server = Server::start(bench, "run", "-j 32", stages)?;
+fn measure_worker(bench: &Bench, flags: &str, stages: &str) -> Result<f64> {
+    let server = Server::start(bench, "run", &format!("-j 32 {flags}"), stages)?;
     items_per_second(&server, bench.scaled(ITEMS))
 }
 
@@ -118,18 +149,15 @@ pub(super) fn items_per_second(server: &Server<'_>, count: usize) -> Result<f64>
     Ok(count as f64 / start.elapsed().as_secs_f64())
 }
 
-/// Returns the items per second of Celery and of RQ.
-fn measure_peers(bench: &Bench, celery: &Path) -> Result<[f64; 2]> {
+/// Returns the items per second of Celery, RQ and BullMQ, with the Redis server at this port.
+fn measure_peers(bench: &Bench, celery: &Path, port: u16) -> Result<[f64; 3]> {
     let folder = tempfile::tempdir_in(bench.folder())?;
-    let port = free_port();
-    let redis = crate::machine::find("redis-server")?;
-    let arguments = format!("--port {port} --bind 127.0.0.1 --appendonly yes --save ");
-    let mut redis = child::start(&redis, arguments.trim(), &bench.layout.all, folder.path());
-    child::await_listening(&mut redis, port)?;
     fs::write(folder.path().join("port"), port.to_string())?;
     fs::write(folder.path().join("celery_task.py"), CELERY)?;
     fs::write(folder.path().join("rq_task.py"), RQ)?;
+    fs::write(folder.path().join("bullmq_task.py"), BULLMQ)?;
     let rq = python::programs("rq==2.6.0").context("install RQ")?;
+    let bullmq = python::programs("bullmq==3.4.4").context("install BullMQ")?;
     let worker = "-A celery_task worker --concurrency 2 --loglevel ERROR";
     let program = celery.join("celery");
     let _worker = child::start(&program, worker, &bench.layout.all, folder.path());
@@ -138,6 +166,7 @@ fn measure_peers(bench: &Bench, celery: &Path) -> Result<[f64; 2]> {
     Ok([
         run_client(celery, folder.path(), "celery_task.py", port, count)?,
         run_client(&rq, folder.path(), "rq_task.py", port, count)?,
+        run_client(&bullmq, folder.path(), "bullmq_task.py", port, count)?,
     ])
 }
 

@@ -17,6 +17,7 @@ pub mod scatter_gather;
 pub mod sharded_cache;
 pub mod wait;
 pub mod workqueue;
+pub mod workqueue_redis;
 
 use std::path::{Path, PathBuf};
 

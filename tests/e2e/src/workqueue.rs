@@ -12,7 +12,7 @@ use crate::wait;
 /// Longest wait until the queue reports a change.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 /// Folder in the containers with the submitted texts.
-const TEXTS: &str = "/data/texts";
+pub(crate) const TEXTS: &str = "/data/texts";
 
 /// The running recipe.
 pub struct WorkQueue {

@@ -1,6 +1,35 @@
 //! The recipe `workqueue-redis`: a queue goes on although one of its processes and a Redis server are killed.
 
+use anyhow::Result;
+use e2e::workqueue_redis::{WORKER, WorkQueueOnRedis};
+
 #[test]
 fn the_commands_of_its_guide_do_what_they_promise() {
     crate::guide::follow("workqueue-redis");
+}
+
+#[test]
+fn every_word_is_counted_once_while_servers_fail_and_workers_come_and_go() {
+    let recipe = WorkQueueOnRedis::start().unwrap_or_else(|error| panic!("{error:#}"));
+    break_and_check(&recipe)
+        .unwrap_or_else(|error| panic!("{error:#}\n{}", recipe.queue.compose.logs()));
+}
+
+fn break_and_check(recipe: &WorkQueueOnRedis) -> Result<()> {
+    let queue = &recipe.queue;
+    // With a single worker, the items wait long enough for `scale` to start copies.
+    queue.compose.control("stop", "worker-1")?;
+    assert_eq!(recipe.submit()?, "run=all new=40 known=0");
+    let scaler = recipe.start_scaler()?;
+    scaler.wait_for_copies(2)?;
+
+    recipe.kill_primary()?;
+    let owner = recipe.owner()?;
+    queue.compose.control("kill", &owner)?;
+    let result = recipe.wait()?;
+    assert!(result.ends_with("dead=0 cancelled=0 left=0"), "{result}");
+    assert_ne!(recipe.owner()?, owner);
+
+    scaler.wait_for_copies(0)?;
+    queue.compare(WORKER)
 }
