@@ -31,6 +31,8 @@ pub struct Gather {
     enough_until_us: Option<u64>,
     /// Whether the other shards still wait for the answer of the first one, which is called alone as a test.
     canary: bool,
+    /// See [`Gather::set_lacks_content`].
+    lacks_content: bool,
 }
 
 /// The state of one shard.
@@ -121,8 +123,15 @@ impl Gather {
             deadline_us,
             enough_until_us: None,
             canary: canary && shards.len() > 1,
+            lacks_content: false,
             shards,
         }
+    }
+
+    /// Says whether the request still needs an answer with a body. As long as it does, the remaining shards are
+    /// waited for until the deadline, even if the empty answers are enough for the policy.
+    pub fn set_lacks_content(&mut self, lacks_content: bool) {
+        self.lacks_content = lacks_content;
     }
 
     /// All shards of the request.
@@ -382,6 +391,9 @@ impl Gather {
     ) -> Option<bool> {
         let is_enough = match self.verdict() {
             Verdict::Wait => return None,
+            Verdict::Enough | Verdict::Done if self.lacks_content && self.has_pending_calls() => {
+                return None;
+            }
             Verdict::Enough if self.waits_for_more(now_us) => return None,
             Verdict::Enough | Verdict::Done => true,
             // If all shards refuse the request with the same status, the client gets that status instead of an error

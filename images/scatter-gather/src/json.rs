@@ -93,6 +93,23 @@ pub(crate) fn is_null(value: &RawValue) -> bool {
     value.get() == "null"
 }
 
+/// Says in a few words which value was found at a place, for error messages.
+pub(crate) fn describe(value: Option<&RawValue>) -> String {
+    const SHOWN_BYTES_MAX: usize = 40;
+    let Some(text) = value.map(RawValue::get) else {
+        return "nothing".to_owned();
+    };
+    let is_long = text.len() > SHOWN_BYTES_MAX;
+    match text.as_bytes().first() {
+        Some(b'{') => "an object".to_owned(),
+        Some(b'[') => "a list".to_owned(),
+        Some(b'"') if is_long => "a text".to_owned(),
+        Some(b'"') => format!("the text {text}"),
+        _ if is_long => "a number".to_owned(),
+        _ => text.to_owned(),
+    }
+}
+
 /// Whether a value says yes or has content: anything but `false`, `null`, 0, and an empty text, list or object.
 pub(crate) fn is_something(value: &RawValue) -> bool {
     match value.get() {

@@ -14,6 +14,7 @@ use crate::coding::{Unreadable, codings, decoded};
 use crate::fields::is_true;
 use crate::gather::Answer;
 use crate::json::without_mark;
+use crate::media::{essence, is_json_lines};
 use crate::record::check_json;
 use crate::room::Held;
 
@@ -186,6 +187,8 @@ pub(crate) async fn ask(
         reply.body = without_mark(&reply.body);
         match check_json(&reply.body) {
             Ok(()) => reply.json = true,
+            // `application/stream+json` may have several values, and is then a text for the mergers.
+            Err(_) if is_json_lines(&reply.kind) => {}
             Err(error) => {
                 reply.answer = Answer::Failed;
                 reply.error = Some(format!("the leaf's answer cannot be used: {error}"));
@@ -197,7 +200,7 @@ pub(crate) async fn ask(
     // Of JSON only a number can be cut and still be whole.
     let last = reply.body.trim_ascii_end().last();
     let shows_its_end = is_json && !last.is_some_and(u8::is_ascii_digit);
-    if may_be_cut && !shows_its_end {
+    if may_be_cut && (!shows_its_end || is_json_lines(&reply.kind)) {
         reply.answer = Answer::Ok { partial: true };
         let error = "the leaf's answer has no length, so its end may be missing";
         reply.error = Some(error.to_owned());
@@ -219,8 +222,7 @@ fn is_uncached(headers: &HeaderMap) -> bool {
 
 /// Whether an answer is JSON by its media type. Some small servers send none, and then the text tells.
 fn is_json(kind: &str, body: &Bytes) -> bool {
-    let media = kind.split(';').next().unwrap_or_default();
-    let media = media.trim().to_ascii_lowercase();
+    let media = essence(kind);
     if media.is_empty() {
         return without_mark(body).trim_ascii().starts_with(b"{")
             || without_mark(body).trim_ascii().starts_with(b"[");

@@ -9,7 +9,7 @@
 //! - [`policy`], [`balance`], [`hedge`] and [`gather`] decide which leaves are called, and when there are enough answers.
 //!   These modules do no I/O and get the time as an argument, so tests can replay every situation.
 //! - `leaves`, `connection`, `client`, `coding` and `leaf` look up the leaves and call them.
-//! - `json`, `decimal`, `record` and `merge` make one answer of many.
+//! - `json`, `decimal`, `media`, `record` and `merge` make one answer of many.
 //! - `room` limits the load, and `root` handles a request from its arrival to its answer.
 //! - [`app`] starts the process.
 
@@ -32,6 +32,7 @@ mod service;
 
 mod decimal;
 mod json;
+mod media;
 mod merge;
 mod query;
 mod record;

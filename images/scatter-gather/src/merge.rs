@@ -1,6 +1,8 @@
 //! One answer of many: by mergers that are built in ([`builtin`]), or by the user's container ([`remote`]).
 
 pub(crate) mod builtin;
+mod concat;
+mod instant;
 #[cfg(test)]
 mod model;
 mod nested;

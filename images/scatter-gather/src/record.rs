@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use crate::media;
 use crate::policy::{Coverage, Status};
 
 /// JSON may be nested this deep. Many JSON parsers refuse deeper documents.
@@ -114,8 +115,7 @@ impl Record {
         if self.json {
             return Self::JSON_KIND.to_owned();
         }
-        let kind = self.kind.split(';').next().unwrap_or_default();
-        kind.trim().to_ascii_lowercase()
+        media::essence(&self.kind)
     }
 
     /// Writes the record as a JSON object, with the body of the answer or without it.

@@ -6,7 +6,7 @@ use management::settings::Field;
 use super::route::{Format, MergeConfig};
 use super::url::Target;
 use crate::json::Pointer;
-use crate::merge::builtin::{Builtin, Order};
+use crate::merge::builtin::{Builtin, EqualLists, Order};
 use crate::merge::page::Page;
 
 /// Describes the values of `merge`, for error messages.
@@ -28,7 +28,7 @@ pub(super) fn merge(field: &Field<'_>) -> Result<MergeConfig, ConfigError> {
     if field.written().is_some() {
         return field.value(MERGE, |text| match text {
             "concat" => Some(MergeConfig::Builtin(Builtin::Concat)),
-            "object" => Some(MergeConfig::Builtin(Builtin::Object)),
+            "object" => Some(MergeConfig::Builtin(Builtin::Object(EqualLists::Once))),
             "first" => Some(MergeConfig::Builtin(Builtin::First)),
             "raw" => Some(MergeConfig::Raw),
             _ => None,

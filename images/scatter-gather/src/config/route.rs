@@ -12,7 +12,7 @@ use super::micros;
 use super::url::{Target, canonical};
 use crate::hedge::HedgeConfig;
 use crate::json::Pointer;
-use crate::merge::builtin::Builtin;
+use crate::merge::builtin::{Builtin, EqualLists};
 use crate::policy::{Needs, Policy};
 use crate::root::cors::site;
 
@@ -110,7 +110,12 @@ impl Route {
         let written_shards = field.read("shards", |field| field.number(1..=SHARDS_MAX))?;
         let shards = written_shards.unwrap_or(1);
         let split = field.read("split", pointer)?;
-        let merge = field.required("merge", MERGE, merge)?;
+        let mut merge = field.required("merge", MERGE, merge)?;
+        if split.is_some()
+            && let MergeConfig::Builtin(Builtin::Object(equal_lists)) = &mut merge
+        {
+            *equal_lists = EqualLists::Joined;
+        }
         let leaf = field.required("leaf", LEAF, |field| {
             Leaf::read(field, written_shards, warnings)
         })?;

@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use axum::body::Bytes;
 use serde_json::value::RawValue;
 
+use super::concat;
 use super::nested::nest;
 use super::page::Page;
 use super::ranking::sorted;
 use crate::decimal::{Decimal, average, sum};
-use crate::json::{Pointer, canonical, is_null, joined, list, object, without_mark};
+use crate::json::{Pointer, canonical, describe, is_null, joined, list, object};
 use crate::policy::Status;
 use crate::record::Record;
 
@@ -24,7 +25,7 @@ pub(crate) enum Builtin {
     /// The lists of all shards as one list, or their texts one after the other.
     Concat,
     /// The objects of all shards as one object.
-    Object,
+    Object(EqualLists),
     /// The entries with the highest or lowest values.
     TopK {
         at: Pointer,
@@ -59,7 +60,7 @@ pub(crate) enum Builtin {
     Union(Pointer),
     /// The value that most shards have.
     Vote(Pointer),
-    /// The answer that came first.
+    /// The first answer that has a body.
     First,
     /// The results of several mergers in one object.
     Several(Vec<Builtin>),
@@ -69,6 +70,15 @@ pub(crate) enum Builtin {
 pub(crate) enum Order {
     Falling,
     Rising,
+}
+
+/// What the merger `object` does if several shards have the same list at the same place.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum EqualLists {
+    /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.
+    Once,
+    /// The lists are joined, because each shard has answered for its own part of the request (`split`).
+    Joined,
 }
 
 /// An answer with its media type.
@@ -111,7 +121,7 @@ impl Builtin {
     fn check_document(&self, document: &RawValue) -> Result<(), String> {
         match self {
             Self::First | Self::Concat => Ok(()),
-            Self::Object => match object(document) {
+            Self::Object(_) => match object(document) {
                 Some(_) => Ok(()),
                 None if is_null(document) => Ok(()),
                 None => Err("the leaf's answer is not a JSON object".to_owned()),
@@ -119,19 +129,13 @@ impl Builtin {
             Self::TopK { at, .. } | Self::Count(at) | Self::Union(at) => {
                 entries_at(document, at).map(drop)
             }
-            Self::Min(at) | Self::Max(at) => match at.of(document).and_then(Decimal::of) {
-                Some(_) => Ok(()),
-                None => Err(format!("the leaf's answer has no number at {at}")),
-            },
-            Self::Sum(at) => check_addend("the leaf's answer", document, at),
-            Self::Average { sum, count } => {
-                check_addend("the leaf's answer", document, sum)?;
-                check_addend("the leaf's answer", document, count)
-            }
+            Self::Min(at) | Self::Max(at) => number_at("the leaf's answer", document, at).map(drop),
+            Self::Sum(at) => addend_at("the leaf's answer", document, at).map(drop),
+            Self::Average { sum, count } => check_average(document, sum, count),
             Self::Group { at, sums, .. } => {
                 for entry in entries_at(document, at)? {
                     for sum in sums {
-                        check_addend("an entry of the leaf's answer", entry, sum)?;
+                        addend_at("an entry of the leaf's answer", entry, sum)?;
                     }
                 }
                 Ok(())
@@ -153,34 +157,7 @@ impl Builtin {
         if *self != Self::Concat {
             return Vec::new();
         }
-        let is_answer = |record: &&Record| record.status == Status::Ok && !record.body.is_empty();
-        let mut kinds: Vec<(String, usize)> = Vec::new();
-        for record in records.iter().filter(is_answer) {
-            let kind = record.content_kind();
-            match kinds.iter_mut().find(|(known, _)| *known == kind) {
-                Some((_, count)) => *count += 1,
-                None => kinds.push((kind, 1)),
-            }
-        }
-        // If two kinds are equally frequent, lists are taken.
-        let usual = kinds
-            .iter()
-            .max_by_key(|(kind, count)| (*count, kind == Record::JSON_KIND));
-        let Some((usual, _)) = usual else {
-            return Vec::new();
-        };
-
-        let mut misfits = Vec::new();
-        for (place, record) in records.iter().enumerate() {
-            let kind = record.content_kind();
-            if is_answer(&record) && kind != *usual {
-                let error = format!(
-                    "the leaf's answer has the type {kind}, and the answers of other shards have {usual}"
-                );
-                misfits.push((place, error));
-            }
-        }
-        misfits
+        concat::misfits(records)
     }
 
     /// Makes one answer of several, which were all checked.
@@ -191,10 +168,15 @@ impl Builtin {
         let is_ok = |record: &&Record| record.status == Status::Ok;
         if *self == Self::First {
             let answers = records.iter().filter(is_ok);
-            let first = answers.min_by_key(|record| record.took_us);
+            let first = answers.min_by_key(|record| (record.body.is_empty(), record.took_us));
             let first = first.ok_or("no shard has answered")?;
+            // An empty body with the type of JSON would be invalid for the client.
+            let kind = match first.body.is_empty() {
+                true => String::new(),
+                false => first.kind.clone(),
+            };
             return Ok(Merged {
-                kind: first.kind.clone(),
+                kind,
                 body: first.body.clone(),
             });
         }
@@ -203,7 +185,7 @@ impl Builtin {
         let answers = records.iter().filter(is_ok);
         let answers: Vec<&Record> = answers.filter(|record| !record.body.is_empty()).collect();
         if *self == Self::Concat && !answers.iter().all(|record| record.json) {
-            return Ok(joined_texts(&answers));
+            return Ok(concat::joined_bodies(&answers));
         }
         let mut documents = Vec::with_capacity(answers.len());
         for record in answers {
@@ -227,7 +209,7 @@ impl Builtin {
             // This merger takes no document apart.
             Self::First => String::new(),
             Self::Concat => joined(&all_entries(documents, &Pointer::default())),
-            Self::Object => nest(documents)?,
+            Self::Object(equal_lists) => nest(documents, *equal_lists)?,
             Self::TopK {
                 at,
                 by,
@@ -237,9 +219,12 @@ impl Builtin {
                 unique,
                 page: _,
             } => {
-                let mut entries = sorted(all_entries(documents, at), by, *order);
+                let mut entries = sorted(all_entries(documents, at), by, *order)?;
                 if let Some(unique) = unique {
-                    keep_first(&mut entries, |entry| unique.of(entry));
+                    // `null` identifies no entry, just as a missing value does not.
+                    keep_first(&mut entries, |entry| {
+                        unique.of(entry).filter(|id| !is_null(id))
+                    });
                 }
                 let chosen: Vec<&RawValue> = entries.into_iter().skip(*offset).take(*n).collect();
                 at.document(joined(&chosen))
@@ -281,30 +266,76 @@ fn check_concat(body: &[u8], is_json: bool) -> Result<(), String> {
 
 /// The entries of the list at a place.
 fn entries_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<Vec<&'v RawValue>, String> {
-    let entries = at.of(document).and_then(list);
-    entries.ok_or_else(|| format!("the leaf's answer has no list at {at}"))
+    let found = at.of(document);
+    found.and_then(list).ok_or_else(|| {
+        format!(
+            "the leaf's answer has no list at {at}: found {}",
+            describe(found)
+        )
+    })
 }
 
-/// Checks that the number at a place can be added up.
-fn check_addend(whose: &str, value: &RawValue, at: &Pointer) -> Result<(), String> {
-    match at.of(value).and_then(Decimal::of) {
-        Some(number) if number.can_be_added() => Ok(()),
-        Some(_) => Err(format!(
+/// The number at a place. `None` for `null`, which a shard without matches sends.
+fn number_at<'v>(
+    whose: &str,
+    value: &'v RawValue,
+    at: &Pointer,
+) -> Result<Option<Decimal<'v>>, String> {
+    let found = at.of(value);
+    let number = found.and_then(Decimal::of);
+    if number.is_none() && !found.is_some_and(is_null) {
+        return Err(format!(
+            "{whose} has no number at {at}: found {}",
+            describe(found)
+        ));
+    }
+    Ok(number)
+}
+
+/// The number at a place, if it can be added up. `None` for `null`.
+fn addend_at<'v>(
+    whose: &str,
+    value: &'v RawValue,
+    at: &Pointer,
+) -> Result<Option<Decimal<'v>>, String> {
+    match number_at(whose, value, at)? {
+        Some(number) if !number.can_be_added() => Err(format!(
             "{whose} has a number at {at} that is too large or too long to be added up"
         )),
-        None => Err(format!("{whose} has no number at {at}")),
+        number => Ok(number),
     }
 }
 
+/// Checks the sum and the count of a shard. One of them may be `null` only if the other is `null` or 0, because
+/// half of a pair would falsify the average.
+fn check_average(document: &RawValue, sum_at: &Pointer, count_at: &Pointer) -> Result<(), String> {
+    let sum = addend_at("the leaf's answer", document, sum_at)?;
+    let count = addend_at("the leaf's answer", document, count_at)?;
+    let (null_at, number_at) = match (sum, count) {
+        (None, Some(count)) if !count.is_zero() => (sum_at, count_at),
+        (Some(sum), None) if !sum.is_zero() => (count_at, sum_at),
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "the leaf's answer has no number at {null_at}: found null, although the number at \
+         {number_at} is not 0"
+    ))
+}
+
 fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
-    let counts = at.of(document).and_then(counts);
-    let counts =
-        counts.ok_or_else(|| format!("the leaf's answer has no object of numbers at {at}"))?;
+    let found = at.of(document);
+    let counts = found.and_then(counts).ok_or_else(|| {
+        format!(
+            "the leaf's answer has no object of numbers at {at}: found {}",
+            describe(found)
+        )
+    })?;
     for (name, count) in counts {
-        if !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
+        if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
             return Err(format!(
                 "{name:?} in the object at {at} of the leaf's answer is not a number, or is too \
-                 large to be added up"
+                 large to be added up: found {}",
+                describe(Some(count))
             ));
         }
     }
@@ -333,26 +364,6 @@ fn numbers<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<Decimal<'v>> {
         .iter()
         .filter_map(|(_, document)| Decimal::of(at.of(document)?));
     numbers.collect()
-}
-
-fn joined_texts(answers: &[&Record]) -> Merged {
-    let mut body = Vec::new();
-    for record in answers {
-        // A byte-order mark belongs to the beginning of a text alone.
-        let text = match body.is_empty() {
-            true => record.body.clone(),
-            false => without_mark(&record.body),
-        };
-        body.extend_from_slice(&text);
-        if !body.ends_with(b"\n") {
-            body.push(b'\n');
-        }
-    }
-    let first = answers.first();
-    Merged {
-        kind: first.map(|record| record.kind.clone()).unwrap_or_default(),
-        body: body.into(),
-    }
 }
 
 /// Removes each entry whose value an earlier entry has. Entries without a value stay.
@@ -422,6 +433,12 @@ fn group(entries: &[&RawValue], key: &Pointer, sums: &[Pointer]) -> Result<Strin
         }
     }
 
+    if !entries.is_empty() && places.keys().all(Option::is_none) {
+        return Err(format!(
+            "no entry has a key at {key}; compare `key` of `group` with an answer of a leaf"
+        ));
+    }
+
     let mut rows = Vec::with_capacity(groups.len());
     for group in groups {
         let mut row = group[0].to_owned();
@@ -431,7 +448,12 @@ fn group(entries: &[&RawValue], key: &Pointer, sums: &[Pointer]) -> Result<Strin
             let numbers = group
                 .iter()
                 .filter_map(|entry| Decimal::of(place.of(entry)?));
-            let total = sum(&numbers.collect::<Vec<_>>())?;
+            let numbers: Vec<Decimal<'_>> = numbers.collect();
+            if numbers.is_empty() {
+                // All entries of this group have `null` here, and so has the result.
+                continue;
+            }
+            let total = sum(&numbers)?;
             // All other values of the first entry stay as they were written.
             if let Some((before, _, after)) = place.cut(&row) {
                 let text = [before, &total, after].concat();
@@ -455,7 +477,7 @@ fn several(mergers: &[Builtin], documents: &[Document<'_>]) -> Result<String, St
         .enumerate()
         .map(|(place, result)| (place, result.as_ref()))
         .collect();
-    nest(&results)
+    nest(&results, EqualLists::Once)
         .map_err(|_| "two mergers of this route have results at the same place".to_owned())
 }
 

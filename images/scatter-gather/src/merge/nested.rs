@@ -7,6 +7,7 @@ use std::fmt::{self, Write};
 
 use serde_json::value::RawValue;
 
+use super::builtin::EqualLists;
 use crate::json::{canonical, is_null, joined, list, object};
 
 /// A document that is put together.
@@ -18,15 +19,17 @@ enum Node<'v> {
     Lists(Vec<&'v RawValue>),
 }
 
-/// Joins the objects of several shards. `null` says nothing, so any other value takes its place. Equal lists, such
-/// as a pair of coordinates, are one list.
+/// Joins the objects of several shards. `null` says nothing, so any other value takes its place.
 ///
 /// # Errors
 /// Two shards have different values at the same place.
-pub(super) fn nest(documents: &[(usize, &RawValue)]) -> Result<String, String> {
+pub(super) fn nest(
+    documents: &[(usize, &RawValue)],
+    equal_lists: EqualLists,
+) -> Result<String, String> {
     let mut all = Node::Object(BTreeMap::new());
     for (shard, document) in documents {
-        all.add(document, "").map_err(|place| {
+        all.add(document, "", equal_lists).map_err(|place| {
             let place = if place.is_empty() {
                 "the top level"
             } else {
@@ -45,7 +48,12 @@ pub(super) fn nest(documents: &[(usize, &RawValue)]) -> Result<String, String> {
 
 impl<'v> Node<'v> {
     /// Adds a value. Fails with the place at which two documents have different values.
-    fn add(&mut self, value: &'v RawValue, place: &str) -> Result<(), String> {
+    fn add(
+        &mut self,
+        value: &'v RawValue,
+        place: &str,
+        equal_lists: EqualLists,
+    ) -> Result<(), String> {
         if is_null(value) {
             return Ok(());
         }
@@ -71,7 +79,7 @@ impl<'v> Node<'v> {
                 for (name, value) in object(value).ok_or_else(|| place.to_owned())? {
                     let place = format!("{place}/{name}");
                     match members.get_mut(&name) {
-                        Some(known) => known.add(value, &place)?,
+                        Some(known) => known.add(value, &place, equal_lists)?,
                         None => {
                             members.insert(name, Self::Raw(value));
                         }
@@ -83,7 +91,7 @@ impl<'v> Node<'v> {
                     return Err(place.to_owned());
                 }
                 let is_known = |known: &&RawValue| canonical(known) == canonical(value);
-                if !lists.iter().any(is_known) {
+                if equal_lists == EqualLists::Joined || !lists.iter().any(is_known) {
                     lists.push(value);
                 }
             }

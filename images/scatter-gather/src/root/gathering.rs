@@ -19,6 +19,7 @@ use crate::balance::Fleet;
 use crate::config::{MergeConfig, micros};
 use crate::gather::{Answer, Gather, Step};
 use crate::leaf::{Limits, TURN_BYTES};
+use crate::merge::builtin::Builtin;
 use crate::merge::remote::Feed;
 use crate::policy::{Coverage, Status, Verdict};
 use crate::record::Record;
@@ -166,13 +167,19 @@ async fn send_next_line(feed: &mut Option<Feed>) {
 
 impl<'a> OpenRequest<'a> {
     fn new(root: &'a Root, plan: &'a Plan<'a>, end_us: u64, feed: Option<Feed>) -> Self {
-        let gather = Gather::new(
+        let mut gather = Gather::new(
             plan.shards.iter().copied(),
             plan.policy.clone(),
             plan.is_idempotent(),
             plan.site.needs_canary(&plan.request.method),
             end_us,
         );
+        // The merger `first` returns a single answer, so an empty one must not end the request.
+        gather.set_lacks_content(matches!(
+            plan.site.route.merge,
+            MergeConfig::Builtin(Builtin::First)
+        ));
+
         let record = |&shard: &usize| Record {
             shard,
             ..Record::default()
@@ -251,6 +258,9 @@ impl<'a> OpenRequest<'a> {
             uncached: reply.uncached,
             headers: reply.headers,
         };
+        if record.status == Status::Ok && !record.body.is_empty() {
+            self.gather.set_lacks_content(false);
+        }
         if let Some(feed) = &mut self.feed
             && record.status != Status::Pending
         {

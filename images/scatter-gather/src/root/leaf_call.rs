@@ -15,6 +15,8 @@ use crate::config::MergeConfig;
 use crate::gather::{Answer, Call};
 use crate::json::{Pointer, is_something};
 use crate::leaf::{self, Limits, Reply};
+use crate::media::is_json_lines;
+use crate::merge::builtin::Builtin;
 
 /// Highest number of redirects that are followed for a call.
 const REDIRECTS_MAX: usize = 3;
@@ -117,6 +119,12 @@ impl Caller<'_> {
         };
         if reply.json && says_partial(&route.leaf.partial, &reply.body) {
             *partial = true;
+        }
+        if matches!(route.merge, MergeConfig::Builtin(Builtin::Concat))
+            && is_json_lines(&reply.kind)
+        {
+            // A stream with a single line is valid JSON, but has to be joined with longer streams as text.
+            reply.json = false;
         }
         if let MergeConfig::Builtin(builtin) = &route.merge
             && let Err(error) = builtin.check(&reply.body, reply.json)

@@ -12,6 +12,9 @@ use super::typed;
 use crate::policy::{Coverage, Status};
 use crate::record::Record;
 
+/// Highest number of shards whose errors are named in `detail`.
+const EXAMPLES_MAX: usize = 5;
+
 /// Why there is no answer.
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
@@ -176,6 +179,21 @@ impl Gathered {
         locations.all(|location| location == first)
     }
 
+    /// The first shard for each way in which shards have failed, such as a timeout, status 404 and status 500.
+    fn examples_of_failures(&self) -> Vec<&Record> {
+        let mut examples: Vec<&Record> = Vec::new();
+        for record in &self.records {
+            let has_failed = record.status != Status::Ok && record.error.is_some();
+            let is_alike =
+                |known: &&Record| known.status == record.status && known.http == record.http;
+            if has_failed && !examples.iter().any(is_alike) {
+                examples.push(record);
+            }
+        }
+        examples.truncate(EXAMPLES_MAX);
+        examples
+    }
+
     /// The error that too few shards have answered.
     fn not_enough(self) -> Refusal {
         let count = |status| self.coverage.count(status);
@@ -206,7 +224,7 @@ impl Gathered {
         }
 
         let mut detail = format!("{what} ({})", self.coverage);
-        if let Some(record) = self.records.iter().find(|record| record.error.is_some()) {
+        for record in self.examples_of_failures() {
             let error = record.error.as_deref().unwrap_or_default();
             detail.push_str(&format!("; shard {}: {error}", record.shard));
             if let Some(Ok(location)) = record

@@ -43,7 +43,7 @@ fn each_makes_one_answer() {
         (Builtin::Concat, &["a", "b\n"], "a\nb\n"),
         (Builtin::First, &["slow", "fast"], "fast"),
         (
-            Builtin::Object,
+            Builtin::Object(EqualLists::Once),
             &[r#"{"a":{"x":1}}"#, r#"{"a":{"y":[2]},"b":3}"#],
             r#"{"a":{"x":1,"y":[2]},"b":3}"#,
         ),
@@ -182,7 +182,7 @@ fn what_is_not_computed_stays_as_it_was_written() {
             r#"{"value":12345678901234567890124,"votes":2,"agreement":0.6666666666666666}"#,
         ),
         (
-            Builtin::Object,
+            Builtin::Object(EqualLists::Once),
             &[
                 r#"{"a":1.10}"#,
                 r#"{"b":[12345678901234567890123],"a":1.10}"#,
@@ -193,13 +193,17 @@ fn what_is_not_computed_stays_as_it_was_written() {
         let result = merged(&builtin, bodies);
         assert_eq!(result.as_deref(), Ok(expected), "{builtin:?}");
     }
-    let error = merged(&Builtin::Object, &values[..2]).unwrap_err();
+    let error = merged(&Builtin::Object(EqualLists::Once), &values[..2]).unwrap_err();
     assert!(error.contains("/v"), "{error}");
 }
 
 #[test]
 fn nothing_is_overwritten_in_silence() {
-    let error = merged(&Builtin::Object, &[r#"{"a":{"x":1}}"#, r#"{"a":{"x":2}}"#]).unwrap_err();
+    let error = merged(
+        &Builtin::Object(EqualLists::Once),
+        &[r#"{"a":{"x":1}}"#, r#"{"a":{"x":2}}"#],
+    )
+    .unwrap_err();
     assert!(
         error.contains("shard 1") && error.contains("/a/x"),
         "{error}"
@@ -210,7 +214,7 @@ fn nothing_is_overwritten_in_silence() {
         (Builtin::Sum(at("/n")), r#"{"n":1e999}"#),
         (Builtin::Histogram(at("/n")), r#"{"n":{"a":1e-9999}}"#),
         (Builtin::Union(at("/hits")), r#"{"error":"no index"}"#),
-        (Builtin::Object, "[]"),
+        (Builtin::Object(EqualLists::Once), "[]"),
         (Builtin::Vote(at("/a")), "{}"),
         (Builtin::Histogram(at("")), r#"{"a":"b"}"#),
     ] {
