@@ -103,6 +103,14 @@ impl Leaves {
         lock(&self.state).peers.clone()
     }
 
+    /// Names of the parameters that tell a leaf its shard, such as `part` in `?part={shard}`.
+    pub(crate) fn reserved_parameters(&self) -> Vec<String> {
+        let state = lock(&self.state);
+        let targets = state.targets.iter().flatten();
+        let names: BTreeSet<&String> = targets.flat_map(|target| &target.reserved).collect();
+        names.into_iter().cloned().collect()
+    }
+
     /// Whether the first shard has a replica that is not in `tried`.
     pub(crate) fn has_other(&self, tried: &[usize]) -> bool {
         self.with(|fleet| {

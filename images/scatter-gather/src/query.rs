@@ -8,14 +8,19 @@ pub(crate) fn value(query: &str, name: &str) -> Option<String> {
     values.last().map(|(_, value)| value.into_owned())
 }
 
-/// A query without the parameters of these names. `name[]` and `name[0]` belong to `name`, as in PHP.
+/// A query without the parameters of these names.
 pub(crate) fn without(query: &str, names: &[String]) -> String {
-    let is_other = |pair: &&str| {
-        let found = name(pair);
-        let base = found.split('[').next().unwrap_or_default();
-        !names.iter().any(|name| name == base)
-    };
-    joined(query.split('&').filter(is_other))
+    joined(
+        query
+            .split('&')
+            .filter(|pair| !is_among(&name(pair), names)),
+    )
+}
+
+/// Whether a parameter has one of these names. `name[]` and `name[0]` belong to `name`, as in PHP.
+pub(crate) fn is_among(parameter: &str, names: &[String]) -> bool {
+    let base = parameter.split('[').next().unwrap_or_default();
+    names.iter().any(|name| name == parameter || name == base)
 }
 
 /// One query of several parts, some of which may be empty.
@@ -42,6 +47,10 @@ mod tests {
         assert_eq!(value(query, "q").as_deref(), Some("a b"));
         assert_eq!(value(query, "y"), None);
         assert_eq!(without(query, &["part".to_owned()]), "q=a%20b&PART=4&x");
+        assert_eq!(
+            without("page[size]=1&page[x]=2", &["page[size]".to_owned()]),
+            "page[x]=2"
+        );
         assert_eq!(without("part=1", &["part".to_owned()]), "");
     }
 }

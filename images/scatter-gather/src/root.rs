@@ -11,6 +11,7 @@ mod leaf_request;
 mod merging;
 mod refusal;
 mod request;
+mod request_body;
 mod site;
 mod tls;
 
@@ -241,6 +242,7 @@ impl Root {
                 _ => checked.request.method.clone(),
             },
             query: checked.query,
+            page_names: checked.page_names,
             shards: checked.shards,
             policy: checked.policy,
             bodies: checked.bodies,
@@ -262,10 +264,12 @@ impl Root {
     }
 }
 
-/// An answer with status 200 and this `Content-Type`.
+/// An answer with status 200 and this `Content-Type`. If `kind` is empty, the answer has no such header.
 fn typed(kind: &str, body: Bytes) -> Response<Body> {
     let mut answer = Response::new(Body::from(body));
-    if let Ok(kind) = HeaderValue::try_from(kind) {
+    if !kind.is_empty()
+        && let Ok(kind) = HeaderValue::try_from(kind)
+    {
         answer.headers_mut().insert(header::CONTENT_TYPE, kind);
     }
     answer

@@ -1,5 +1,7 @@
 //! Lets clients choose a page of a sorted result, by parameters in the URL of their request.
 
+use std::collections::BTreeMap;
+
 use super::builtin::Builtin;
 use crate::query;
 
@@ -19,6 +21,8 @@ pub(crate) struct Chosen {
     pub(crate) merger: Builtin,
     /// The query for the leaves: each of them has to send all entries up to the end of the page.
     pub(crate) query: String,
+    /// Names of the parameters with which clients choose the page.
+    pub(crate) names: Vec<String>,
 }
 
 // === impl Builtin ===
@@ -29,59 +33,62 @@ impl Builtin {
     /// # Errors
     /// The parameters are invalid.
     pub(crate) fn paged(&self, query: &str) -> Result<Option<Chosen>, String> {
-        match self {
-            Self::TopK {
+        let mergers = match self {
+            Self::Several(mergers) => mergers.as_slice(),
+            merger => std::slice::from_ref(merger),
+        };
+        if !mergers
+            .iter()
+            .any(|it| matches!(it, Self::TopK { page: Some(_), .. }))
+        {
+            return Ok(None);
+        }
+
+        let mut merger = self.clone();
+        let mergers = match &mut merger {
+            Self::Several(mergers) => mergers.as_mut_slice(),
+            merger => std::slice::from_mut(merger),
+        };
+        let mut names = Vec::new();
+        let mut ends = BTreeMap::<String, usize>::new();
+        for merger in mergers {
+            let Self::TopK {
                 n,
                 offset,
                 page: Some(page),
                 ..
-            } => {
-                let chosen_n = number(query, Some(&page.n))?.unwrap_or(*n);
-                let chosen_offset = number(query, page.offset.as_ref())?.unwrap_or(*offset);
-                let end = chosen_n.saturating_add(chosen_offset);
-                if end > page.max {
-                    return Err(format!(
-                        "the request asks for entries up to number {end}, and this route gives the \
-                         first {} at most",
-                        page.max
-                    ));
-                }
+            } = merger
+            else {
+                continue;
+            };
+            *n = number(query, Some(&page.n))?.unwrap_or(*n);
+            *offset = number(query, page.offset.as_ref())?.unwrap_or(*offset);
+            let end = n.saturating_add(*offset);
+            if end > page.max {
+                return Err(format!(
+                    "the request asks for entries up to number {end}, and this route gives the \
+                     first {} at most",
+                    page.max
+                ));
+            }
 
-                let mut merger = self.clone();
-                if let Self::TopK { n, offset, .. } = &mut merger {
-                    *n = chosen_n;
-                    *offset = chosen_offset;
-                }
-                let names: Vec<String> = [Some(&page.n), page.offset.as_ref()]
-                    .into_iter()
-                    .flatten()
-                    .cloned()
-                    .collect();
-                let others = query::without(query, &names);
-                let wanted = form_urlencoded::Serializer::new(String::new())
-                    .append_pair(&page.n, &end.to_string())
-                    .finish();
-                let query = query::joined([others.as_str(), &wanted]);
-                Ok(Some(Chosen { merger, query }))
-            }
-            Self::Several(mergers) => {
-                let mut mergers = mergers.clone();
-                let mut rest = query.to_owned();
-                let mut has_page = false;
-                for merger in &mut mergers {
-                    if let Some(chosen) = merger.paged(query)? {
-                        *merger = chosen.merger;
-                        rest = chosen.query;
-                        has_page = true;
-                    }
-                }
-                Ok(has_page.then_some(Chosen {
-                    merger: Self::Several(mergers),
-                    query: rest,
-                }))
-            }
-            _ => Ok(None),
+            // If several mergers share a parameter, the leaves must send enough for the longest page.
+            let longest = ends.entry(page.n.clone()).or_default();
+            *longest = end.max(*longest);
+            names.push(page.n.clone());
+            names.extend(page.offset.clone());
         }
+
+        let others = query::without(query, &names);
+        let wanted = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(ends.iter().map(|(name, end)| (name, end.to_string())))
+            .finish();
+        let query = query::joined([others.as_str(), &wanted]);
+        Ok(Some(Chosen {
+            merger,
+            query,
+            names,
+        }))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Builds the requests to the leaves from the client's request.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -7,6 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, heade
 
 use super::Site;
 use crate::client::Peer;
+use crate::config::Target;
 use crate::fields;
 use crate::gather::Answer;
 use crate::leaf::Reply;
@@ -35,6 +37,8 @@ pub(super) struct Plan<'a> {
     pub(super) method: Method,
     /// The client's query for the leaves. The query of a leaf's own URL comes before it.
     pub(super) query: String,
+    /// Names of the parameters with which clients choose a page. Empty if the route has no `page`.
+    pub(super) page_names: Vec<String>,
     /// Numbers of the shards that are called.
     pub(super) shards: Vec<usize>,
     pub(super) policy: Policy,
@@ -104,13 +108,26 @@ impl Plan<'_> {
             path => format!("{}/{path_below_route}", path.trim_end_matches('/')),
         };
 
+        let leaf_query = self.leaf_query(target);
         let query = if target.reserved.is_empty() {
-            query::joined([target.query.as_str(), &self.query])
+            query::joined([&*leaf_query, &self.query])
         } else {
             let allowed = query::without(&self.query, &target.reserved);
-            query::joined([target.query.as_str(), &allowed])
+            query::joined([&*leaf_query, &allowed])
         };
         peer.uri(&path, &query)
+    }
+
+    /// The query of a leaf's own URL, without the parameters that the client's page replaces.
+    fn leaf_query<'t>(&self, target: &'t Target) -> Cow<'t, str> {
+        if self.page_names.is_empty() || target.query.is_empty() {
+            return Cow::Borrowed(&target.query);
+        }
+        let is_kept = |pair: &&str| {
+            let name = query::name(pair);
+            !query::is_among(&name, &self.page_names) || target.reserved.contains(&name)
+        };
+        Cow::Owned(query::joined(target.query.split('&').filter(is_kept)))
     }
 
     /// A request for a shard, still without URI and without the headers of [`Plan::add_call_headers`].

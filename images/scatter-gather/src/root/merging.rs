@@ -197,6 +197,8 @@ impl Root {
 /// The headers of the client's request that the merge container gets, with the trace of this request.
 fn container_headers(plan: &Plan<'_>) -> HeaderMap {
     let mut headers = plan.request.headers.clone();
+    // The container gets a document of this process, which is not compressed even if the client's body is.
+    headers.remove(header::CONTENT_ENCODING);
     if let Some(parent) = plan.trace.header(plan.trace.span) {
         headers.insert("traceparent", parent);
     }

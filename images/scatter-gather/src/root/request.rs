@@ -7,8 +7,8 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, HeaderName, Request, StatusCode, header};
 use http_body_util::LengthLimitError;
 
-use super::Site;
 use super::refusal::Refusal;
+use super::{Site, request_body};
 use crate::config::{MergeConfig, Route};
 use crate::fields;
 use crate::merge::builtin::Builtin;
@@ -16,12 +16,13 @@ use crate::policy::{Needs, Policy};
 use crate::record::ClientRequest;
 use crate::trace::Context;
 
-/// Request headers that leaves and the merge container always get.
-const PASSED_HEADERS: [HeaderName; 11] = [
+/// Request headers that leaves always get. The merge container gets those that do not describe the body.
+const PASSED_HEADERS: [HeaderName; 12] = [
     header::ACCEPT,
     header::ACCEPT_LANGUAGE,
     header::AUTHORIZATION,
     HeaderName::from_static("baggage"),
+    header::CONTENT_ENCODING,
     header::CONTENT_TYPE,
     header::COOKIE,
     header::FORWARDED,
@@ -46,6 +47,8 @@ pub(super) struct CheckedRequest {
     pub(super) page_merger: Option<Builtin>,
     /// The query for the leaves.
     pub(super) query: String,
+    /// Names of the parameters with which clients choose a page.
+    pub(super) page_names: Vec<String>,
 }
 
 /// Checks a request and reads its body.
@@ -75,7 +78,7 @@ pub(super) async fn check(
     fields::path(path, 0, 1)
         .map_err(|detail| Refusal::new(StatusCode::LOOP_DETECTED, "loop", detail))?;
 
-    let request = ClientRequest {
+    let mut request = ClientRequest {
         id: header("x-request-id").map_or_else(|| trace.id(), str::to_owned),
         method: head.method.clone(),
         path: head.uri.path().to_owned(),
@@ -83,15 +86,21 @@ pub(super) async fn check(
         headers: passed_headers(route, &head.headers),
         body: read_body(route, body, timeout).await?,
     };
+    if route.split.is_some() && request.headers.contains_key(header::CONTENT_ENCODING) {
+        // A list can be divided only in plain JSON, and the leaves get their parts like that.
+        request.body = request_body::decompressed(site, &request)?;
+        request.headers.remove(header::CONTENT_ENCODING);
+    }
     let bodies = site.split(&request.body, &shards).map_err(Refusal::bad)?;
     let page = match &route.merge {
         MergeConfig::Builtin(builtin) => builtin.paged(&request.query).map_err(Refusal::bad)?,
         _ => None,
     };
-    let (page_merger, query) = match page {
-        Some(page) => (Some(page.merger), page.query),
-        None => (None, request.query.clone()),
+    let (page_merger, query, page_names) = match page {
+        Some(page) => (Some(page.merger), page.query, page.names),
+        None => (None, request.query.clone(), Vec::new()),
     };
+    request_body::check_parameters(site, &request, &page_names)?;
     Ok(CheckedRequest {
         timeout,
         shards,
@@ -100,6 +109,7 @@ pub(super) async fn check(
         path: path.map(str::to_owned),
         page_merger,
         query,
+        page_names,
         request,
     })
 }
@@ -147,6 +157,10 @@ fn wanted_policy(route: &Route, wanted: Option<&str>) -> Result<Policy, Refusal>
 fn passed_headers(route: &Route, client_headers: &HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for name in PASSED_HEADERS.iter().chain(&route.leaf.headers) {
+        // A route may list a header that is passed anyway. Twice `Content-Encoding: gzip` would mean two layers.
+        if headers.contains_key(name) {
+            continue;
+        }
         for value in client_headers.get_all(name) {
             headers.append(name.clone(), value.clone());
         }

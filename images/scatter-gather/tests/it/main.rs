@@ -10,6 +10,7 @@ mod contract;
 mod harness;
 mod load;
 mod management;
+mod mergers;
 mod merging;
 mod offered;
 mod peers;

@@ -1,0 +1,123 @@
+//! Looks into the body of a client's request, if the route depends on its content.
+//!
+//! Many servers read parameters from the body as well as from the URL. A body must therefore not contain the
+//! parameters that the root sets in the URL of a leaf.
+
+use axum::body::Bytes;
+use axum::http::{StatusCode, header};
+use serde_json::value::RawValue;
+
+use super::Site;
+use super::refusal::Refusal;
+use crate::coding::{Unreadable, codings, decoded};
+use crate::decimal::Decimal;
+use crate::json::{object, without_mark};
+use crate::record::ClientRequest;
+use crate::{media, query};
+
+const FORM: &str = "application/x-www-form-urlencoded";
+const MULTIPART_FORM: &str = "multipart/form-data";
+
+/// The body of a request without its `Content-Encoding`.
+///
+/// # Errors
+/// The body cannot be decompressed, or is then longer than the route allows.
+pub(super) fn decompressed(site: &Site, request: &ClientRequest) -> Result<Bytes, Refusal> {
+    let codings = codings(&request.headers);
+    let bytes_max = site.route.request_bytes_max;
+    decoded(request.body.clone(), &codings, bytes_max).map_err(|error| match error {
+        Unreadable::TooLong => {
+            let detail = format!(
+                "the decompressed body of the request is longer than {bytes_max} bytes, the \
+                 `request-max` of this route"
+            );
+            Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+        }
+        Unreadable::Other(_) => Refusal::bad(format!(
+            "this route has to read the body of the request, and decompressing it ({}) failed; send \
+             it with gzip, deflate or no compression",
+            codings.join(", ")
+        )),
+    })
+}
+
+/// Checks that the body of a request chooses neither a shard nor a page. `page_names` are the parameters with which
+/// clients choose a page.
+///
+/// # Errors
+/// The body has such a parameter, or cannot be read.
+pub(super) fn check_parameters(
+    site: &Site,
+    request: &ClientRequest,
+    page_names: &[String],
+) -> Result<(), Refusal> {
+    if request.body.is_empty() {
+        return Ok(());
+    }
+    let content_type = request.headers.get(header::CONTENT_TYPE);
+    let content_type = content_type.map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let kind = media::essence(&content_type.unwrap_or_default());
+    let shard_names = match kind.as_str() {
+        FORM | MULTIPART_FORM => site.leaves.reserved_parameters(),
+        _ => Vec::new(),
+    };
+    if shard_names.is_empty() && page_names.is_empty() {
+        return Ok(());
+    }
+
+    let body = decompressed(site, request)?;
+    let mut fields = form_fields(&kind, &body);
+    if let Some(name) = fields.iter().find(|it| query::is_among(it, &shard_names)) {
+        return Err(Refusal::bad(format!(
+            "the form in the body of the request has the field `{name}`, with which this route \
+             tells each leaf its shard; remove that field"
+        )));
+    }
+
+    // The type does not matter for JSON, because `curl -d` labels it as a form.
+    if !page_names.is_empty() {
+        fields.extend(numeric_members(&body));
+    }
+    if let Some(name) = fields.iter().find(|it| query::is_among(it, page_names)) {
+        return Err(Refusal::bad(format!(
+            "the body of the request has the parameter `{name}`, and this route reads the page only \
+             from the URL; move the parameter there, as in ?{name}=10"
+        )));
+    }
+    Ok(())
+}
+
+/// The names of the fields of a form. Bodies of other media types have none.
+fn form_fields(kind: &str, body: &[u8]) -> Vec<String> {
+    match kind {
+        FORM => {
+            let fields = form_urlencoded::parse(body);
+            fields.map(|(name, _)| name.into_owned()).collect()
+        }
+        MULTIPART_FORM => {
+            let lines = body.split(|byte| *byte == b'\n');
+            lines.filter_map(part_name).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The name of a field, if this line of a multipart form is the field's `Content-Disposition`.
+fn part_name(line: &[u8]) -> Option<String> {
+    const HEADER: &[u8] = b"content-disposition:";
+    let (name, value) = line.split_at_checked(HEADER.len())?;
+    if !name.eq_ignore_ascii_case(HEADER) {
+        return None;
+    }
+    media::parameter(&String::from_utf8_lossy(value), "name").map(str::to_owned)
+}
+
+/// The names of the members of a JSON object that are numbers, with or without quotes. Other members, such as
+/// `"size": "XL"`, cannot choose a page.
+fn numeric_members(body: &Bytes) -> Vec<String> {
+    let body = without_mark(body);
+    let document = serde_json::from_slice::<&RawValue>(&body).ok();
+    let mut members = document.and_then(object).unwrap_or_default();
+    members.retain(|_, value| Decimal::of_text(value.get().trim_matches('"')).is_some());
+    members.into_keys().map(String::from).collect()
+}
