@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::JsonRejection;
+use axum::body::Bytes;
+use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -108,13 +109,13 @@ async fn to_response(task: JoinHandle<Result<(), Failure>>) -> Response {
 async fn transfer(
     State(admin): State<Admin>,
     Path(election): Path<String>,
-    body: Result<Json<Transfer>, JsonRejection>,
+    body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    let to = match body {
+    let to = match read_transfer(body) {
         Ok(_) if !is_name(&election) => return invalid_name("election", &election).into_response(),
-        Ok(Json(Transfer { to })) if is_holder(&to) => to,
-        Ok(Json(Transfer { to })) => return invalid_name("candidate", &to).into_response(),
-        Err(error) => return Problem::bad_request(error.body_text()).into_response(),
+        Ok(Transfer { to }) if is_holder(&to) => to,
+        Ok(Transfer { to }) => return invalid_name("candidate", &to).into_response(),
+        Err(problem) => return problem.into_response(),
     };
     let Admin { agent, runtime } = admin;
     let election = Arc::<str>::from(election);
@@ -147,6 +148,18 @@ async fn transfer(
         Ok(Err(failure)) => problem(&failure).into_response(),
         Err(_) => shutting_down().into_response(),
     }
+}
+
+/// Parses the body of a transfer whatever its `Content-Type` is, because `curl -d` calls it a form.
+fn read_transfer(body: Result<Bytes, BytesRejection>) -> Result<Transfer, Problem> {
+    let bytes = body.map_err(|error| Problem::bad_request(error.body_text()))?;
+    let json: &[u8] = if bytes.is_empty() { b"{}" } else { &bytes };
+    serde_json::from_slice(json).map_err(|error| {
+        Problem::bad_request(format!(
+            "invalid body: {error}; name the waiting candidate that gets the lease, as in \
+             {{\"to\": \"app-1\"}}"
+        ))
+    })
 }
 
 fn problem(failure: &Failure) -> Problem {

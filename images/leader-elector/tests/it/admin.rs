@@ -23,7 +23,8 @@ async fn administered(sidecar: &mut Sidecar) -> SocketAddr {
 }
 
 async fn call(addr: SocketAddr, method: &str, path: &str, body: &str) -> Reply {
-    let headers = [("Content-Type", "application/json")];
+    // `curl -d` sends this type.
+    let headers = [("Content-Type", "application/x-www-form-urlencoded")];
     Connection::open(addr)
         .await
         .call(method, path, &headers, body)
@@ -103,4 +104,22 @@ async fn a_transfer_to_an_unknown_candidate_fails() {
     )
     .await;
     assert_eq!(reply.status, 409, "{}", reply.body);
+}
+
+#[tokio::test]
+async fn a_transfer_without_a_candidate_says_what_to_send() {
+    let (_store, mut sidecar) = one().await;
+    let addr = administered(&mut sidecar).await;
+    sidecar.lead("jobs", "").await;
+    for body in ["", "{}"] {
+        let mut connection = Connection::open(addr).await;
+        let reply = connection
+            .call("POST", "/elections/jobs/transfer", &[], body)
+            .await;
+        assert_eq!(reply.status, 400, "{}", reply.body);
+        for part in ["missing field `to`", "name the waiting candidate"] {
+            assert!(reply.body.contains(part), "{}", reply.body);
+        }
+    }
+    assert!(sidecar.leads("jobs").await);
 }
