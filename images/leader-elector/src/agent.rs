@@ -35,7 +35,7 @@ pub use leases::{Confirmation, DEADLINE_TENTHS, HeldLease, LeaseCheck, Leases, L
 pub use loss::{Action, ActionError};
 pub use observer::Seen;
 
-use crate::backend::{Backend, Claim, Consistency, Failure, Grant, Lease, View};
+use crate::backend::{AcquireLog, Backend, Claim, Consistency, Failure, Grant, Lease, View};
 use observer::Observers;
 
 /// Longest sleep until the next deadline, because timers stop while the machine sleeps.
@@ -85,6 +85,7 @@ pub struct Agent {
     leases: Mutex<Leases>,
     observers: Observers,
     counters: Counters,
+    acquire_log: Arc<AcquireLog>,
     /// Wakes the task that watches the deadlines, because a new lease may have an earlier one.
     new_deadline: Notify,
     /// Until when the liveness check fails, in nanoseconds since boot.
@@ -103,6 +104,7 @@ impl Agent {
     #[must_use]
     pub fn new(backend: Arc<dyn Backend>, config: AgentConfig) -> Arc<Self> {
         Arc::new(Self {
+            acquire_log: backend.acquire_log(),
             backend,
             config,
             leases: Mutex::default(),
@@ -183,6 +185,7 @@ impl Agent {
     /// witness always gets [`Failure::Invalid`].
     pub async fn renew(self: &Arc<Self>, claim: Claim<'_>) -> Result<HeldLease, Failure> {
         self.may_lead()?;
+        let claim = self.with_held_token(claim);
         let Claim {
             election,
             session,
@@ -200,7 +203,9 @@ impl Agent {
             // The lease was acquired at another sidecar, or before this process was started.
             None => {
                 let view = self.read(election, Consistency::Local).await?;
-                let lease = view.lease.filter(|lease| lease.token == token);
+                let lease = view
+                    .lease
+                    .filter(|lease| lease.session == session && [0, lease.token].contains(&token));
                 lease.map_or(self.config.ttl, |lease| lease.ttl) * DEADLINE_TENTHS / 10
             }
         };
@@ -254,6 +259,8 @@ impl Agent {
         claim: Claim<'_>,
         successor: Option<Arc<str>>,
     ) -> Result<(), Failure> {
+        let sent_token = claim.token;
+        let claim = self.with_held_token(claim);
         let Claim {
             election,
             session,
@@ -261,8 +268,12 @@ impl Agent {
         } = claim;
         let (is_repeated, was_held) = {
             let mut leases = self.leases();
-            let is_repeated = leases.has_resigned(session, token);
+            let is_repeated = leases.has_resigned(session, sent_token);
             let held_lease = leases.resign(election, session, token);
+            if sent_token != token {
+                // The client may repeat the request with token 0, and then gets the same answer.
+                leases.resign(election, session, sent_token);
+            }
             (is_repeated, held_lease.is_some())
         };
         if was_held {
@@ -311,6 +322,20 @@ impl Agent {
     #[must_use]
     pub fn held_lease(&self, election: &str) -> Option<HeldLease> {
         self.leases().held_lease(Boottime::now(), election).cloned()
+    }
+
+    /// Replaces token 0, which stands for any token of the session, by the token of the lease that
+    /// this sidecar holds for the session.
+    #[must_use]
+    pub fn with_held_token<'a>(&self, claim: Claim<'a>) -> Claim<'a> {
+        if claim.token != 0 {
+            return claim;
+        }
+        let held_token = self.leases().token(claim.election, claim.session);
+        Claim {
+            token: held_token.unwrap_or(0),
+            ..claim
+        }
     }
 
     /// Number of leases that this sidecar holds.

@@ -8,6 +8,7 @@ pub mod kubernetes;
 pub mod raft;
 pub mod single;
 
+mod acquire_log;
 mod views;
 
 use std::pin::Pin;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+pub use acquire_log::AcquireLog;
 use raft_leases::Boottime;
 pub use raft_leases::election::{Acquire, Lease, Session};
 
@@ -136,6 +138,17 @@ pub enum Failure {
     Unknown(String),
 }
 
+// === impl Failure ===
+
+impl Failure {
+    /// Whether the cause is the place where leases are stored, and not the request or another
+    /// candidate.
+    #[must_use]
+    pub fn is_of_store(&self) -> bool {
+        matches!(self, Self::NoQuorum(_) | Self::Unknown(_) | Self::Limit(_))
+    }
+}
+
 // === impl Claim ===
 
 impl<'a> Claim<'a> {
@@ -160,6 +173,12 @@ pub trait Backend: Send + Sync {
     /// Acquires a lease. If another candidate leads, the request waits in the queue for at most `wait`,
     /// and leaves the queue when the future is dropped. The backend sets `acquire.wait`.
     fn acquire(&self, acquire: Acquire, wait: Duration) -> Reply<'_, Grant>;
+
+    /// The log for failures of [`Backend::acquire`]. A backend that retries while a candidate waits
+    /// shares its own log, so that no reason is logged twice.
+    fn acquire_log(&self) -> Arc<AcquireLog> {
+        Arc::default()
+    }
 
     /// Renews a lease. Fails with [`Failure::Lost`] if the lease is over.
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant>;

@@ -103,6 +103,10 @@ impl Agent {
             Ok(grant) => self.confirm_or_renew(&election, grant).await,
             Err(failure) => Err(failure),
         };
+        match &held_lease {
+            Ok(_) => self.acquire_log.note_success(&election),
+            Err(failure) => self.acquire_log.note_failure(&election, failure),
+        }
 
         // With a known result, there is nothing to take back.
         attempt.revocable &= matches!(held_lease, Err(Failure::Unknown(_)));

@@ -24,7 +24,7 @@ use super::request::{
     AcquireBody, BODY_BYTES_MAX, CheckBody, RENEWALS_BYTES_MAX, RenewBody, Renewal, RenewalsBody,
     ResignBody, WAIT_MAX, parse,
 };
-use super::response::{ElectionState, ElectionStates, Held, Leads, SessionText, to_json};
+use super::response::{ElectionState, ElectionStates, Held, Leads, to_json};
 use super::route::{Call, Scope, parameter};
 use super::watch::Watcher;
 use crate::agent::{Agent, Candidacy, HeldLease, Seen};
@@ -103,19 +103,16 @@ impl Api {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
             let RenewBody { session, token } = parse(bytes)?;
-            Ok((session.0, token.get()))
+            Ok((session.0, token))
         })?;
-        match self
-            .agent
-            .renew(Claim {
-                election: &election,
-                session,
-                token,
-            })
-            .await
-        {
+        let claim = Claim {
+            election: &election,
+            session,
+            token,
+        };
+        match self.agent.renew(claim).await {
             Ok(held_lease) => Ok(lease_response(&election, &held_lease)),
-            Err(failure) => Err(not_renewed(&self.agent, &election, token, failure)),
+            Err(failure) => Err(not_renewed(&self.agent, claim, failure)),
         }
     }
 
@@ -178,7 +175,7 @@ impl Api {
             let body: ResignBody = parse(bytes)?;
             body.check()?;
             successor = body.successor.map(Arc::from);
-            Ok((body.session.0, body.token.get()))
+            Ok((body.session.0, body.token))
         })?;
         match self
             .agent
@@ -356,20 +353,7 @@ async fn renew_together(
 ) -> Vec<Result<HeldLease, Failure>> {
     let mut futures: Vec<_> = renewals
         .iter()
-        .map(
-            |Renewal {
-                 election,
-                 session: SessionText(session),
-                 token,
-             }| {
-                let claim = Claim {
-                    election,
-                    session: *session,
-                    token: token.get(),
-                };
-                Some(Box::pin(agent.renew(claim)))
-            },
-        )
+        .map(|renewal| Some(Box::pin(agent.renew(renewal.claim()))))
         .collect();
     let mut results: Vec<Option<Result<HeldLease, Failure>>> = vec![None; futures.len()];
     poll_fn(|context| {
@@ -402,21 +386,20 @@ fn renewal_result<'s>(
     held_lease: &'s Result<HeldLease, Failure>,
     now: Boottime,
 ) -> RenewalResult<'s> {
-    let Renewal {
-        election, token, ..
-    } = renewal;
+    let claim = renewal.claim();
     match held_lease {
-        Ok(held_lease) => RenewalResult::Held(Held::new(election, held_lease, now)),
-        Err(failure) => {
-            RenewalResult::Problem(not_renewed(agent, election, token.get(), failure.clone()))
-        }
+        Ok(held_lease) => RenewalResult::Held(Held::new(&renewal.election, held_lease, now)),
+        Err(failure) => RenewalResult::Problem(not_renewed(agent, claim, failure.clone())),
     }
 }
 
-fn not_renewed(agent: &Agent, election: &str, token: u64, failure: Failure) -> Problem {
+fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: Failure) -> Problem {
     match failure {
         Failure::Lost(leader) => Problem::lost(leader.as_ref()),
         Failure::NoQuorum(_) | Failure::Unknown(_) | Failure::Limit(_) => {
+            let Claim {
+                election, token, ..
+            } = agent.with_held_token(claim);
             let held_lease = agent
                 .held_lease(election)
                 .filter(|it| it.lease.token == token);

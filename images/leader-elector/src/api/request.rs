@@ -1,6 +1,5 @@
 //! Requests of the API, parsed from JSON and checked against their limits.
 
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use super::problem::Problem;
 use super::response::SessionText;
 use super::route::is_holder;
 use crate::agent::Candidacy;
+use crate::backend::Claim;
 use crate::config::{TTL_MAX, is_name};
 
 /// Longest body of a call.
@@ -43,8 +43,8 @@ pub struct AcquireBody {
 pub struct RenewBody {
     /// The session of the candidacy.
     pub session: SessionText,
-    /// The token of the lease.
-    pub token: NonZeroU64,
+    /// The token of the lease. 0 stands for any token of the session.
+    pub token: u64,
 }
 
 /// One of several renewals.
@@ -56,8 +56,8 @@ pub struct Renewal {
     pub election: Arc<str>,
     /// The session of the candidacy.
     pub session: SessionText,
-    /// The token of the lease.
-    pub token: NonZeroU64,
+    /// The token of the lease. 0 stands for any token of the session.
+    pub token: u64,
 }
 
 /// The body of `POST /v1/renew`.
@@ -74,8 +74,8 @@ pub struct RenewalsBody {
 pub struct ResignBody {
     /// The session of the candidacy.
     pub session: SessionText,
-    /// The token of the lease.
-    pub token: NonZeroU64,
+    /// The token of the lease. 0 stands for any token of the session.
+    pub token: u64,
     /// The waiting candidate that gets the lease.
     pub successor: Option<Box<str>>,
 }
@@ -161,6 +161,18 @@ impl AcquireBody {
             bound: false,
         };
         Ok((candidacy, wait))
+    }
+}
+
+impl Renewal {
+    /// The lease that is to be renewed.
+    #[must_use]
+    pub fn claim(&self) -> Claim<'_> {
+        Claim {
+            election: &self.election,
+            session: self.session.0,
+            token: self.token,
+        }
     }
 }
 

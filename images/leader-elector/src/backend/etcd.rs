@@ -26,7 +26,9 @@ use self::candidacy::revoke_later;
 use self::follow::Cache;
 use self::gateway::{Error, Gateway};
 use self::table::Keys;
-use super::{Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View};
+use super::{
+    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
+};
 use crate::config::{EtcdConfig, is_name};
 
 /// How often a change is repeated if other candidates have changed the election first.
@@ -162,6 +164,10 @@ impl Backend for Etcd {
             let until = Instant::now() + wait;
             self.cache.acquire(&self.tasks, &acquire, until).await
         })
+    }
+
+    fn acquire_log(&self) -> Arc<AcquireLog> {
+        Arc::clone(&self.cache.acquire_log)
     }
 
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant> {

@@ -28,7 +28,9 @@ use tokio_util::task::TaskTracker;
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects, no_effect};
 use self::server::{Error, Server};
-use super::{Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View};
+use super::{
+    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
+};
 use crate::config::{KubernetesConfig, is_lease_name};
 
 /// Maximum number of Lease objects that are watched, each with its own connection.
@@ -227,6 +229,10 @@ impl Backend for Kubernetes {
                 .acquire(&self.tasks, &acquire, self.token_floor, until, is_followed)
                 .await
         })
+    }
+
+    fn acquire_log(&self) -> Arc<AcquireLog> {
+        Arc::clone(&self.objects.acquire_log)
     }
 
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant> {

@@ -287,25 +287,43 @@ async fn a_renewal_is_answered_before_its_lease_has_ended() {
 }
 
 #[tokio::test]
-async fn token_0_is_refused() {
-    let (_store, sidecar) = one().await;
+async fn token_0_stands_for_any_token_of_the_session() {
+    let (_store, faulty, sidecar) = one_faulty().await;
     let (lease, _) = sidecar.lead("jobs", "").await;
-    let body = format!(r#"{{"session":{},"token":0}}"#, lease["session"]);
-    for call in ["renew", "resign"] {
+    let session = &lease["session"];
+    let body = format!(r#"{{"session":{session},"token":0}}"#);
+
+    let renewed = sidecar.post("/v1/elections/jobs/renew", &body).await;
+    assert_eq!(renewed.json()["token"], lease["token"]);
+    let renewals =
+        format!(r#"{{"renewals":[{{"election":"jobs","session":{session},"token":0}}]}}"#);
+    let renewed = sidecar.post("/v1/renew", &renewals).await;
+    assert_eq!(renewed.json()["results"][0]["token"], lease["token"]);
+
+    faulty.set(Fault::NoQuorum);
+    let not_renewed = sidecar.post("/v1/elections/jobs/renew", &body).await;
+    assert!(not_renewed.json()["valid_for_ms"].as_u64() > Some(0));
+    faulty.set(Fault::None);
+
+    let other_session = r#"{"session":"0000000000000001","token":0}"#;
+    for (call, body, error) in [
+        ("renew", other_session, "lost"),
+        ("resign", other_session, "not_holder"),
+        ("check", r#"{"token":0}"#, "stale"),
+    ] {
         let reply = sidecar
-            .post(&format!("/v1/elections/jobs/{call}"), &body)
+            .post(&format!("/v1/elections/jobs/{call}"), body)
             .await;
-        assert_eq!(
-            (reply.status, reply.error().as_str()),
-            (422, "invalid"),
-            "{call}"
-        );
+        assert_eq!((reply.status, reply.error().as_str()), (409, error));
     }
-    let reply = sidecar
-        .post("/v1/elections/jobs/check", r#"{"token":0}"#)
-        .await;
-    assert_eq!((reply.status, reply.error().as_str()), (409, "stale"));
     assert!(sidecar.leads("jobs").await);
+
+    for _ in 0..2 {
+        let resigned = sidecar.post("/v1/elections/jobs/resign", &body).await;
+        assert_eq!(resigned.status, 200, "{}", resigned.body);
+        assert!(!sidecar.leads("jobs").await);
+    }
+    assert!(sidecar.get("/v1/elections/jobs").await.json()["leader"].is_null());
 }
 
 #[tokio::test]

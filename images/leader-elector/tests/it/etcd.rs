@@ -3,19 +3,21 @@
 mod upgrade;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use leader_elector::backend::etcd::Etcd;
-use leader_elector::backend::{Backend, Consistency, Failure};
+use leader_elector::backend::{Acquire, Backend, Consistency, Failure};
 use leader_elector::config::EtcdConfig;
+use raft_leases::Boottime;
 use serde_json::json;
 use tempfile::TempDir;
-use testing::free_port;
+use testing::{Child, child, free_address, free_port, http, wait};
 
 use crate::conformance::{
     Deployment, LONG, PATIENT, asks, conformance, renew, resign, run, take, waits,
 };
 use crate::support::etcd::{Server, base64};
-use crate::support::wait_until;
+use crate::support::{PROGRAM, wait_until};
 
 struct Store {
     server: Server,
@@ -174,6 +176,100 @@ fn keys_of_other_programs_are_ignored() {
         assert_eq!(e.lease, None);
         drop(watch.borrow_and_update());
     });
+}
+
+#[test]
+fn a_waiting_candidate_gets_a_deleted_lease_when_it_would_have_expired() {
+    run::<Store>(async |place| {
+        let [a, b] = place.sidecars();
+        let ttl = Duration::from_secs(5);
+        let mut watch = b.watch(&"e".into()).await.unwrap();
+        let first = take(
+            &a,
+            Acquire {
+                ttl,
+                ..asks("e", "a", 1)
+            },
+        )
+        .await
+        .unwrap();
+        watch.wait_for(|view| view.lease.is_some()).await.unwrap();
+        let waiting = waits(&b, asks("e", "b", 2));
+        wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
+
+        let key = json!({ "key": base64(b"/leader-elector/e/leader") });
+        place.server.ask("/v3/kv/deleterange", &key).unwrap();
+        // A candidate that does not wait must neither take the lease nor pass it to the queue.
+        let result = take(&b, asks("e", "c", 3)).await;
+        assert!(matches!(result, Err(Failure::Held { .. })), "{result:?}");
+        waiting.end().await.unwrap();
+        assert!(Boottime::now() >= first.since + ttl, "two leaders at once");
+    });
+}
+
+#[test]
+fn a_lease_whose_etcd_lease_has_ended_is_handed_over_at_once() {
+    run::<Store>(async |place| {
+        let [a, b] = place.sidecars();
+        let ttl = Duration::from_secs(3600);
+        take(
+            &a,
+            Acquire {
+                ttl,
+                ..asks("e", "a", 1)
+            },
+        )
+        .await
+        .unwrap();
+        let waiting = waits(&b, asks("e", "b", 2));
+        wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
+        place
+            .server
+            .ask("/v3/lease/revoke", &json!({ "ID": "1" }))
+            .unwrap();
+        waiting.end().await.unwrap();
+    });
+}
+
+#[tokio::test]
+async fn an_etcd_without_space_is_logged_once_and_fails_readiness_until_it_has_space() {
+    let server = Server::start().await;
+    let [api, probe, admin] = std::array::from_fn(|_| free_address());
+    let args = format!(
+        "--backend etcd --etcd-endpoints {} --ready-needs-quorum --id a --http {api} \
+         --probe-addr {probe} --admin-addr {admin} --log-format json",
+        server.url()
+    );
+    let args: Vec<&str> = args.split_whitespace().collect();
+    let child = Child::start(child::command(PROGRAM, &args));
+    let until_readiness = |status| {
+        for address in [api, probe] {
+            wait::until("readiness follows etcd", || {
+                http::get(address, "/readyz").is_ok_and(|answer| answer.status == status)
+            });
+        }
+    };
+    // etcd raises this alarm when it exceeds --quota-backend-bytes.
+    let set_alarm = |action: &str| {
+        let request = json!({ "action": action, "memberID": "1", "alarm": "NOSPACE" });
+        server.ask("/v3/maintenance/alarm", &request).unwrap();
+    };
+    let acquire = || http::post(api, "/becomeLeader", "").unwrap().status;
+    until_readiness(200);
+
+    set_alarm("ACTIVATE");
+    for _ in 0..3 {
+        assert_eq!(acquire(), 503);
+    }
+    until_readiness(503);
+
+    set_alarm("DEACTIVATE");
+    until_readiness(200);
+    assert_eq!(acquire(), 200);
+    child.logged("the application became the leader");
+    let mut lines = child.log();
+    lines.retain(|line| line.contains("acquiring a lease") && line.contains("space exceeded"));
+    assert_eq!(lines.len(), 1, "{lines:#?}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::conformance::{
     Beside, Deployment, LONG, asks, brief, conformance, renew, resign, run, take, waits,
 };
-use crate::support::apiserver::ApiServer;
+use crate::support::apiserver::{ApiServer, Faults};
 use crate::support::wait_until;
 
 struct Cluster {
@@ -177,7 +177,9 @@ fn a_deleted_lease_does_not_take_tokens_back() {
             renew(&a, "e", &first).await,
             Err(Failure::Lost(None))
         ));
-        let second = take(&b, asks("e", "b", 2)).await.unwrap();
+        // This sidecar has not seen the holder, so it need not wait.
+        let c = Cluster::sidecar(&Cluster::config(&place.server), "c");
+        let second = take(&c, asks("e", "c", 2)).await.unwrap();
         assert!(
             second.lease.token > first.lease.token,
             "within the same second"
@@ -185,6 +187,64 @@ fn a_deleted_lease_does_not_take_tokens_back() {
         let view = b.read(&"e".into(), Consistency::Linearizable).await;
         assert_eq!(view.unwrap().lease, Some(second.lease));
         assert_eq!((a.rewinds(), b.rewinds()), (0, 0));
+    });
+}
+
+#[test]
+fn a_waiting_candidate_gets_a_deleted_lease_when_it_would_have_expired() {
+    for no_watch in [false, true] {
+        run::<Cluster>(async |place| {
+            place.server.fault(|faults| faults.no_watch = no_watch);
+            let [a, b] = place.sidecars();
+            let ttl = Duration::from_secs(3);
+            let first = take(
+                &a,
+                Acquire {
+                    ttl,
+                    ..asks("e", "a", 1)
+                },
+            )
+            .await
+            .unwrap();
+            b.read(&"e".into(), Consistency::Local).await.unwrap();
+            let waiting = waits(&b, asks("e", "b", 2));
+            place.server.store(|store| store.delete("e"));
+            let second = waiting.end().await.unwrap();
+            assert!(second.since >= first.since + ttl, "two leaders at once");
+        });
+    }
+}
+
+#[test]
+fn a_lease_that_is_deleted_or_created_anew_stays_held() {
+    run::<Cluster>(async |place| {
+        let [a, b] = place.sidecars();
+        for (election, is_created_anew) in [("deleted", false), ("anew", true)] {
+            let first = take(&a, asks(election, "a", 1)).await.unwrap();
+            take(&b, asks(election, "b", 2)).await.unwrap_err();
+            place.server.store(|store| {
+                store.delete(election);
+                if is_created_anew {
+                    let empty = json!({ "metadata": { "name": election, "uid": "new" } });
+                    store.create(empty).unwrap();
+                }
+            });
+            let result = take(&b, asks(election, "b", 2)).await;
+            let is_held =
+                matches!(&result, Err(Failure::Held { leader, .. }) if *leader == first.lease);
+            assert!(is_held, "{election}: {result:?}");
+        }
+    });
+}
+
+#[test]
+fn a_lease_that_is_deleted_after_a_resignation_is_free() {
+    run::<Cluster>(async |place| {
+        let [a, _] = place.sidecars();
+        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        resign(&a, "e", &first).await.unwrap();
+        place.server.store(|store| store.delete("e"));
+        take(&a, asks("e", "b", 2)).await.unwrap();
     });
 }
 
@@ -348,6 +408,14 @@ fn a_missing_namespace_is_named() {
                 "the Kubernetes namespace ns does not exist; set --election-namespace".to_owned()
             ))
         );
+        a.read(&"e".into(), Consistency::Linearizable)
+            .await
+            .unwrap();
+        assert!(a.ready().unwrap_err().contains("namespace ns"));
+
+        place.server.fault(|faults| faults.no_namespace = false);
+        take(&a, asks("e", "a", 1)).await.unwrap();
+        assert_eq!(a.ready(), Ok(()));
     });
 }
 
@@ -584,6 +652,38 @@ fn candidate(server: &ApiServer, elections: usize) -> Child {
     }
     let args: Vec<&str> = args.split_whitespace().collect();
     Child::start(child::command(env!("CARGO_BIN_EXE_leader-elector"), &args))
+}
+
+#[test]
+fn automatic_mode_logs_each_reason_why_acquiring_fails_once() {
+    let server = ApiServer::start();
+    server.fault(|faults| faults.no_namespace = true);
+    let child = candidate(&server, 3);
+    let times_logged = |message: &str, reason: &str| {
+        let lines = child.log().into_iter();
+        lines
+            .filter(|line| line.contains(message) && line.contains(reason))
+            .count()
+    };
+
+    let reasons = ["namespace ns does not exist", "cannot create"];
+    for reason in reasons {
+        wait::until("the reason is logged and fails the check", || {
+            times_logged("acquiring a lease", reason) > 0
+                && times_logged("health check fails", reason) > 0
+        });
+        let requests = server.requests();
+        wait::until("the failure is repeated", || {
+            server.requests() > requests + 6
+        });
+        server.fault(|faults| faults.no_create = true);
+    }
+    for reason in reasons {
+        assert_eq!(times_logged("acquiring a lease", reason), 1, "{reason}");
+    }
+
+    server.fault(|faults| *faults = Faults::default());
+    child.logged("the application became the leader");
 }
 
 #[test]

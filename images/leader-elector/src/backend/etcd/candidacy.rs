@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_leases::Boottime;
 use raft_leases::election::{ELECTIONS_MAX, QUEUE_MAX};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
 use super::follow::{Cache, QueuePlace};
@@ -18,6 +18,8 @@ use serde_json::json;
 
 /// Shortest pause between two renewals of a place in the queue.
 const KEEP_ALIVE_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Pause between two checks whether the lease of a holder without a key has ended.
+const DELETED_LEASE_PAUSE: Duration = Duration::from_millis(250);
 
 /// Ends the etcd lease of a candidate when this is dropped, so that no lease is granted to a client
 /// that has disconnected.
@@ -90,6 +92,10 @@ impl Cache {
             }
 
             let queue_record = state.queue.iter().find(|record| record.is_of(acquire));
+            if state.leader.is_none() && queue_record.is_none() {
+                self.note_removal(&acquire.election, &state);
+                self.outwait_deleted_lease(&acquire.election, until).await?;
+            }
             let session = match queue_record {
                 Some(record) => record.session,
                 None => match self.enter(acquire, &state, &mut guard).await? {
@@ -119,6 +125,36 @@ impl Cache {
             }
         }
         Err(contended())
+    }
+
+    /// Makes sure that no holder relies on a lease whose key an operator has deleted. Such a holder
+    /// still has its etcd lease, unlike one whose lease has expired.
+    ///
+    /// # Errors
+    /// [`Failure::Held`] while the holder may still lead.
+    async fn check_deleted_lease(&self, election: &str) -> Result<(), Failure> {
+        let Some(removed) = self.removed_leader(election) else {
+            return Ok(());
+        };
+        let answer = self.time_to_live(removed.record.session).await;
+        if answer.is_ok_and(|etcd_lease| etcd_lease.granted_ttl == 0) {
+            return Ok(());
+        }
+        Err(Failure::Held {
+            leader: self.keys.lease(&removed.record),
+            retry_after: removed.ends.since(Boottime::now()),
+        })
+    }
+
+    /// Waits until no holder relies on a lease whose key was deleted, but not longer than `until`.
+    async fn outwait_deleted_lease(&self, election: &str, until: Instant) -> Result<(), Failure> {
+        while let Err(held) = self.check_deleted_lease(election).await {
+            if Instant::now() >= until {
+                return Err(held);
+            }
+            sleep_until(until.min(Instant::now() + DELETED_LEASE_PAUSE)).await;
+        }
+        Ok(())
     }
 
     /// Acquires a free lease, or enters the queue if the candidate may wait.
@@ -221,10 +257,12 @@ impl Cache {
         let mut next_keep_alive = Instant::now() + keep_alive_pause;
         loop {
             changes.mark_unchanged();
+            let mut awaits_deleted_lease = false;
             match self.queue_place(&acquire.election, session) {
                 QueuePlace::Leads(record, tokens) if tokens.needs_new_token(&record) => {
                     // If the store does not answer, the next keep-alive is followed by another try.
-                    let _ = self.replace_token(&acquire.election, &record, tokens).await;
+                    let result = self.replace_token(&acquire.election, &record, tokens).await;
+                    self.log_failed_change(&acquire.election, result);
                 }
                 QueuePlace::Leads(record, _) => {
                     let election = &acquire.election;
@@ -239,26 +277,45 @@ impl Cache {
                     {
                         Ok(grant) => return WaitResult::Granted(grant),
                         Err(Failure::Lost(_)) => return WaitResult::Gone,
-                        Err(_) => {}
+                        Err(failure) => self.acquire_log.note_failure(election, &failure),
                     }
                 }
                 QueuePlace::Next(record, tokens) => {
-                    // If this fails, another attempt follows after the next renewal.
-                    let next = Some(&record);
-                    let _ = self.hand_over(&acquire.election, None, next, tokens).await;
+                    awaits_deleted_lease =
+                        self.check_deleted_lease(&acquire.election).await.is_err();
+                    if !awaits_deleted_lease {
+                        // If this fails, another attempt follows after the next renewal.
+                        let next = Some(&record);
+                        let result = self.hand_over(&acquire.election, None, next, tokens).await;
+                        self.log_failed_change(&acquire.election, result);
+                    }
                 }
                 QueuePlace::Waits | QueuePlace::Unknown => {}
             }
             tokio::select! {
                 result = changes.changed() => if result.is_err() { return WaitResult::Gone },
+                () = sleep(DELETED_LEASE_PAUSE), if awaits_deleted_lease => {}
                 () = sleep_until(until) => return WaitResult::TimeIsUp,
                 () = sleep_until(next_keep_alive) => {
                     next_keep_alive = Instant::now() + keep_alive_pause;
-                    if self.keep_alive(session).await == Ok(None) {
-                        return WaitResult::Gone;
+                    match self.keep_alive(session).await {
+                        Ok(Some(_)) => {}
+                        Ok(None) => return WaitResult::Gone,
+                        Err(error) => {
+                            self.acquire_log.note_failure(&acquire.election, &no_effect(error));
+                        }
                     }
                 }
             }
+        }
+    }
+
+    /// Logs why a change for a waiting candidate has failed. Its client is not told, and goes on
+    /// waiting.
+    fn log_failed_change(&self, election: &Arc<str>, result: Result<bool, Error>) {
+        if let Err(error) = result {
+            self.acquire_log
+                .note_failure(election, &change_failure(error));
         }
     }
 
@@ -269,9 +326,13 @@ impl Cache {
                 leader: Some(leader),
                 ..
             }) => self.held_failure(&leader, acquire).await,
-            Ok(_) => Failure::NoQuorum(
-                "the election is free, but the lease was not granted in time; try again".to_owned(),
-            ),
+            Ok(_) => match self.check_deleted_lease(&acquire.election).await {
+                Ok(()) => Failure::NoQuorum(
+                    "the election is free, but the lease was not granted in time; try again"
+                        .to_owned(),
+                ),
+                Err(held) => held,
+            },
             Err(error) => no_effect(error),
         }
     }
@@ -282,11 +343,7 @@ impl Cache {
         if leader.holder == acquire.holder && !acquire.wait {
             return Failure::DuplicateId(leader);
         }
-        let request = json!({ "ID": lease_id(leader.session) });
-        let call = self
-            .gateway
-            .call::<TimeToLive>("/v3/lease/timetolive", &request, Repeat::Yes);
-        let remaining = match call.await {
+        let remaining = match self.time_to_live(leader.session).await {
             Ok(answer) => Duration::from_secs(answer.ttl),
             Err(_) => leader.ttl,
         };
@@ -334,6 +391,14 @@ impl Cache {
             Err(Error::NoLease) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reads how long an etcd lease lasts, without extending it.
+    async fn time_to_live(&self, session: Session) -> Result<TimeToLive, Error> {
+        let request = json!({ "ID": lease_id(session) });
+        self.gateway
+            .call("/v3/lease/timetolive", &request, Repeat::Yes)
+            .await
     }
 
     /// Ends an etcd lease. etcd then deletes all its keys.

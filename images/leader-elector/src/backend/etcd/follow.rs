@@ -20,7 +20,7 @@ use super::lines::Lines;
 use super::message::{EventKind, KeyValue, Range, Watched, encode};
 use super::table::{ElectionState, GrantedTokens, Keys, Record};
 use crate::backend::views::{Observation, Views};
-use crate::backend::{Session, View};
+use crate::backend::{AcquireLog, Session, View};
 
 /// Pause between two checks of the copy.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -40,6 +40,7 @@ pub(super) struct Cache {
     pub(super) gateway: Gateway,
     pub(super) keys: Keys,
     pub(super) views: Views,
+    pub(super) acquire_log: Arc<AcquireLog>,
     inner: Mutex<Inner>,
     /// Whether all elections were read at least once.
     pub(super) is_synced: watch::Sender<bool>,
@@ -62,6 +63,17 @@ struct CachedElection {
     state: ElectionState,
     /// Revision of the last change of one of the election's keys.
     last_change: watch::Sender<u64>,
+    /// The last holder that has lost its key without resigning.
+    removed_leader: Option<RemovedLeader>,
+}
+
+/// A holder whose key has vanished while candidates waited. A resignation would have granted the
+/// lease to one of them, so the etcd lease has ended or an operator has deleted the key.
+#[derive(Clone, Debug)]
+pub(super) struct RemovedLeader {
+    pub(super) record: Record,
+    /// When the holder stops leading at the latest, even if it is cut off.
+    pub(super) ends: Boottime,
 }
 
 /// Position of a candidate in an election.
@@ -85,6 +97,7 @@ impl Cache {
             gateway,
             keys,
             views: Views::default(),
+            acquire_log: Arc::default(),
             inner: Mutex::default(),
             is_synced: watch::Sender::new(false),
             health: Mutex::new(Err("no request to etcd has succeeded yet".to_owned())),
@@ -121,6 +134,25 @@ impl Cache {
             .or_default()
             .last_change
             .subscribe()
+    }
+
+    /// The holder that has lost its key without resigning, until its lease would have expired.
+    pub(super) fn removed_leader(&self, election: &str) -> Option<RemovedLeader> {
+        let inner = lock(&self.inner);
+        let removed_leader = inner.elections.get(election)?.removed_leader.clone();
+        removed_leader.filter(|leader| Boottime::now() < leader.ends)
+    }
+
+    /// Looks for a removed holder in the answer to a read, which may be ahead of the watch.
+    pub(super) fn note_removal(&self, election: &str, state: &ElectionState) {
+        let mut inner = lock(&self.inner);
+        // With other tokens, the copy may be the newer one.
+        if let Some(election) = inner.elections.get_mut(election)
+            && election.state.tokens == state.tokens
+            && let Some(removed) = RemovedLeader::find(election.state.leader.as_ref(), state)
+        {
+            election.removed_leader = Some(removed);
+        }
     }
 
     pub(super) fn queue_place(&self, election: &str, session: Session) -> QueuePlace {
@@ -294,6 +326,9 @@ impl Cache {
         let mut changed_elections = BTreeMap::new();
         for (name, election) in &mut inner.elections {
             let state = new_copy.elections.remove(name).unwrap_or_default().state;
+            if let Some(removed) = RemovedLeader::find(election.state.leader.as_ref(), &state) {
+                election.removed_leader = Some(removed);
+            }
             if election.state != state {
                 election.state = state;
             }
@@ -341,10 +376,10 @@ impl Cache {
             ticks.tick().await;
             let sent_at = Boottime::now();
             let is_complete = self.is_complete().await;
-            let health = is_complete
-                .as_ref()
-                .map(|_| ())
-                .map_err(|error| error.clone().text());
+            let health = match &is_complete {
+                Ok(_) => self.gateway.check_space().await,
+                Err(error) => Err(error.clone()),
+            };
             match is_complete {
                 Ok(true) => {
                     differences = 0;
@@ -358,7 +393,7 @@ impl Cache {
                 warn!("the watch of etcd has missed changes; reading all elections again");
                 self.list_again.notify_one();
             }
-            *lock(&self.health) = health;
+            *lock(&self.health) = health.map_err(Error::text);
         }
     }
 
@@ -386,6 +421,21 @@ impl Cache {
     }
 }
 
+// === impl RemovedLeader ===
+
+impl RemovedLeader {
+    /// Returns the previous holder if the new state has waiting candidates but no holder.
+    fn find(previous_leader: Option<&Record>, state: &ElectionState) -> Option<Self> {
+        if state.leader.is_some() || state.queue.is_empty() {
+            return None;
+        }
+        let record = previous_leader?.clone();
+        // No renewal is confirmed without the key, so the last one was sent before now.
+        let ends = Boottime::now() + Duration::from_millis(record.value.ttl_ms);
+        Some(Self { record, ends })
+    }
+}
+
 // === impl Inner ===
 
 impl Inner {
@@ -400,7 +450,11 @@ impl Inner {
         let name: Arc<str> = name.into();
         let new_value = (kind == EventKind::Put).then_some(kv);
         let election = self.elections.entry(Arc::clone(&name)).or_default();
+        let previous_leader = election.state.leader.clone();
         election.state.apply(keys, key, new_value);
+        if let Some(removed) = RemovedLeader::find(previous_leader.as_ref(), &election.state) {
+            election.removed_leader = Some(removed);
+        }
         Some(name)
     }
 }

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -36,6 +36,8 @@ const NOT_FOUND: u32 = 5;
 const FAILED_PRECONDITION: u32 = 9;
 const UNAVAILABLE: u32 = 14;
 const UNAUTHENTICATED: u32 = 16;
+/// Part of the message with which etcd refuses writes while it is out of space.
+const NO_SPACE: &str = "database space exceeded";
 /// Maximum length of an unexpected answer in an error message.
 const TEXT_CHARS_MAX: usize = 200;
 
@@ -47,6 +49,8 @@ pub(super) struct Gateway {
     /// Index of the endpoint that has answered last.
     preferred: AtomicUsize,
     login: Option<Login>,
+    /// Whether etcd has refused a write for lack of space, and has not passed a test since.
+    is_out_of_space: AtomicBool,
 }
 
 /// Credentials for an etcd with authentication.
@@ -111,6 +115,7 @@ impl Gateway {
             client,
             endpoints,
             preferred: AtomicUsize::new(0),
+            is_out_of_space: AtomicBool::new(false),
             login: config.login.clone().map(|(user, password_file)| Login {
                 user,
                 password_file,
@@ -136,6 +141,9 @@ impl Gateway {
                     Ok(bytes) => return read(&bytes),
                     Err(error) => error,
                 };
+                if matches!(&error, Error::Refused(text) if text.contains(NO_SPACE)) {
+                    self.is_out_of_space.store(true, Ordering::Relaxed);
+                }
                 match error {
                     // Another endpoint may accept the request, because this one may be broken.
                     Error::Refused(_) => {}
@@ -157,6 +165,20 @@ impl Gateway {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Tests whether etcd accepts writes again after it was out of space. Reads cannot show that,
+    /// because they succeed in the meantime. Sends nothing unless a write was refused.
+    pub(super) async fn check_space(&self) -> Result<(), Error> {
+        if !self.is_out_of_space.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        // An etcd lease without keys has no effect, and expires by itself.
+        let request = json!({ "TTL": "1" });
+        self.call::<Value>("/v3/lease/grant", &request, Repeat::Yes)
+            .await?;
+        self.is_out_of_space.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Sends the next requests to the endpoint after this one.
@@ -281,6 +303,9 @@ fn refusal(status: u16, bytes: &[u8]) -> Error {
         _ if message.contains("user name is empty") || message.contains("auth store is old") => {
             Error::LoggedOut(message)
         }
+        _ if message.contains(NO_SPACE) => Error::Refused(format!(
+            "{message}; compact and defragment etcd, and then disarm its alarm"
+        )),
         // etcd has refused the request before it was proposed to the members.
         UNAVAILABLE if message.contains("no leader") => Error::NotDone(message),
         // The codes for unknown, deadline exceeded, aborted and internal errors, and other cases of

@@ -65,6 +65,10 @@ pub(super) struct TimeToLive {
     /// Remaining seconds, or 0 if the etcd lease does not exist.
     #[serde(default, rename = "TTL", deserialize_with = "number")]
     pub(super) ttl: u64,
+    /// Seconds for which the etcd lease was granted, or 0 if it does not exist. Only
+    /// `/v3/lease/timetolive` tells this.
+    #[serde(default, rename = "grantedTTL", deserialize_with = "number")]
+    pub(super) granted_ttl: u64,
 }
 
 /// One message of the stream of `/v3/watch`.

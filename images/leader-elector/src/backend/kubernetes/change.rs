@@ -54,6 +54,7 @@ impl LeaseObjects {
             if now >= until {
                 return Err(failure);
             }
+            self.acquire_log.note_failure(&acquire.election, &failure);
             match failure {
                 Failure::Held { .. } => {
                     back_off = BackOff::default();
@@ -80,6 +81,14 @@ impl LeaseObjects {
         changes: &mut watch::Receiver<View>,
         until: Instant,
     ) {
+        // The view shows a deleted Lease as free, so it cannot tell when this wait is over.
+        while let Some(deleted) = self.last_seen(election).deleted_lease(Boottime::now()) {
+            let pause = deleted.ends.since(Boottime::now()).min(SLEEP_MAX);
+            tokio::select! {
+                () = sleep(pause) => {}
+                () = sleep_until(until) => return,
+            }
+        }
         loop {
             let end = self.last_seen(election).ends();
             let remaining = end.map_or(Duration::ZERO, |end| end.since(Boottime::now()));
@@ -148,13 +157,19 @@ impl LeaseObjects {
         // Tokens are above the wall clock, because the last token is missing after the Lease was deleted or
         // a backup was restored.
         let token_after = |last_token: u64| last_token.max(floor).max(token_base()) + 1;
-        let Some(object) = &last_seen.object else {
-            return Ok(Object::new(&acquire.election).grant(acquire, token_after(0)));
-        };
-        if object.is_of(acquire) {
+        if let Some(object) = last_seen.object.as_ref().filter(|it| it.is_of(acquire)) {
             return Ok(object.renewed());
         }
         let now = Boottime::now();
+        if let Some(deleted) = last_seen.deleted_lease(now) {
+            return Err(Failure::Held {
+                leader: deleted.lease.clone(),
+                retry_after: deleted.ends.since(now),
+            });
+        }
+        let Some(object) = &last_seen.object else {
+            return Ok(Object::new(&acquire.election).grant(acquire, token_after(0)));
+        };
         if last_seen.is_free(now) {
             let last_token = object.token().unwrap_or(0);
             return Ok(object.grant(acquire, token_after(last_token)));

@@ -71,6 +71,11 @@ impl Object {
         text.and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
+    /// The id that Kubernetes gives an object when it is created.
+    pub(super) fn uid(&self) -> Option<&str> {
+        self.0.metadata.uid.as_deref()
+    }
+
     /// Name of the holder, or `None` if the Lease is free.
     pub(super) fn holder(&self) -> Option<&str> {
         let holder = self.0.spec.as_ref()?.holder_identity.as_deref();

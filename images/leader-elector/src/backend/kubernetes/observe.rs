@@ -3,6 +3,9 @@
 //! A lease has expired when this sidecar has seen no renewal for the whole duration of the lease.
 //! The time is measured with the clock of this machine, because the times in the object come from
 //! the clocks of other machines.
+//!
+//! A holder resigns by an update. If its Lease object is deleted instead, the holder may be cut off
+//! and go on leading. So its lease is remembered until it would have expired.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,7 +26,7 @@ use super::object::Object;
 use super::server::{Error, Events, Server};
 use super::traffic::BackOff;
 use crate::backend::views::{Observation, Views};
-use crate::backend::{Failure, View};
+use crate::backend::{AcquireLog, Failure, Lease, View};
 
 /// Longest pause before a Lease is read while its watch is silent, in case that the connection hangs.
 const READ_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -55,6 +58,7 @@ const KEPT_MAX: usize = 2 * ELECTIONS_MAX;
 pub(super) struct LeaseObjects {
     pub(super) server: Server,
     pub(super) views: Views,
+    pub(super) acquire_log: Arc<AcquireLog>,
     leases: Mutex<BTreeMap<Arc<str>, ObservedLease>>,
 }
 
@@ -72,6 +76,24 @@ pub(super) struct ObservedLease {
     /// Number of states that were stored. If it grows while a request is in progress, a newer state may
     /// be known than the answer.
     count: u64,
+    /// The lease that an earlier object of this name had when it was deleted.
+    deleted: Option<DeletedLease>,
+}
+
+/// A lease whose object was deleted, and on which its holder may still rely.
+#[derive(Clone, Debug)]
+pub(super) struct DeletedLease {
+    pub(super) lease: Lease,
+    /// When the lease would have expired.
+    pub(super) ends: Boottime,
+}
+
+/// How this sidecar has learned that a Lease object does not exist.
+enum Absence {
+    /// A read did not find the object. `count` is the number of known states when it was sent.
+    Read { count: u64, sent_at: Boottime },
+    /// The watch has reported the deletion, with the last state of the object.
+    Deleted(Box<Object>),
 }
 
 // === impl ObservedLease ===
@@ -84,6 +106,20 @@ impl ObservedLease {
             .as_ref()
             .filter(|object| object.holder().is_some())?;
         Some(self.last_renewal + object.duration())
+    }
+
+    /// The lease of a deleted object, until it would have expired.
+    pub(super) fn deleted_lease(&self, now: Boottime) -> Option<&DeletedLease> {
+        self.deleted.as_ref().filter(|deleted| now < deleted.ends)
+    }
+
+    /// Remembers the lease of a deleted object, which was not renewed after `last_renewal`.
+    fn note_deletion(&mut self, object: &Object, last_renewal: Boottime) {
+        let Some(lease) = object.lease() else { return };
+        let ends = last_renewal + object.duration();
+        if self.deleted.as_ref().is_none_or(|other| other.ends < ends) {
+            self.deleted = Some(DeletedLease { lease, ends });
+        }
     }
 
     /// Version of the object, if there is one.
@@ -104,6 +140,7 @@ impl LeaseObjects {
         Self {
             server,
             views: Views::default(),
+            acquire_log: Arc::default(),
             leases: Mutex::default(),
         }
     }
@@ -138,11 +175,20 @@ impl LeaseObjects {
         } else {
             last_seen.last_renewal
         };
-        let next = ObservedLease {
+        let replaced_object = last_seen
+            .object
+            .as_ref()
+            .filter(|last| last.uid() != object.uid());
+        let mut next = ObservedLease {
             last_renewal,
             count: last_seen.count,
             object: Some(object),
+            deleted: last_seen.deleted.clone(),
         };
+        if let Some(replaced_object) = replaced_object {
+            // The object was deleted and created again since this sidecar has last seen it.
+            next.note_deletion(replaced_object, now);
+        }
         if self.publish(election, &next, now, sent_at) {
             *last_seen = next;
         }
@@ -176,21 +222,32 @@ impl LeaseObjects {
         )
     }
 
-    /// Stores that an object does not exist. `count` is the number of known states when the request was
-    /// sent, if this is an answer.
-    fn store_absence(
-        &self,
-        election: &Arc<str>,
-        version: u64,
-        count: Option<u64>,
-        observed: Boottime,
-    ) -> ObservedLease {
+    /// Stores that an object does not exist.
+    fn store_absence(&self, election: &Arc<str>, absence: &Absence) -> ObservedLease {
+        let now = Boottime::now();
         let mut leases = lock(&self.leases);
         make_room(&mut leases, election);
         let last_seen = leases.entry(Arc::clone(election)).or_default();
-        if count.is_some_and(|count| count != last_seen.count) {
-            return last_seen.clone();
-        }
+        let (version, observed) = match absence {
+            Absence::Read { count, .. } if *count != last_seen.count => return last_seen.clone(),
+            Absence::Read { sent_at, .. } => {
+                // The holder may have renewed the lease since this sidecar has last seen it.
+                if let Some(object) = last_seen.object.clone() {
+                    last_seen.note_deletion(&object, now);
+                }
+                (0, *sent_at)
+            }
+            Absence::Deleted(object) => {
+                let last_marks = last_seen.object.as_ref().map(Object::renewal_marks);
+                let last_renewal = if last_marks == Some(object.renewal_marks()) {
+                    last_seen.last_renewal
+                } else {
+                    now
+                };
+                last_seen.note_deletion(object, last_renewal);
+                (object.version(), now)
+            }
+        };
         last_seen.count += 1;
         let last_version = last_seen.object.take().map_or(0, |object| object.version());
         // The answer that an object does not exist has no version. Without the highest known version, the
@@ -201,7 +258,7 @@ impl LeaseObjects {
             version: revision,
             lease: None,
             observed,
-            is_answer: count.is_some(),
+            is_answer: matches!(absence, Absence::Read { .. }),
         };
         self.views.update(election, observation);
         last_seen.clone()
@@ -213,7 +270,9 @@ impl LeaseObjects {
         let count = self.last_seen(election).count;
         match self.server.get(election).await {
             Ok(object) => Ok(self.store_object(election, object, Some(sent_at))),
-            Err(Error::Absent) => Ok(self.store_absence(election, 0, Some(count), sent_at)),
+            Err(Error::Absent) => {
+                Ok(self.store_absence(election, &Absence::Read { count, sent_at }))
+            }
             Err(error) => Err(error),
         }
     }
@@ -372,7 +431,7 @@ impl LeaseObjects {
             }
             WatchEvent::Deleted(lease) => {
                 version.clone_from(&lease.metadata.resource_version);
-                self.store_absence(election, Object(lease).version(), None, Boottime::now());
+                self.store_absence(election, &Absence::Deleted(Box::new(Object(lease))));
             }
             WatchEvent::Bookmark(mark) => *version = Some(mark.metadata.resource_version),
             WatchEvent::Error(status) => return Err(kube::Error::Api(status).into()),
@@ -424,7 +483,10 @@ impl LeaseObjects {
 /// Makes room for one more Lease. If the map is full, all Leases without a holder are removed.
 fn make_room(leases: &mut BTreeMap<Arc<str>, ObservedLease>, election: &str) {
     if leases.len() >= KEPT_MAX && !leases.contains_key(election) {
-        leases.retain(|_, last_seen| last_seen.ends().is_some());
+        let now = Boottime::now();
+        leases.retain(|_, last_seen| {
+            last_seen.ends().is_some() || last_seen.deleted_lease(now).is_some()
+        });
     }
 }
 

@@ -45,7 +45,8 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// Pause of all requests if the API server asks for a longer pause than [`REFUSED_PAUSE`]. Then the next request tests
 /// whether it accepts requests again, because leases would be lost during the whole pause.
 const TEST_PAUSE: Duration = Duration::from_secs(1);
-/// After a forbidden write, leases count as unavailable for this time. Candidates try again sooner.
+/// After a write that is forbidden or finds no namespace, leases count as unavailable for this time.
+/// Candidates try again sooner.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(30);
 /// How long the API server is asked to keep a watch open.
 const WATCH_SECONDS: u32 = 290;
@@ -71,7 +72,7 @@ pub(super) struct Server {
 struct Health {
     /// Result of the last request.
     last_result: Result<(), String>,
-    /// The last refusal of each kind of write that this service account may not do. Reads succeed
+    /// The last refusal of each kind of write for lack of a right or of the namespace. Reads succeed
     /// in the meantime, and do not prove that leases can be acquired.
     forbidden: BTreeMap<Write, (Instant, String)>,
 }
@@ -186,10 +187,15 @@ impl Server {
             leases.create(params, &new.0).await
         });
         match result.await {
-            Err(Error::Absent) => Err(Error::NotDone(format!(
-                "the Kubernetes namespace {} does not exist; set --election-namespace",
-                self.namespace()
-            ))),
+            Err(Error::Absent) => {
+                let reason = format!(
+                    "the Kubernetes namespace {} does not exist; set --election-namespace",
+                    self.namespace()
+                );
+                let refusal = (Instant::now(), reason.clone());
+                lock(&self.health).forbidden.insert(Write::Create, refusal);
+                Err(Error::NotDone(reason))
+            }
             result => result,
         }
     }
