@@ -166,6 +166,12 @@ impl Sentinel {
         }
     }
 
+    /// Asks for a failover although the primary works. Returns whether Sentinel has begun it.
+    #[must_use]
+    pub fn fail_over(&self) -> bool {
+        ask(self.port, &["sentinel", "failover", GROUP]) == "OK"
+    }
+
     /// The address as `redis+sentinel://127.0.0.1:PORT/GROUP`.
     #[must_use]
     pub fn url(&self) -> String {

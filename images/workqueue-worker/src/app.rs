@@ -175,6 +175,13 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         worker.end(LAST_PATIENCE);
     }
     if let Some(queue) = shared_queue {
+        if let Some(error) = queue.error() {
+            tracing::warn!(
+                error,
+                "stopping while the queue cannot be used; if the Redis server comes back without its \
+                 latest changes, they are lost"
+            );
+        }
         queue.end();
     }
     Ok(reason.into())

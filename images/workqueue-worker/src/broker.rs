@@ -21,6 +21,8 @@ use crate::queue::{Counters, Reply, Request, Status};
 use crate::source::Answer;
 use crate::store::queue_store::QueueStore;
 
+/// Beginning of the message of [`Unavailable`].
+pub(crate) const UNAVAILABLE: &str = "the queue is not available: ";
 /// Longest wait for the end of the thread.
 const ENDED_WITHIN: Duration = Duration::from_secs(1);
 
@@ -35,7 +37,7 @@ pub(crate) struct Broker {
 
 /// Error: the queue does not answer, or cannot write its data.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the queue is not available: {0}")]
+#[error("{UNAVAILABLE}{0}")]
 pub(crate) struct Unavailable(pub String);
 
 /// The numbers of the queue after its latest transaction in this process.

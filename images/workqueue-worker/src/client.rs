@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::api::Tokens;
 use crate::api::calls::sent;
 use crate::blobs::{chunks, patiently};
-use crate::broker::Unavailable;
+use crate::broker::{UNAVAILABLE, Unavailable};
 use crate::queue::{Reply, Request};
 use crate::source::{Answer, Source};
 
@@ -135,7 +135,9 @@ impl Client {
             .to_owned();
         match status.is_client_error() {
             true => Ok(Reply::Refused(detail)),
-            false => Err(Error::Lost(detail)),
+            false => Err(Error::Lost(
+                detail.trim_start_matches(UNAVAILABLE).to_owned(),
+            )),
         }
     }
 

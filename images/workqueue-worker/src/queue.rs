@@ -40,7 +40,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 pub use causes::{Cause, CauseList};
 pub use events::Events;
-pub(crate) use key::{IMPORTING, is_item};
+pub(crate) use key::is_item;
 
 pub use item::{Content, Failure, File, Item, Meta, Part, Run, State, Usage, Verdict};
 pub use message::{
@@ -51,7 +51,7 @@ pub use select::{Choice, NamedRun, RunList};
 pub use status::{Scale, StageStatus, Status};
 
 use crate::pipeline::{Kind, Pipeline};
-use crate::store::Records;
+use crate::store::{INCOMPLETE, Records};
 
 #[cfg(test)]
 mod tests;
@@ -60,9 +60,8 @@ mod tests;
 const MISSING_ITEM: &str = "the data of the queue is damaged: an item has no record; `fsck` lists \
                             all damage";
 
-/// Error when the queue has the record [`IMPORTING`].
-pub(crate) const IMPORT_UNFINISHED: &str =
-    "an `import` into this queue was interrupted, so items are missing; repeat the `import`";
+/// Error when the queue has the record [`INCOMPLETE`].
+pub(crate) const IMPORT_UNFINISHED: &str = "filling this queue was interrupted, so items are missing; repeat the `import`, or begin a new queue";
 
 /// Longest id of an item in bytes.
 pub const ID_BYTES_MAX: usize = 1024;
@@ -205,7 +204,7 @@ impl Queue {
     /// # Errors
     /// The records cannot be read, or the pipeline lacks a stage that has unfinished items.
     pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Self> {
-        ensure!(records.get(IMPORTING)?.is_none(), IMPORT_UNFINISHED);
+        ensure!(records.get(INCOMPLETE)?.is_none(), IMPORT_UNFINISHED);
         let mut summary: Summary = read(records, key::SUMMARY)?.unwrap_or_default();
         summary.now_ms = summary.now_ms.max(now);
         let mut numbers = Vec::new();

@@ -36,6 +36,8 @@ pub trait Records {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Record>>;
 }
 
+/// Key of a record that exists while a queue is being filled, as by `import`. All other keys are greater.
+pub const INCOMPLETE: &[u8] = b"!incomplete";
 /// Greater than all keys.
 pub const LAST_KEY: &[u8] = &[0xff];
 

@@ -32,7 +32,7 @@ impl Broker {
                 result = owner.call(pending.request.clone()) => result,
                 () = pending.answer.closed(), if is_claim => return,
                 // A process that hangs would never answer.
-                _ = services.changed() => Err(Error::Lost("the process has lost the queue".to_owned())),
+                _ = services.changed() => Err(Error::Lost("another process has taken its place".to_owned())),
             };
             if matches!(result, Err(Error::NotSent(_))) && Instant::now() < deadline {
                 tokio::time::sleep(PAUSE).await;

@@ -111,6 +111,7 @@ impl Asked<'_> {
         let (known_files, new_files): (Vec<&Input>, Vec<&Input>) = files.iter().partition(is_known);
 
         let mut receipt = self.send(run, &new_files, options).await?;
+        self.ensure_kept(&receipt).await?;
         receipt.known += known_files.len() as u64;
         let is_repeated = !options.remember && self.matches.get_flag("again");
         if is_repeated && !known_files.is_empty() {
@@ -138,6 +139,24 @@ impl Asked<'_> {
             explain_known(&known_runs);
         }
         Ok(run)
+    }
+
+    /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
+    async fn ensure_kept(&self, receipt: &Receipt) -> Result<()> {
+        let request = Request::Run(receipt.run.clone());
+        let Reply::Run(run) = self.ask_until_answered(&request).await? else {
+            return Ok(());
+        };
+        // Queues of earlier versions do not count submitted files.
+        ensure!(
+            run.submitted == 0 || run.submitted >= receipt.new,
+            "the queue has accepted {} files and has only {} of them, because its store has lost \
+             data; cancel the submission {}, and repeat the command with --again",
+            receipt.new,
+            run.submitted,
+            receipt.run
+        );
+        Ok(())
     }
 
     /// What `--wait` waits for: all given files, whichever call has submitted them.

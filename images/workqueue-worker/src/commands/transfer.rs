@@ -13,9 +13,9 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
 
 use crate::config::Args;
-use crate::queue::{IMPORT_UNFINISHED, IMPORTING, is_item};
+use crate::queue::{IMPORT_UNFINISHED, is_item};
 use crate::store::queue_store::QueueStore;
-use crate::store::{LAST_KEY, Record, key_after};
+use crate::store::{INCOMPLETE, LAST_KEY, Record, key_after};
 
 const FIRST_LINE: &[u8] = b"workqueue-worker export 1\n";
 /// Stands in place of the length of a key behind the last record.
@@ -33,7 +33,7 @@ pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let first_record = store.write(|records| records.scan(&[], LAST_KEY, 1))?;
     match first_record.first() {
         None => bail!("there is no queue in --store; check the folder, or --redis-prefix"),
-        Some((key, _)) if key == IMPORTING => bail!(IMPORT_UNFINISHED),
+        Some((key, _)) if key == INCOMPLETE => bail!(IMPORT_UNFINISHED),
         Some(_) => {}
     }
 
@@ -64,7 +64,7 @@ pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
         "the queue in --store is not empty; import into a new one"
     );
     // If this process is killed, the mark keeps the incomplete queue from being served.
-    store.write(|records| records.put(IMPORTING, b""))?;
+    store.write(|records| records.put(INCOMPLETE, b""))?;
     remove_all_but_mark(&mut store)?;
 
     let mut chunk = Vec::new();
@@ -88,7 +88,7 @@ pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
         items == expected,
         "the file has {expected} items, and the queue has {items}; repeat the import"
     );
-    store.write(|records| records.remove(IMPORTING))?;
+    store.write(|records| records.remove(INCOMPLETE))?;
     writeln!(io::stdout(), "items={items}")?;
     Ok(ExitCode::SUCCESS)
 }
@@ -99,7 +99,7 @@ fn may_be_replaced(store: &mut QueueStore) -> Result<bool> {
     const UNUSED_RECORDS: usize = 2;
     store.write(|records| {
         let is_unused = records.scan(&[], LAST_KEY, UNUSED_RECORDS + 1)?.len() <= UNUSED_RECORDS;
-        Ok(is_unused || records.get(IMPORTING)?.is_some())
+        Ok(is_unused || records.get(INCOMPLETE)?.is_some())
     })
 }
 
@@ -216,7 +216,7 @@ fn write_records(store: &mut QueueStore, chunk: &mut Vec<Record>) -> Result<()> 
 fn remove_all_but_mark(store: &mut QueueStore) -> Result<()> {
     loop {
         let removed = store.write(|records| {
-            let found = records.scan(&key_after(IMPORTING), LAST_KEY, CHUNK)?;
+            let found = records.scan(&key_after(INCOMPLETE), LAST_KEY, CHUNK)?;
             for (key, _) in &found {
                 records.remove(key)?;
             }

@@ -5,9 +5,6 @@ use super::item::{Item, Part, State};
 /// The summary: what the queue knows besides its items.
 pub(super) const SUMMARY: &[u8] = b"s";
 
-/// Exists while `import` fills the queue.
-pub(crate) const IMPORTING: &[u8] = b"!importing";
-
 /// An item.
 pub(super) fn item(id: &str) -> Vec<u8> {
     text(b'i', id)

@@ -139,6 +139,12 @@ impl Disk {
         Self::over(records, copy::Discarded, LOG_BYTES_MAX).with_context(open_failed)
     }
 
+    /// Whether the files are open. An error closes them.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Opens the files again. This is necessary after an error.
     ///
     /// # Errors

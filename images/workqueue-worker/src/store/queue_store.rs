@@ -31,8 +31,10 @@ struct Shared {
     records: RedisRecords,
     /// Folder for the copy.
     state: PathBuf,
-    /// The records that [`QueueStore::constant`] has read.
-    constants: Changes,
+    /// The copy from the time when this process was the owner, until it knows whether the server still has the queue.
+    copy_of_owner: Option<Disk>,
+    /// The records that [`QueueStore::constant`] has read from the server.
+    constants: Vec<Record>,
     /// Lock that keeps other processes out of this folder, as long as the file is open.
     _lock: File,
 }
@@ -75,7 +77,8 @@ impl QueueStore {
             redis: Some(Shared {
                 records: RedisRecords::connect(config, process.clone(), predecessor)?,
                 state: state.to_owned(),
-                constants: Changes::new(),
+                copy_of_owner: None,
+                constants: Vec::new(),
                 _lock: lock,
             }),
         };
@@ -115,16 +118,17 @@ impl QueueStore {
             return disk.write(|records| change(records));
         };
         shared.records.ensure_owned()?;
-        disk.write(|records| {
+        let (result, changes) = disk.write(|records| {
             let mut recorder = Recorder {
                 records,
                 changes: Changes::new(),
             };
             let result = change(&mut recorder)?;
-            // After an error, the copy is made again from the records on the server.
-            shared.records.commit(recorder.changes)?;
-            Ok(result)
-        })
+            Ok((result, recorder.changes))
+        })?;
+        // After an error, the copy is made again from the records on the server.
+        shared.records.commit(changes)?;
+        Ok(result)
     }
 
     /// Reads a record that never changes, also if another process owns the queue. `find` reads the record with this
@@ -137,19 +141,15 @@ impl QueueStore {
         key: &[u8],
         find: impl FnOnce(&mut dyn Records) -> Result<T>,
     ) -> Result<T> {
-        let (result, value) = match &mut self.redis {
+        match &mut self.redis {
             Some(shared) if self.disk.is_none() => {
                 let missing = || NotYet("another process is creating the queue".to_owned());
                 let value = shared.records.get(key)?.ok_or_else(missing)?;
-                let mut records = Memory([(key.to_vec(), value.clone())].into());
-                (find(&mut records)?, Some(value))
+                shared.constants.push((key.to_vec(), value.clone()));
+                find(&mut Memory([(key.to_vec(), value)].into()))
             }
-            _ => self.write(|records| Ok((find(records)?, records.get(key)?)))?,
-        };
-        if let Some(shared) = &mut self.redis {
-            shared.constants.insert(key.to_vec(), value);
+            _ => self.write(find),
         }
-        Ok(result)
     }
 
     /// Tries to become the owner of the queue. If that succeeds, [`QueueStore::open_again`] must follow.
@@ -160,8 +160,14 @@ impl QueueStore {
         let Some(shared) = &mut self.redis else {
             return Ok(Owner::This);
         };
-        self.disk = None;
-        shared.records.take_over()
+        // The copy is kept while the server is away, because the server may come back empty.
+        shared.copy_of_owner = self.disk.take().or(shared.copy_of_owner.take());
+        let has_copy = shared.copy_of_owner.as_ref().is_some_and(Disk::is_open);
+        let owner = shared.records.take_over(has_copy)?;
+        if !shared.records.must_restore {
+            shared.copy_of_owner = None;
+        }
+        Ok(owner)
     }
 
     /// Opens the store again. This is necessary after an error. Calls `still_alive` from time to time.
@@ -172,6 +178,11 @@ impl QueueStore {
         let Some(shared) = &mut self.redis else {
             return self.disk.as_mut().context(NOT_OPEN)?.open_again();
         };
+        if let Some(copy) = &mut shared.copy_of_owner {
+            shared.records.restore(copy, still_alive)?;
+            self.disk = shared.copy_of_owner.take();
+            return Ok(());
+        }
         let mut copy = Disk::copy(&shared.state)?;
         shared.records.copy_to(&mut copy, still_alive)?;
         self.disk = Some(copy);
@@ -180,9 +191,7 @@ impl QueueStore {
         let constants = shared.constants.clone();
         self.write(|records| {
             for (key, value) in constants {
-                if let Some(value) = value
-                    && records.get(&key)?.is_none()
-                {
+                if records.get(&key)?.is_none() {
                     records.put(&key, &value)?;
                 }
             }

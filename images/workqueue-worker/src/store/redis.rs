@@ -72,6 +72,10 @@ pub(super) struct RedisRecords {
     /// Start of the last call that has renewed the lease. `None` if this process has no lease.
     renewed: Option<Instant>,
     recent: RecentTransactions,
+    /// When this process has last seen that the queue has another owner.
+    other_seen: Option<Instant>,
+    /// Whether the server has lost the whole queue, and must get the copy of this process.
+    pub(super) must_restore: bool,
     /// Confirmed transactions that the server has lost for good.
     pub(super) lost_transactions: u64,
 }
@@ -108,6 +112,8 @@ impl RedisRecords {
             let message = format!("the Redis server {} {objection}", config.url);
             return Err(ConfigError::message(Location::Flag("store".to_owned()), message).into());
         }
+        // The search for the right server is not an interruption of a queue that this process knows.
+        server.forget_interruption();
         Ok(Self {
             config: config.clone(),
             server,
@@ -120,6 +126,8 @@ impl RedisRecords {
             version: 0,
             renewed: None,
             recent: RecentTransactions::default(),
+            other_seen: None,
+            must_restore: false,
             lost_transactions: 0,
         })
     }
@@ -129,8 +137,8 @@ impl RedisRecords {
         if !self.has_append_only_file {
             warn!(
                 server = %self.config.url,
-                "the Redis server has no append-only file, so a restart of it may lose the latest changes; set \
-                 `appendonly yes`"
+                "the Redis server has no append-only file, so the queue is lost if the server restarts while no \
+                 process serves the queue; set `appendonly yes`"
             );
         }
     }
@@ -322,7 +330,7 @@ impl RedisRecords {
         match result.as_str() {
             "ok" => Ok(Written::Done),
             "behind" => Ok(Written::Behind(stored_version)),
-            _ => bail!("the Redis server does not know this process as the owner of the queue"),
+            _ => bail!("another process has taken over the queue, or the Redis server has lost it"),
         }
     }
 }

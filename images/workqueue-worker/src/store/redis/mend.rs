@@ -1,21 +1,41 @@
-//! Compares the records on the Redis server with the owner's copy, for `fsck`.
+//! Makes the records on the Redis server equal to the owner's copy: for `fsck`, or if the server has lost them all.
 //!
 //! The queue itself writes all changes of a transaction or none. So differences come from outside, for example from a
 //! script that deletes keys.
 
 use anyhow::Result;
 use redis::cmd;
+use tracing::warn;
 
 use super::keys::{self, HASHES};
 use super::{READ_WITHIN, RedisRecords};
 use crate::store::disk::Disk;
 use crate::store::queue_store::Changes;
-use crate::store::{LAST_KEY, Record, Records as _, key_after};
+use crate::store::{INCOMPLETE, LAST_KEY, Record, Records as _, key_after};
 
 /// Records that are read from the copy at a time.
 const CHUNK: usize = 10_000;
 
 impl RedisRecords {
+    /// Writes the whole copy to a server that has lost the queue. Calls `still_alive` from time to time.
+    pub(in crate::store) fn restore(
+        &mut self,
+        copy: &mut Disk,
+        still_alive: &dyn Fn(),
+    ) -> Result<()> {
+        warn!(
+            "the Redis server has lost the whole queue; writing it again from the copy of this process"
+        );
+        // If this process fails meanwhile, the mark keeps others from serving a part of the queue.
+        copy.write(|copy| copy.put(INCOMPLETE, b""))?;
+        self.commit([(INCOMPLETE.to_vec(), Some(Vec::new()))].into())?;
+        self.mend(copy, still_alive)?;
+        self.commit([(INCOMPLETE.to_vec(), None)].into())?;
+        copy.write(|copy| copy.remove(INCOMPLETE))?;
+        self.must_restore = false;
+        Ok(())
+    }
+
     /// Makes the records on the server equal to those of the copy, and returns how many were different. Calls
     /// `still_alive` from time to time.
     pub(in crate::store) fn mend(

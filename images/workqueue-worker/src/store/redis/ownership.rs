@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use redis::Script;
+use redis::{Script, cmd};
 use tracing::error;
 
 use super::recent::RecentTransactions;
@@ -14,8 +14,8 @@ use super::{COMMIT_WITHIN, LEASE, RedisRecords, keys};
 const FORMAT: &str = "1";
 /// Time limit for an attempt to take over. Requests are not answered meanwhile, and the next attempt follows soon.
 const ATTEMPT_WITHIN: Duration = Duration::from_millis(300);
-/// After the server was away, other processes leave the queue to its last owner for this time. Only that process can
-/// write transactions again that a new primary server does not have.
+/// After a failover, a restart or a loss of all keys, other processes leave the queue to its last owner for this time.
+/// Only that process can write again what the server lacks.
 const OWNER_FIRST: Duration = Duration::from_secs(4);
 
 static TAKE_OVER: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("take_over.lua")));
@@ -42,16 +42,18 @@ struct Stored {
 }
 
 impl RedisRecords {
-    /// Becomes the owner of the queue, unless another process is. Afterwards the records must be copied again.
+    /// Becomes the owner of the queue, unless another process is. Afterwards the records must be copied again: to
+    /// this process, or to the server if that is empty and this process `has_copy`.
     ///
     /// # Errors
     /// The server cannot be used, or a later version has written the queue.
-    pub(in crate::store) fn take_over(&mut self) -> Result<Owner> {
+    pub(in crate::store) fn take_over(&mut self, has_copy: bool) -> Result<Owner> {
         self.renewed = None;
         // With a new name, the server refuses all earlier calls that are still on their way.
         let owner = random_name()?;
         let call_start = Instant::now();
         let (result, text, stored) = self.ask_for_queue(&owner)?;
+        let is_empty = stored.epoch == 0;
 
         match result.as_str() {
             "format" => bail!(
@@ -60,8 +62,12 @@ impl RedisRecords {
                 self.config.url
             ),
             "busy" => {
+                if !is_empty {
+                    self.other_seen = Some(Instant::now());
+                }
                 self.continue_from(&stored);
                 self.version = 0;
+                self.must_restore = false;
                 return Ok(if text.is_empty() {
                     Owner::Unreachable
                 } else {
@@ -73,11 +79,20 @@ impl RedisRecords {
 
         self.owner = owner;
         let deadline = call_start + COMMIT_WITHIN;
-        let has_continued = result == "kept"
-            && (stored.version == self.version || self.write_again(stored.version, deadline)?);
-        if !has_continued {
-            self.continue_from(&stored);
+        let is_kept = result == "kept";
+        self.must_restore = has_copy && (is_empty || is_kept && self.must_restore);
+        if self.must_restore {
+            self.version = stored.version;
+            self.recent = RecentTransactions::default();
+        } else {
+            let has_continued = is_kept
+                && (stored.version == self.version
+                    || self.write_again(stored.version, deadline)?);
+            if !has_continued {
+                self.continue_from(&stored);
+            }
         }
+        self.other_seen = None;
         self.epoch = stored.epoch + 1;
         // A transaction that has failed may be on the primary server alone. Clients must not see it before it is safe.
         self.server
@@ -88,23 +103,31 @@ impl RedisRecords {
 
     /// Calls the script. Returns its result, the URL of the owner or the format, and the state before the call.
     fn ask_for_queue(&mut self, owner: &str) -> Result<(String, String, Stored)> {
-        let may_replace_others = self
-            .server
-            .last_failure()
-            .is_none_or(|failure| failure.elapsed() > OWNER_FIRST);
         if self.contact_url.is_empty() {
             self.contact_url = self.config.contact_url();
         }
+        let is_long_ago =
+            |time: Option<Instant>| time.is_none_or(|time| time.elapsed() > OWNER_FIRST);
+        let key = keys::description(&self.config.prefix);
+        // The first call may find that the connection leads to another server by now.
+        self.server.call(ATTEMPT_WITHIN, |connection| {
+            cmd("EXISTS").arg(&key).exec(connection)
+        })?;
+        let was_owner = self.version > 0;
+        let may_replace_others = was_owner || is_long_ago(self.server.last_interruption());
+        let may_create = may_replace_others && is_long_ago(self.other_seen);
+
         let mut script = TAKE_OVER.prepare_invoke();
         script
-            .key(keys::description(&self.config.prefix))
+            .key(&key)
             .arg(FORMAT)
             .arg(&self.process)
             .arg(&self.predecessor)
             .arg(owner)
             .arg(&self.contact_url)
             .arg(LEASE.as_millis() as u64)
-            .arg(may_replace_others);
+            .arg(may_replace_others)
+            .arg(may_create);
         let (result, mut text, version, epoch, first_version): (String, String, u64, u64, u64) =
             self.server
                 .call(ATTEMPT_WITHIN, |connection| script.invoke(connection))?;
@@ -133,9 +156,9 @@ impl RedisRecords {
         if lost > 0 {
             self.lost_transactions += lost;
             error!(
-                lost,
+                transactions = lost,
                 "the Redis server has lost transactions that were confirmed, so items may be missing or run again; \
-                 `appendonly yes` and a replica with `--redis-durability wait:1` prevent this"
+                 submit the latest files again. --redis-durability says when a change is confirmed"
             );
         }
         self.version = stored.version;

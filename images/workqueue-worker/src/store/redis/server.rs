@@ -20,6 +20,10 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Pause before a call is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Time between two questions to Sentinel whether the server still is the primary.
+const CONFIRM_EVERY: Duration = Duration::from_secs(1);
+/// Pause after Sentinel has not answered. Each such question may hold up the queue for seconds.
+const CONFIRM_AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How often a call follows a referral to another node without a pause.
 const REFERRALS_MAX: u32 = 3;
 /// Maximum size of a file with a password.
@@ -38,8 +42,12 @@ pub(super) struct Server {
     next_host: usize,
     /// Number of connections that were opened.
     connections: u64,
-    /// When a call has last failed with all its repetitions.
-    last_failure: Option<Instant>,
+    /// When a call has last failed, or has led to another server.
+    last_interruption: Option<Instant>,
+    /// The primary server that Sentinel has named last.
+    primary: Option<(String, u16)>,
+    /// When Sentinel is asked again whether this server still is the primary.
+    confirm_at: Instant,
 }
 
 // === impl Server ===
@@ -54,7 +62,9 @@ impl Server {
             is_asked_once: false,
             next_host: 0,
             connections: 0,
-            last_failure: None,
+            last_interruption: None,
+            primary: None,
+            confirm_at: Instant::now(),
         }
     }
 
@@ -63,9 +73,13 @@ impl Server {
         self.connections
     }
 
-    /// When a call has last failed because no server answered.
-    pub(super) fn last_failure(&self) -> Option<Instant> {
-        self.last_failure
+    /// When a call has last failed, or has led to another server.
+    pub(super) fn last_interruption(&self) -> Option<Instant> {
+        self.last_interruption
+    }
+
+    pub(super) fn forget_interruption(&mut self) {
+        self.last_interruption = None;
     }
 
     /// Makes a call, and repeats it for at most this time. The call must have the same effect if it is made twice.
@@ -81,6 +95,7 @@ impl Server {
         if self.is_asked_once {
             self.disconnect();
         }
+        self.confirm_primary();
         let mut referrals = 0;
         loop {
             let answer = match self.connection() {
@@ -92,6 +107,7 @@ impl Server {
                 Err(error) => error,
             };
 
+            self.last_interruption = Some(Instant::now());
             let can_repeat = self.redirect(&error);
             if !can_repeat {
                 return Err(anyhow!("the Redis server {} answers: {error}", self.url));
@@ -101,8 +117,12 @@ impl Server {
                 continue;
             }
             if Instant::now() >= until {
-                self.last_failure = Some(Instant::now());
-                let message = format!("the Redis server {} cannot be used: {error}", self.url);
+                let reason = if error.is_timeout() {
+                    "it does not answer in time".to_owned()
+                } else {
+                    error.to_string()
+                };
+                let message = format!("the Redis server {} cannot be used: {reason}", self.url);
                 return Err(NotYet(message).into());
             }
             thread::park_timeout(PAUSE);
@@ -130,8 +150,33 @@ impl Server {
                 self.next_host += 1;
                 true
             }
-            // The server is running a slow script, or has fewer replicas than `min-replicas-to-write`.
-            _ => matches!(error.code(), Some("BUSY" | "NOREPLICAS")),
+            // The server is running a slow script, has fewer replicas than `min-replicas-to-write`, or has too many
+            // clients.
+            _ => {
+                matches!(error.code(), Some("BUSY" | "NOREPLICAS"))
+                    || error.to_string().contains("max number of clients")
+            }
+        }
+    }
+
+    /// Leaves a server that Sentinel does not name any more. After a planned failover, the old primary accepts changes
+    /// for several seconds, and then drops them.
+    fn confirm_primary(&mut self) {
+        let Kind::Sentinel { group } = &self.url.kind else {
+            return;
+        };
+        if self.connection.is_none() || Instant::now() < self.confirm_at {
+            return;
+        }
+        let Ok(primary) = self.ask_for_primary(group) else {
+            self.next_host += 1;
+            self.confirm_at = Instant::now() + CONFIRM_AFTER_ERROR;
+            return;
+        };
+        self.confirm_at = Instant::now() + CONFIRM_EVERY;
+        if self.primary.as_ref() != Some(&primary) {
+            self.last_interruption = Some(Instant::now());
+            self.disconnect();
         }
     }
 
@@ -159,20 +204,22 @@ impl Server {
         Ok(self.connection.as_mut().expect("it was just opened"))
     }
 
-    fn connect(&self) -> RedisResult<Connection> {
+    fn connect(&mut self) -> RedisResult<Connection> {
         if let Some(node) = &self.node {
             return self.connect_to(node, true, self.url.database);
         }
         match &self.url.kind {
             Kind::Single | Kind::Cluster => self.connect_to(self.host(), true, self.url.database),
             Kind::Sentinel { group } => {
-                self.connect_to(&self.primary(group)?, true, self.url.database)
+                let primary = self.ask_for_primary(group)?;
+                self.primary = Some(primary.clone());
+                self.connect_to(&primary, true, self.url.database)
             }
         }
     }
 
     /// Asks Sentinel for the address of the primary server.
-    fn primary(&self, group: &str) -> RedisResult<(String, u16)> {
+    fn ask_for_primary(&self, group: &str) -> RedisResult<(String, u16)> {
         let mut command = cmd("SENTINEL");
         command.arg("get-master-addr-by-name").arg(group);
         // A Sentinel without a password refuses a login. One with a password usually has that of the servers.
@@ -205,7 +252,10 @@ impl Server {
         } else {
             ConnectionAddr::Tcp(host.clone(), *port)
         };
-        let mut settings = RedisConnectionInfo::default().set_db(database);
+        let mut settings = RedisConnectionInfo::default()
+            .set_db(database)
+            // The client ignores errors in the answer to its name, such as that the server has too many clients.
+            .set_skip_set_lib_name();
         if has_login {
             if let Some(user) = &self.url.user {
                 settings = settings.set_username(user);

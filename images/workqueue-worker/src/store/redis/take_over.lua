@@ -10,6 +10,7 @@ local owner = ARGV[4]
 local url = ARGV[5]
 local lease_ms = ARGV[6]
 local may_replace_others = ARGV[7] == '1'
+local may_create = ARGV[8] == '1'
 
 local stored = {}
 local fields = redis.call('HGETALL', KEYS[1])
@@ -27,7 +28,16 @@ local epoch = stored.epoch or '0'
 local first_version = stored.first_version or '0'
 
 local is_own = stored.process == process
-if stored.process and not is_own and stored.process ~= predecessor then
+local until_ms = string.format('%.0f', now_ms + lease_ms)
+if not stored.process then
+  if not may_create then
+    return {'busy', '', version, epoch, first_version}
+  end
+elseif not is_own and stored.process ~= predecessor then
+  -- The clock of the server was set back, or a replica with another clock has become the primary.
+  if tonumber(stored.until_ms) > now_ms + lease_ms then
+    redis.call('HSET', KEYS[1], 'until_ms', until_ms)
+  end
   if tonumber(stored.until_ms) > now_ms then
     return {'busy', stored.url, version, epoch, first_version}
   end
@@ -36,7 +46,6 @@ if stored.process and not is_own and stored.process ~= predecessor then
   end
 end
 
-local until_ms = string.format('%.0f', now_ms + lease_ms)
 redis.call('HSET', KEYS[1], 'format', format, 'process', process, 'owner', owner, 'url', url, 'until_ms', until_ms,
   'version', version, 'first_version', version, 'epoch', string.format('%.0f', epoch + 1))
 return {is_own and 'kept' or 'taken', '', version, epoch, first_version}

@@ -59,16 +59,22 @@ fn transactions_that_the_server_has_lost_are_written_again_after_a_long_outage()
 fn transactions_that_cannot_be_written_again_are_counted() {
     let mut redis = Redis::start(&[]);
     let served = Served::new(COPY);
-    let queue = served.start("serve", "queue", &["--store", &redis.url()]);
-    for id in 0..3 {
-        assert_eq!(submit(served.at, id).status, 200);
-    }
-    let version = redis.ask(&["hget", QUEUE_KEY, "version"]);
+    let store = ["--store", &redis.url()];
+    let first = served.start("serve", "first", &store);
+    assert_eq!(submit(served.at, 0).status, 200);
+    assert_eq!(redis.ask(&["save"]), "OK");
+    let version =
+        |redis: &Redis| -> u64 { redis.ask(&["hget", QUEUE_KEY, "version"]).parse().unwrap() };
+    let saved_version = version(&redis);
+    assert_eq!(submit(served.at, 1).status, 200);
 
-    // The server has no files, and starts empty.
+    // The next process does not have the transaction with the second item.
+    let queue = replace(first, &served, &store);
+    assert_eq!(submit(served.at, 2).status, 200);
+    let lost = version(&redis) - saved_version;
     redis.restart();
     wait::until("the loss is counted", || {
-        metrics(&queue).contains(&format!("{LOST} {version}\n"))
+        metrics(&queue).contains(&format!("{LOST} {lost}\n"))
     });
     wait::until("the log names the loss", || {
         let mut log = queue.log().into_iter();
@@ -77,7 +83,7 @@ fn transactions_that_cannot_be_written_again_are_counted() {
     wait::until("the queue takes new items", || {
         submit(served.at, 3).status == 200
     });
-    assert_whole(&served, 1);
+    assert_whole(&served, 2);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 
 use serde_json::json;
-use testing::redis::Redis;
+use testing::redis::{Redis, Sentinel};
 use testing::{Child, Signal, free_address, http, wait};
 
 use super::{COPY, assert_whole, count, expected_results, submit, write_files};
@@ -154,11 +154,72 @@ fn a_process_that_starts_again_does_not_wait_for_its_own_lease() {
     let mut first = served.start("serve", "queue", &store);
     assert_eq!(submit(served.at, 0).status, 200);
     first.kill();
-    // The lease is made endless, so that the test depends on no clock.
-    redis.ask(&["hset", super::QUEUE_KEY, "until_ms", "99999999999999"]);
 
     let _again = served.start("serve", "queue", &store);
     assert_whole(&served, 1);
+}
+
+#[test]
+fn a_process_takes_over_although_the_clock_of_the_server_was_set_back() {
+    let redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &redis.url()];
+    let (mut first, _) = add_process(&mut served, "serve", "first", &store);
+    let (second, _) = add_process(&mut served, "serve", "second", &store);
+    first.kill();
+    // After such a change of the clock, the end of the lease is far in the future.
+    redis.ask(&["hset", super::QUEUE_KEY, "until_ms", "99999999999999"]);
+    second.logged(SERVES);
+}
+
+#[test]
+fn the_owner_restores_a_queue_that_the_server_has_lost() {
+    let mut redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &redis.url()];
+    let (mut first, address) = add_process(&mut served, "serve", "first", &store);
+    let (second, _) = add_process(&mut served, "serve", "second", &store);
+
+    assert_eq!(submit(address, 0).status, 200);
+    redis.ask(&["flushall"]);
+    wait::until("the next item is accepted", || {
+        submit(address, 1).status == 200
+    });
+    // The server has no files, and starts empty.
+    redis.restart();
+    wait::until("the next item is accepted", || {
+        submit(address, 2).status == 200
+    });
+
+    first.signal(Signal::SIGTERM);
+    assert!(first.end().success());
+    second.logged(SERVES);
+    assert_whole(&served, 3);
+}
+
+#[test]
+fn a_planned_failover_of_sentinel_loses_nothing() {
+    let sentinel = Sentinel::start(None);
+    let mut served = Served::new(COPY);
+    let store = ["--store", &sentinel.url()];
+    let (mut first, address) = add_process(&mut served, "serve", "first", &store);
+    let (second, _) = add_process(&mut served, "serve", "second", &store);
+    wait::until("Sentinel begins the failover", || sentinel.fail_over());
+
+    // The old primary accepts changes until Sentinel makes it a replica.
+    let mut confirmed = 0;
+    wait::until("the old primary follows the new one", || {
+        confirmed += u32::from(submit(address, confirmed).status == 200);
+        sentinel.primary.follows()
+    });
+    wait::until("the last item is accepted", || {
+        submit(address, confirmed).status == 200
+    });
+
+    first.signal(Signal::SIGTERM);
+    assert!(first.end().success());
+    second.logged(SERVES);
+    assert_whole(&served, confirmed + 1);
 }
 
 #[test]

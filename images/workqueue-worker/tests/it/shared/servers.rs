@@ -30,11 +30,11 @@ fn an_unfit_server_is_refused_with_the_setting_to_change() {
 #[test]
 fn a_user_with_few_rights_goes_on_after_the_password_has_changed() {
     let redis = Redis::start(&[]);
-    let rights = "acl setuser queue on ~{workqueue}:* +@hash +exists +info +time +wait +evalsha +script|load >first";
+    let rights = "acl setuser queue on ~{workqueue}:* +@hash +exists +select +info +time +wait +evalsha +script|load >first";
     assert_eq!(redis.ask(&rights.split(' ').collect::<Vec<_>>()), "OK");
     let served = Served::new(COPY);
     served.folder.write("password", "first\r\n");
-    let url = redis.url().replace("//", "//queue@");
+    let url = redis.url().replace("//", "//queue@") + "/3";
     let file = served.folder.path("password");
     let store = [
         "--store",
