@@ -42,7 +42,10 @@ impl Format {
 fn parse(range: &str) -> Option<(Format, f64)> {
     let mut parts = range.split(';').map(str::trim);
     let media = parts.next()?.to_ascii_lowercase();
-    let (mut version, mut message, mut encoding, mut quality) = (None, None, None, 1.0);
+    let mut version = None;
+    let mut message = None;
+    let mut encoding = None;
+    let mut quality = 1.0;
     for part in parts {
         let Some((name, value)) = part.split_once('=') else {
             continue;

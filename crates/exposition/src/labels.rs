@@ -1,7 +1,7 @@
 //! Labels in the form that the page shows, such as `code="200",path="/a"`.
 //!
-//! It is one allocation, and a scrape in text is a copy of it. Who needs the pairs again (protobuf,
-//! tests) reads them back with [`Labels::pairs`].
+//! All labels of a series share one allocation, which a scrape in a text format only copies. Code that needs the pairs
+//! (protobuf, tests) parses them with [`Labels::pairs`].
 
 use std::borrow::Cow;
 use std::fmt;
@@ -92,7 +92,8 @@ pub fn is_name(name: &str, colons: bool) -> bool {
 pub fn pairs(mut rest: &str) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
     std::iter::from_fn(move || {
         let at = memchr::memchr(b'=', rest.as_bytes())?;
-        let (name, tail) = (&rest[..at], rest.get(at + 2..)?);
+        let name = &rest[..at];
+        let tail = rest.get(at + 2..)?;
         let mut end = 0;
         loop {
             end += memchr::memchr2(b'"', b'\\', tail.as_bytes().get(end..)?)?;

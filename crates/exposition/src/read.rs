@@ -59,7 +59,7 @@ pub struct Native {
 /// Reads a page.
 ///
 /// # Errors
-/// What is wrong, and where.
+/// Returns a message that says what is wrong with the page, and where.
 pub fn page(format: Format, bytes: &[u8]) -> Result<Vec<ReadFamily>, String> {
     let families = match format {
         Format::Protobuf => protobuf::read(bytes)?,

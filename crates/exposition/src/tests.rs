@@ -46,7 +46,8 @@ fn sample_page(format: Format) -> Page {
         Kind::Summary,
         &[("a=\"b\"", summary), ("", summary)],
     );
-    let (bounds, counts) = ([0.1, 1.0], [1.0, 2.0, 0.5]);
+    let bounds = [0.1, 1.0];
+    let counts = [1.0, 2.0, 0.5];
     let histogram = Value::Histogram {
         bounds: &bounds,
         counts: &counts,

@@ -1,7 +1,7 @@
 //! Certificates and keys: PEM files, PKCS#12 and Java key stores, made into rustls configurations.
 //!
-//! What a file is, its content tells; the type that a configuration names is only checked, as the
-//! JDK itself reads PKCS#12 under the name JKS and the reverse. Key stores are read, never written.
+//! The format of a file is detected from its content. The type that a configuration names is only validated, because
+//! the JDK also reads PKCS#12 under the name JKS and the reverse. Key stores are read, never written.
 
 mod jks;
 mod pem;

@@ -184,21 +184,22 @@ fn range((from, to): (u32, u32)) -> Range<usize> {
 /// Whether a text fits a pattern of `*` and `?`: on a mismatch the last star takes one more
 /// character, so the work is at most the product of the lengths.
 fn wildcard(pattern: &str, text: &str) -> bool {
-    let (mut at, mut fits) = (text, pattern);
+    let mut text_rest = text;
+    let mut pattern_rest = pattern;
     // After the last star: the pattern behind it, and the text it has not taken yet.
     let mut star: Option<(&str, &str)> = None;
     loop {
-        let mut wanted = fits.chars();
-        let mut given = at.chars();
+        let mut wanted = pattern_rest.chars();
+        let mut given = text_rest.chars();
         match (wanted.next(), given.next()) {
             (None, None) => return true,
             (Some('*'), _) => {
-                fits = wanted.as_str();
-                star = Some((fits, at));
+                pattern_rest = wanted.as_str();
+                star = Some((pattern_rest, text_rest));
             }
             (Some(want), Some(have)) if want == '?' || want == have => {
-                fits = wanted.as_str();
-                at = given.as_str();
+                pattern_rest = wanted.as_str();
+                text_rest = given.as_str();
             }
             _ => {
                 let Some((behind, rest)) = star else {
@@ -208,8 +209,8 @@ fn wildcard(pattern: &str, text: &str) -> bool {
                 if rest.next().is_none() {
                     return false;
                 }
-                (fits, at) = (behind, rest.as_str());
-                star = Some((fits, at));
+                (pattern_rest, text_rest) = (behind, rest.as_str());
+                star = Some((pattern_rest, text_rest));
             }
         }
     }

@@ -99,10 +99,9 @@ impl<S: Read + Write> Connection<S> {
     /// # Errors
     /// Errors of the stream, and [`Problem::Unexpected`] if the server does not speak JRMP.
     pub fn open(stream: S, limits: Limits) -> Result<Self, JavaError> {
-        let (input, out) = (Input::new(stream), Vec::new());
         let mut connection = Self {
-            input,
-            out,
+            input: Input::new(stream),
+            out: Vec::new(),
             limits,
             within_reply: false,
         };
@@ -144,10 +143,10 @@ impl<S: Read + Write> Connection<S> {
         self.out.extend(id);
     }
 
-    /// Sends what has been collected.
+    /// Sends the buffered output.
     ///
     /// # Errors
-    /// Those of the stream.
+    /// Fails if writing to the stream fails.
     pub fn flush(&mut self) -> Result<(), JavaError> {
         let stream = self.input.source();
         let sent = stream.write_all(&self.out).and_then(|()| stream.flush());

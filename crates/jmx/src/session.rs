@@ -255,10 +255,10 @@ impl Session {
         info::names(&self.pipeline.graph, root)
     }
 
-    /// Attributes of many beans, pipelined; answers in the order of the names.
+    /// Lists the attributes of many beans with pipelined calls. The answers are in the order of `names`.
     ///
     /// # Errors
-    /// Those of the connection; those of single beans are in the answers.
+    /// Fails if the connection fails. The error of a single bean is returned as that bean's answer.
     pub fn infos(
         &mut self,
         names: &[ObjectName],
@@ -312,11 +312,11 @@ impl Session {
         self.scan.finish()
     }
 
-    /// Values of many beans, pipelined; `each` gets the index and the answer, in order but for
-    /// beans that could not be read at once: those come last.
+    /// Reads the values of many beans with pipelined calls. `each` gets the index and the answer of each bean in order,
+    /// except that beans whose attributes could not be read in one call come last.
     ///
     /// # Errors
-    /// Those of the connection; those of single beans are in the answers.
+    /// Fails if the connection fails. The error of a single bean is passed to `each` as that bean's answer.
     pub fn values(
         &mut self,
         wanted: &[Wanted<'_>],

@@ -1,12 +1,11 @@
 //! Graphite plaintext: `path value [timestamp]`, with carbon tags (`path;k=v`). Pure.
 //!
-//! As in `graphite_exporter` a line is a gauge, its dotted path goes through a mapping, and a bad
-//! tag does not spoil the others. As in carbon, fields are divided by any blanks, a carriage return
-//! ends a line, and the time may be missing or `-1`. The time only says how old a sample is; it
-//! never gets onto the page.
+//! Each line sets a gauge, as in `graphite_exporter`: its dotted path goes through a mapping, and an invalid tag does
+//! not affect the others. The syntax follows carbon: spaces or tabs separate fields, a carriage return ends a line, and
+//! the timestamp may be missing or `-1`. The timestamp only gives the age of a sample and never appears on the page.
 //!
-//! `NaN` is refused, as carbon does: its senders mean "nothing measured", and a gauge that says so
-//! would hide the last value that was. Infinities are values.
+//! `NaN` is refused, as in carbon. Clients send it for "nothing measured", and it would replace the last real value of
+//! the gauge. Infinities are accepted.
 
 use std::borrow::Cow;
 

@@ -21,7 +21,7 @@
 //! | `x:5\|ms\|@0.3` | 3 times | weight 3.33 | the estimate is not rounded down |
 //! | `x:5\|ms\|@2` | nothing | weight 0.5 | what was sent is not lost |
 //! | `x:1\|ms\|@0.0000002` | 5 million events | weight 5 million | a line costs its bytes |
-//! | `x:1\|c\|@-1`, `@nan`, `@inf` | wrong counts | rate 1, counted | as any rate that is none |
+//! | `x:1\|c\|@-1`, `@nan`, `@inf` | wrong counts | rate 1, counted | the same as for any invalid rate |
 //! | `x:nan\|c`, `x:inf\|ms` | for ever in the sum | refused | a counter never recovers from it |
 //! | `x:1\|c\|@0.5\|@0.5` | rates multiply, for `c` only | the last counts | one rate per line |
 //! | `a]b[c:1\|c` | ends the process | name kept, a bad tag | one bracket misses the other |

@@ -104,10 +104,11 @@ fn underscores_are_between_digits(text: &[u8], hexadecimal: bool) -> bool {
     places.all(|place| at(place.checked_sub(1)) && at(Some(place + 1)))
 }
 
-/// `1.8p-3`, after the prefix.
+/// Parses a hexadecimal float without its `0x` prefix, such as `1.8p-3`.
 fn hexadecimal(text: &[u8]) -> Option<f64> {
     let end = memchr::memchr2(b'p', b'P', text)?;
-    let (digits, exponent) = (&text[..end], &text[end + 1..]);
+    let digits = &text[..end];
+    let exponent = &text[end + 1..];
     let mut mantissa = 0u64;
     let mut shift = 0i32;
     let mut point = false;
@@ -166,17 +167,18 @@ fn binary(mantissa: u64, power: i32) -> Option<f64> {
     if magnitude > 1023 {
         return None;
     }
-    // Bits of the result: fewer where it is subnormal.
+    // A subnormal result has fewer bits of precision.
     let precision = 53 - (-1022 - magnitude).max(0);
     let drop = (bits - precision).max(0);
     if drop > bits + 1 {
         return Some(0.0);
     }
     let wide = u128::from(mantissa);
-    let (kept, rest) = (wide >> drop, wide & ((1 << drop) - 1));
+    let kept = wide >> drop;
+    let rest = wide & ((1 << drop) - 1);
     let half = if drop == 0 { 1 } else { 1u128 << (drop - 1) };
-    let up = rest > half || drop > 0 && rest == half && kept & 1 == 1;
-    let kept = (kept + u128::from(up)) as f64;
+    let round_up = rest > half || drop > 0 && rest == half && kept & 1 == 1;
+    let kept = (kept + u128::from(round_up)) as f64;
     let power = power + drop;
     // Below the normal numbers, a double cannot hold the factor itself. Two exact steps give the same result.
     let value = if power < -1022 {

@@ -283,19 +283,22 @@ impl Registry {
         Some(slot)
     }
 
-    /// Takes account of a cell that has another size now.
+    /// Updates the memory totals after the size of a cell has changed.
     #[cold]
     fn recount(&mut self, index: u32) {
         let slot = &mut self.slots[index as usize];
         let bytes = u32::try_from(slot.cell.bytes()).unwrap_or(u32::MAX);
-        let (before, now, reserved) = (slot.bytes as usize, bytes as usize, slot.cell.reserved());
-        self.cell_bytes = self.cell_bytes + now - before;
-        self.reserved_bytes = self.reserved_bytes + now.max(reserved) - before.max(reserved);
+        let previous_size = slot.bytes as usize;
+        let size = bytes as usize;
+        let reserved = slot.cell.reserved();
+        self.cell_bytes = self.cell_bytes + size - previous_size;
+        self.reserved_bytes =
+            self.reserved_bytes + size.max(reserved) - previous_size.max(reserved);
         slot.bytes = bytes;
         self.weigh();
     }
 
-    /// Sees whether the limit of bytes is met.
+    /// Records whether the memory limit has been reached.
     fn weigh(&mut self) {
         self.full = !self.has_room(1, 0);
     }
@@ -305,9 +308,9 @@ impl Registry {
     }
 }
 
-/// A place among those that are due: about.
+/// Estimated bytes of one entry in the expiry queue.
 const DUE_BYTES: usize = 16;
-/// Places in the table and in the family's list, beside a [`Slot`] itself: about.
+/// Estimated bytes of a series' entries in the table and in its family's list, in addition to the [`Slot`].
 const SLOT_OVERHEAD: usize = 16;
 
 /// Whole seconds, rounded up, so that nothing is forgotten early.

@@ -62,7 +62,8 @@ impl<'l, S: Sink> Reader<'l, '_, S> {
         };
         let mut rest = rest;
         loop {
-            let (sample, tail) = (&rest[..end], rest.get(end + 1..));
+            let sample = &rest[..end];
+            let tail = rest.get(end + 1..);
             match sample.split_once('|') {
                 Some((value, suffix)) => {
                     self.packed(value, suffix);
@@ -127,7 +128,8 @@ impl<'l, S: Sink> Reader<'l, '_, S> {
             };
             match action {
                 Ok(action) => {
-                    let (name, tags) = (self.name, self.tags.as_slice());
+                    let name = self.name;
+                    let tags = self.tags.as_slice();
                     self.sink.sample(&Sample {
                         name,
                         action,

@@ -22,7 +22,8 @@ impl<'a> TagReader<'a> {
                 (None, None) => {}
                 (Some(open), Some(close)) if open < close => {
                     self.list(&head[open + 1..close], '=');
-                    let (before, after) = (&head[..open], &head[close + 1..]);
+                    let before = &head[..open];
+                    let after = &head[close + 1..];
                     return match (before, after) {
                         (name, "") | ("", name) => Cow::Borrowed(name),
                         _ => Cow::Owned([before, after].concat()),

@@ -1,8 +1,8 @@
 //! Tables of lines with what they say, and properties of all lines.
 //!
-//! What a line says is written down as words: `name{tag=value} count 1` for a sample, `!reason`
-//! for a refusal, `?` for a bad tag, `event`, `check name status{…}`; `again` after a sample of
-//! the series before it.
+//! The tables write each parse result as words: `name{tag=value} count 1` for a sample, `!reason` for a refusal, `?`
+//! for an invalid tag, `event`, and `check name status{…}`. `again` follows a sample of the same series as the previous
+//! one.
 
 use std::fmt::Write as _;
 

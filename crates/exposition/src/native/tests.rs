@@ -138,7 +138,8 @@ proptest! {
         let mut sides = [Vec::new(), Vec::new()];
         let mut total = 0.0;
         for (power, weight, positive) in values {
-            let (value, weight) = (power.exp2(), f64::from(weight));
+            let value = power.exp2();
+            let weight = f64::from(weight);
             native.observe(if positive { value } else { -value }, weight);
             sides[usize::from(positive)].push((value, weight));
             total += weight;

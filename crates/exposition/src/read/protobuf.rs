@@ -23,7 +23,7 @@ pub(super) fn read(mut rest: &[u8]) -> Result<Vec<ReadFamily>, String> {
     Ok(families)
 }
 
-/// A number as the text format shows it.
+/// Formats a number as the text format does.
 pub(super) fn shown(value: f64) -> String {
     let mut text = Vec::new();
     number::push(&mut text, value);
@@ -79,19 +79,19 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
             .map_or(Ok(()), |_| Err("a metric has two values".to_owned()))
     })?;
     let (number, bytes) = value.ok_or("a metric has no value")?;
-    let fitting = match family.kind {
+    let expected_field = match family.kind {
         Kind::Gauge => 2,
         Kind::Counter => 3,
         Kind::Summary => 4,
         Kind::Untyped => 5,
         Kind::Histogram => 7,
     };
-    if number != fitting {
+    if number != expected_field {
         return Err(format!("unexpected field {number} in a {:?}", family.kind));
     }
-    let mut push = |suffix: &str, own: Option<(&str, f64)>, value: f64| {
+    let mut push = |suffix: &str, extra_label: Option<(&str, f64)>, value: f64| {
         let mut labels = labels.clone();
-        labels.extend(own.map(|(name, value)| (name.to_owned(), shown(value))));
+        labels.extend(extra_label.map(|(name, value)| (name.to_owned(), shown(value))));
         family.samples.push(Sample {
             name: format!("{}{suffix}", family.name),
             labels,
@@ -100,7 +100,8 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
     };
     match family.kind {
         Kind::Summary => {
-            let (mut sum, mut count) = (0.0, 0.0);
+            let mut sum = 0.0;
+            let mut count = 0.0;
             each(bytes, |number, field| match (number, field) {
                 (1, Field::Integer(value)) => set(&mut count, value as f64),
                 (2, Field::Double(value)) => set(&mut sum, value),
@@ -147,7 +148,8 @@ struct Histogram {
 fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
     let mut all = Histogram::default();
     let mut native = Native::default();
-    let (mut spans, mut counts) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    let mut spans = [Vec::new(), Vec::new()];
+    let mut counts = [Vec::new(), Vec::new()];
     each(bytes, |number, field| {
         let side = usize::from(number >= 12);
         match (number, field) {
@@ -190,7 +192,9 @@ fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
 }
 
 fn bucket(bytes: &[u8]) -> Result<(f64, f64), String> {
-    let (mut bound, mut count, mut exact) = (0.0, 0.0, None);
+    let mut bound = 0.0;
+    let mut count = 0.0;
+    let mut exact = None;
     each(bytes, |number, field| match (number, field) {
         (1, Field::Integer(value)) => set(&mut count, value as f64),
         (2, Field::Double(value)) => set(&mut bound, value),
@@ -204,7 +208,8 @@ fn bucket(bytes: &[u8]) -> Result<(f64, f64), String> {
 }
 
 fn span(bytes: &[u8]) -> Result<(i32, u64), String> {
-    let (mut offset, mut length) = (0, 0);
+    let mut offset = 0;
+    let mut length = 0;
     each(bytes, |number, field| match (number, field) {
         (1, Field::Integer(value)) => {
             offset = i32::try_from(zigzag(value)).map_err(|_| "an offset is out of range")?;
@@ -219,7 +224,7 @@ fn span(bytes: &[u8]) -> Result<(i32, u64), String> {
     Ok((offset, length))
 }
 
-/// Gives the counts the indexes that the spans tell; empty buckets are dropped.
+/// Pairs each count with the bucket index that the spans give it, and drops empty buckets.
 fn join(spans: &[(i32, u64)], counts: &[f64]) -> Result<Vec<(i32, f64)>, String> {
     let mut counts = counts.iter();
     let mut buckets = Vec::new();
@@ -248,7 +253,7 @@ fn join(spans: &[(i32, u64)], counts: &[f64]) -> Result<Vec<(i32, f64)>, String>
     }
 }
 
-/// A message of up to two doubles.
+/// Reads a message of up to two doubles.
 fn doubles(bytes: &[u8]) -> Result<[f64; 2], String> {
     let mut values = [0.0; 2];
     each(bytes, |number, field| match (number, field) {

@@ -46,7 +46,8 @@ pub fn round_trip(bytes: &[u8]) {
     for format in [Format::Text, Format::OpenMetrics, Format::Protobuf] {
         let mut written = Page::new(format);
         for (header, series) in &families {
-            let (name, help) = (&header.name, &header.help);
+            let name = &header.name;
+            let help = &header.help;
             written.begin(&Header {
                 name,
                 help,
@@ -66,7 +67,7 @@ pub fn round_trip(bytes: &[u8]) {
             .map(|(header, series)| expect(format, header, series));
         let mut missing = 0;
         for family in &read {
-            // Those between could not be written.
+            // Skip the expected families that could not be written.
             loop {
                 let next = expected
                     .next()
@@ -269,7 +270,8 @@ impl Source<'_> {
                 let mut native =
                     NativeHistogram::new([0.0, 1.1, 4.0][self.below(3)], self.byte().into());
                 for _ in 0..self.below(20) {
-                    let (value, weight) = (self.finite(), self.count());
+                    let value = self.finite();
+                    let weight = self.count();
                     if !value.is_finite() || weight == 0.0 {
                         continue;
                     }

@@ -79,7 +79,8 @@ impl Process {
             },
         })?;
         let status = status(pid)?;
-        let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+        let uid = geteuid().as_raw();
+        let gid = getegid().as_raw();
         if uid != 0 && (uid, gid) != (status.uid, status.gid) {
             return Err(AttachError::OtherUser {
                 pid,
@@ -157,7 +158,8 @@ fn status(pid: i32) -> Result<Status, AttachError> {
 /// the reason for that helps the user. A program that starts a JVM for another user has the same command line as the
 /// JVM.
 pub(super) fn jvms(found: impl Iterator<Item = (i32, Option<bool>)>) -> Vec<i32> {
-    let (mut known, mut hidden) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut hidden = Vec::new();
     for (pid, is_jvm) in found {
         match is_jvm {
             Some(true) => known.push(pid),

@@ -160,7 +160,7 @@ fn the_address_in_properties() {
     }
 }
 
-/// What a peer says to a command.
+/// Sends a command to a fake JVM that replies with `bytes`, and returns the result.
 fn answer(bytes: &'static [u8]) -> Result<String, AttachError> {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let peer = std::thread::spawn(move || {
@@ -168,7 +168,7 @@ fn answer(bytes: &'static [u8]) -> Result<String, AttachError> {
         let mut theirs = theirs;
         let mut request = [0; 64];
         let count = theirs.read(&mut request).unwrap();
-        // The other side may have had enough before the end.
+        // The client may close the socket before it has read the whole reply.
         let _ = theirs.write_all(bytes);
         request[..count].to_vec()
     });

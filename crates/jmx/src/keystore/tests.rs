@@ -30,7 +30,7 @@ impl Authority {
     }
 }
 
-/// Key (PKCS#8) and certificate of somebody.
+/// Creates a key (PKCS#8) and a certificate for `name` that `authority` has signed.
 pub(crate) fn own_key(authority: &Authority, name: &str) -> (Vec<u8>, Vec<u8>) {
     let key = KeyPair::generate().unwrap();
     let certificate = named(name).signed_by(&key, &authority.0).unwrap();
@@ -218,7 +218,7 @@ fn a_stranger_is_refused_whatever_his_name() {
     }
 }
 
-/// As with `keytool -genkeypair`, and its certificate in the client's trust store.
+/// The server has a self-signed certificate, such as `keytool -genkeypair` makes, and the client's trust store has it.
 #[test]
 fn a_self_signed_server_is_trusted_by_itself() {
     let files = Files::new();

@@ -34,7 +34,7 @@ impl Remote {
     /// Finds the reference in a stub: a generated stub, or a proxy whose handler has it.
     ///
     /// # Errors
-    /// What is missing.
+    /// Returns a message that says which part of the stub is missing or damaged.
     pub fn from_stub(graph: &Graph, root: NodeId) -> Result<Self, String> {
         let is_remote = |object: &Object<'_>| object.extends("java.rmi.server.RemoteObject");
         let stub = graph

@@ -62,16 +62,16 @@ impl<R> Input<R> {
 }
 
 impl<R: Read> Input<R> {
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
-    /// As for all here: the source's, its end, or the bound.
+    /// Fails if the source fails or ends, or if the size limit is reached. The other read methods fail in the same way.
     #[inline]
     pub fn u8(&mut self) -> Result<u8, JavaError> {
         self.array().map(|[byte]| byte)
     }
 
-    /// Two bytes, as all numbers most significant first.
+    /// Reads two bytes. All numbers are big-endian.
     ///
     /// # Errors
     /// See [`Input::u8`].
@@ -80,7 +80,7 @@ impl<R: Read> Input<R> {
         self.array().map(u16::from_be_bytes)
     }
 
-    /// Four bytes.
+    /// Reads four bytes.
     ///
     /// # Errors
     /// See [`Input::u8`].
@@ -89,7 +89,7 @@ impl<R: Read> Input<R> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// Eight bytes.
+    /// Reads eight bytes.
     ///
     /// # Errors
     /// See [`Input::u8`].
@@ -98,7 +98,7 @@ impl<R: Read> Input<R> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// So many bytes.
+    /// Reads `N` bytes.
     ///
     /// # Errors
     /// See [`Input::u8`].
@@ -111,13 +111,13 @@ impl<R: Read> Input<R> {
         Ok(bytes)
     }
 
-    /// The next byte, which stays.
+    /// Returns the next byte without consuming it.
     pub(super) fn peek(&mut self) -> Result<u8, JavaError> {
         self.ensure(1)?;
         Ok(self.buffer[self.at])
     }
 
-    /// A short run of bytes: at most 65,535.
+    /// Reads `count` bytes, at most 65,535.
     #[inline]
     pub(crate) fn short(&mut self, count: u16) -> Result<&[u8], JavaError> {
         let count = usize::from(count);

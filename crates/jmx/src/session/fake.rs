@@ -71,10 +71,12 @@ impl Fake {
             connections_max,
             process,
         };
-        let (server, behaviour) = (fake.clone(), Arc::new(behaviour));
+        let server = fake.clone();
+        let behaviour = Arc::new(behaviour);
         std::thread::spawn(move || {
             for (connection, stream) in listener.incoming().enumerate() {
-                let (server, behaviour) = (server.clone(), Arc::clone(&behaviour));
+                let server = server.clone();
+                let behaviour = Arc::clone(&behaviour);
                 std::thread::spawn(move || {
                     if connection >= server.connections_max {
                         // This connection is accepted, but gets no answer.

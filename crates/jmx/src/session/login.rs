@@ -18,7 +18,8 @@ pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, Sess
     let (server, reached) = match &target.stub {
         Some(stub) => (from_bytes(stub)?, None),
         None => {
-            let (host, port) = (target.host.clone(), target.port);
+            let host = target.host.clone();
+            let port = target.port;
             let mut reached = dial(target, host, port, target.registry_tls, deadline)?;
             let bound = |out: &mut Vec<u8>| serialization::push_string(&target.bound, out);
             let server = remote(&mut reached, &REGISTRY, LOOKUP, bound, &mut graph)?;

@@ -32,7 +32,7 @@ struct Known {
     since: u64,
 }
 
-/// How asking for several attributes at once goes.
+/// Whether several attributes of a bean can be read in one call.
 #[derive(Debug, PartialEq, Eq)]
 enum Bulk {
     /// The bean can be read without the refused attributes.
@@ -48,8 +48,8 @@ enum Bulk {
 // === impl Unreadable ===
 
 impl Unreadable {
-    /// Begins a pass over all beans. What was learnt longest ago is forgotten when it is old: one
-    /// bean a pass, as trying it may cost connections.
+    /// Begins a pass over all beans, and forgets the oldest entry if it has reached [`AGE_MAX`]. Only one bean is
+    /// forgotten per pass, because retrying it may cost connections.
     pub(super) fn begin_pass(&mut self) {
         self.pass += 1;
         let oldest = self.beans.iter().min_by_key(|(_, known)| known.since);
@@ -98,7 +98,7 @@ impl Unreadable {
         }
     }
 
-    /// All attributes of a bean have been asked for one by one.
+    /// Records that all attributes of a bean have been requested one by one.
     pub(super) fn settle(&mut self, bean: &ObjectName) {
         if let Some(known) = self.beans.get_mut(bean) {
             match known.bulk {
@@ -113,7 +113,7 @@ impl Unreadable {
         self.known(bean).bulk = Bulk::Fails;
     }
 
-    /// Forgets everything: the process is another one.
+    /// Forgets all beans, because the server is a different process.
     pub(super) fn clear(&mut self) {
         self.beans.clear();
     }

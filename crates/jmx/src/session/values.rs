@@ -135,11 +135,11 @@ impl Session {
         let count = (beans / LANE_BEANS).clamp(1, LANES_MAX) - 1;
         let mut pipelines = std::mem::take(&mut self.more);
         while pipelines.len() < count && !self.lone {
-            // A server may take no more connections and let them wait.
+            // A server at its connection limit may leave a new connection waiting, so the login gets a short deadline.
             let now = Instant::now();
             let left = deadline.saturating_duration_since(now);
-            let patience = now + LANE_TIMEOUT.min(left / 4);
-            match login::again(&self.target, &mut self.pipeline, patience) {
+            let login_deadline = now + LANE_TIMEOUT.min(left / 4);
+            match login::again(&self.target, &mut self.pipeline, login_deadline) {
                 Ok(pipeline) => pipelines.push(pipeline),
                 Err(_) => self.lone = true,
             }

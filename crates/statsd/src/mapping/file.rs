@@ -208,7 +208,8 @@ fn rule_settings(
     warnings: &mut Vec<Warning>,
 ) -> Result<Settings, ConfigError> {
     let observer = observer(at)?.or(defaults.observer);
-    let (summary, histogram) = (at.get("summary_options"), at.get("histogram_options"));
+    let summary = at.get("summary_options");
+    let histogram = at.get("histogram_options");
     let inner =
         |options: &Option<Field<'_>>, key| options.as_ref().is_some_and(|it| it.get(key).is_some());
     let clashes = [

@@ -202,10 +202,9 @@ impl Globs {
 
 impl Default for Node {
     fn default() -> Self {
-        let (literals, parts) = (HashMap::new(), Vec::new());
         Self {
-            literals,
-            parts,
+            literals: HashMap::new(),
+            parts: Vec::new(),
             any: None,
             rule: None,
             first: NONE,

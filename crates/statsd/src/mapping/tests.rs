@@ -70,7 +70,8 @@ fn the_first_of_many_rules_wins_as_if_they_were_tried_one_by_one() {
         ));
         for name in &names {
             let matches = |pattern: &String| {
-                let (pattern, name) = (pattern.split('.'), name.split('.'));
+                let pattern = pattern.split('.');
+                let name = name.split('.');
                 pattern.clone().count() == name.clone().count()
                     && pattern.zip(name).all(|(pattern, text)| match pattern.split_once('*') {
                         None => pattern == text,

@@ -144,13 +144,14 @@ fn sigma(mut x: f64) -> f64 {
     if x >= 1.0 {
         return f64::INFINITY;
     }
-    let (mut power, mut sum) = (1.0, x);
+    let mut power = 1.0;
+    let mut sum = x;
     loop {
         x *= x;
-        let before = sum;
+        let previous_sum = sum;
         sum += x * power;
         power += power;
-        if sum == before {
+        if sum == previous_sum {
             return sum;
         }
     }
@@ -160,13 +161,14 @@ fn tau(mut x: f64) -> f64 {
     if x <= 0.0 || x >= 1.0 {
         return 0.0;
     }
-    let (mut power, mut sum) = (1.0, 1.0 - x);
+    let mut power = 1.0;
+    let mut sum = 1.0 - x;
     loop {
         x = x.sqrt();
-        let before = sum;
+        let previous_sum = sum;
         power *= 0.5;
         sum -= (1.0 - x).powi(2) * power;
-        if sum == before {
+        if sum == previous_sum {
             return sum / 3.0;
         }
     }

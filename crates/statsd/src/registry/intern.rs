@@ -279,13 +279,12 @@ impl Registry {
     }
 }
 
-/// Bytes that a series takes or has set aside, with its family where that is new: about.
+/// Estimates the bytes that a series uses or reserves. With `is_new`, the bytes of its new family are included.
 fn cost(spec: &Spec<'_>, text: &str, is_new: bool) -> usize {
     let series = Cell::reserved_for(spec.shape) + text.len();
-    match is_new {
-        true => {
-            series + size_of::<Family>() + spec.name.len() + spec.help.len() + 2 * TEXT_OVERHEAD
-        }
-        false => series,
+    if is_new {
+        series + size_of::<Family>() + spec.name.len() + spec.help.len() + 2 * TEXT_OVERHEAD
+    } else {
+        series
     }
 }

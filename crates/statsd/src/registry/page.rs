@@ -104,7 +104,8 @@ fn write_cell(page: &mut Page, labels: &str, cell: &Cell, scratch: &mut Scratch,
         Cell::Counter(value) | Cell::Gauge(value) => page.sample(labels, &Value::Number(*value)),
         Cell::Set(set) => page.sample(labels, &Value::Number(set.value(now))),
         Cell::Summary(summary) => {
-            let (sum, count) = (summary.sum(), summary.count());
+            let sum = summary.sum();
+            let count = summary.count();
             let quantiles = summary.quantiles(now, scratch);
             page.sample(
                 labels,

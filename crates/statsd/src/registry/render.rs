@@ -38,13 +38,11 @@ pub(super) fn render(
     let mut tally = Tally::default();
     let mut sorted: Vec<(Cow<'_, str>, &str)> = Vec::with_capacity(labels.len());
     for (name, value) in labels {
-        let (name, value) = (
-            cut(name, bytes_max, &mut tally),
-            cut(value, bytes_max, &mut tally),
-        );
+        let name = cut(name, bytes_max, &mut tally);
+        let value = cut(value, bytes_max, &mut tally);
         sorted.push((mend(name), value));
     }
-    // Stable: of two with one name the later stands later, and wins.
+    // The sort is stable, so the later of two labels with the same name stays later, and wins.
     sorted.sort_by(|one, next| one.0.cmp(&next.0));
     sorted.dedup_by(|later, kept| {
         let same = later.0 == kept.0;

@@ -241,7 +241,7 @@ fn what_a_type_says_of_itself_is_kept() {
             .null()
             .block(&[0; 8])
             .end();
-        // What the table itself is said to be is not asked.
+        // The description comes from the row type. The table's own description is ignored.
         let fields = ["LindexNames:Ljava/util/List;", "LrowType:Lx;"];
         let table = open_type(table, "TabularType", &fields).string("a table");
         let list = table
@@ -373,7 +373,7 @@ fn columns(sample: Sample, count: usize, column: impl Fn(usize, Sample) -> Sampl
         .end()
 }
 
-/// What is left of an `AttributeList`: the number of attributes.
+/// Converts an `AttributeList` and returns the number of attributes in the result.
 fn listed(sample: &Sample, bean: usize) -> Result<usize, Spent> {
     let (graph, root) = read_object(&sample.bytes, &Limits::default()).unwrap();
     list(&graph, root, bean, &mut Budget::reply()).map(|values| values.len())

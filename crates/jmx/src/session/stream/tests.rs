@@ -4,8 +4,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::*;
 
-/// A listener that takes nobody any more, as whoever is in its queue stays there: the kernel drops
-/// what asks to be let in.
+/// Creates a listener whose accept queue is full and never drained, so the kernel drops further connection attempts.
 fn deaf() -> (Socket, SocketAddr, Vec<TcpStream>) {
     let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     listener

@@ -138,9 +138,10 @@ fn a_bean_that_ends_every_connection_is_left_out() {
 #[test]
 fn what_was_learnt_is_for_one_process() {
     let fake = Fake::start(|call| {
-        match call.hash == methods::GET_ATTRIBUTES.hash && call.name == "test:n=0" {
-            true => Action::Throw(exception("java.lang.RuntimeException", "bulk")),
-            false => integers(call),
+        if call.hash == methods::GET_ATTRIBUTES.hash && call.name == "test:n=0" {
+            Action::Throw(exception("java.lang.RuntimeException", "bulk"))
+        } else {
+            integers(call)
         }
     });
     let mut session = Session::connect(&fake.target(), soon()).unwrap();
@@ -289,7 +290,7 @@ fn what_is_too_much_at_once_is_read_by_attribute() {
 
 #[test]
 fn a_further_stream_holds_back_only_so_much() {
-    // Half a megabyte a bean, from five kilobytes.
+    // Each reply has five kilobytes and expands to half a megabyte.
     let text = "x".repeat(1000);
     let fake = Fake::start(move |call| match call.hash {
         hash if hash == methods::GET_ATTRIBUTES.hash => {
@@ -313,7 +314,7 @@ fn a_further_stream_holds_back_only_so_much() {
     };
     session.values(&wanted, soon(), each).unwrap();
     assert_eq!(next, 500);
-    // Of the 250 beans of the second stream, some 60 were kept.
+    // The second connection reads 250 beans and keeps about 60 of them. The others are requested again.
     let calls = fake.calls(methods::GET_ATTRIBUTES).len();
     assert!((650..750).contains(&calls), "{calls}");
 }

@@ -7,7 +7,8 @@ fn bean(number: usize) -> ObjectName {
 #[test]
 fn a_suspect_is_asked_singly_until_it_is_clear_what_is_to_blame() {
     let mut memory = Unreadable::default();
-    let (found, not_found) = (bean(1), bean(2));
+    let found = bean(1);
+    let not_found = bean(2);
     for bean in [&found, &not_found] {
         memory.suspect(bean);
         assert!(memory.singly(bean));
@@ -18,7 +19,7 @@ fn a_suspect_is_asked_singly_until_it_is_clear_what_is_to_blame() {
     memory.settle(&not_found);
     assert!(!memory.singly(&found) && !memory.allows(&found, "X") && memory.allows(&found, "Y"));
     assert!(memory.singly(&not_found));
-    // It breaks off again, and what is known already is not to blame.
+    // The bulk read fails again, and this time no further attribute is found to be the cause.
     memory.suspect(&found);
     memory.settle(&found);
     assert!(memory.singly(&found));

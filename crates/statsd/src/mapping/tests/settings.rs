@@ -124,7 +124,7 @@ fn a_rule_inherits_field_by_field() {
     assert_eq!(summary.summary.quantiles, [(0.5, 0.01)]);
     // A ttl of zero is one that is not set.
     assert_eq!(rule(defaults, "  ttl: 0\n").ttl.as_secs(), 300);
-    // Options of either kind where nobody says which kind it is.
+    // Without `observer_type`, histogram options are accepted and the observer stays a summary.
     assert_eq!(
         rule("", "  histogram_options: {buckets: [7]}\n").observer,
         Observer::Summary

@@ -16,7 +16,8 @@ fn few_members_are_counted_exactly_and_many_nearly() {
         set.insert(hash(member / 2), 0);
         let exact = member < EXACT_MAX as u64;
         if exact || member.is_multiple_of(1_000) {
-            let (count, expected) = (set.value(0), (member + 1) as f64);
+            let count = set.value(0);
+            let expected = (member + 1) as f64;
             // Five standard errors.
             let tolerated = if exact { 0.0 } else { 0.08 };
             assert!(

@@ -16,10 +16,8 @@ fn check(stream: &Stream, all: &mut [(f64, f64)], targets: &[(f64, f64)]) -> Res
                 .map(|(_, weight)| weight)
                 .sum()
         };
-        let (before, upto) = (
-            ranks(|value, found| value < found),
-            ranks(|value, found| value <= found),
-        );
+        let before = ranks(|value, found| value < found);
+        let upto = ranks(|value, found| value <= found);
         // One observation is the unit that ranks have.
         let low = (quantile - error) * total - 1.0;
         let high = (quantile + error) * total + 1.0;

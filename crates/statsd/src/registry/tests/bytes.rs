@@ -5,10 +5,9 @@ use super::*;
 const BYTES_MAX: usize = 1 << 20;
 
 fn limited() -> Registry {
-    let (family_series_max, series_max) = (1_000_000, 1_000_000);
     Registry::new(Limits {
-        family_series_max,
-        series_max,
+        family_series_max: 1_000_000,
+        series_max: 1_000_000,
         bytes_max: BYTES_MAX,
         ..LIMITS
     })
@@ -43,7 +42,8 @@ fn long_names_and_helps_are_counted_and_bounded() {
     let long = "n".repeat(150);
     let mut refused = 0;
     for at in 0..10_000 {
-        let (name, help) = (format!("{long}_{at}"), format!("Help of {long} {at}"));
+        let name = format!("{long}_{at}");
+        let help = format!("Help of {long} {at}");
         let spec = Spec {
             help: &help,
             ..spec(&name, Shape::Gauge, &[])

@@ -21,7 +21,7 @@ enum Operation {
     Wait {
         seconds: u8,
     },
-    /// With an id of before, whatever has become of it.
+    /// Uses the id of an earlier series, which may have expired since.
     Late {
         id: usize,
         value: i8,
@@ -73,19 +73,19 @@ impl Model {
         self.families.values().map(|(_, series)| series.len()).sum()
     }
 
-    /// What interning is to do: the label of the series that it is to be, or why there is none.
+    /// Predicts the result of interning: the label of the series that gets the sample, or the reason for the refusal.
     fn intern(&self, kind: usize, name: &str, label: &str) -> Result<String, Refused> {
         let Some((stored, series)) = self.families.get(name) else {
-            let takes = |kind: usize, name: &str| -> HashSet<String> {
+            let occupied_names = |kind: usize, name: &str| -> HashSet<String> {
                 implied(kind)
                     .iter()
                     .chain(&[""])
                     .map(|suffix| format!("{name}{suffix}"))
                     .collect()
             };
-            let mine = takes(kind, name);
+            let new_names = occupied_names(kind, name);
             let clash = |(other, (kind, _)): (&String, &(usize, Vec<Series>))| {
-                mine.contains(other) || takes(*kind, other).contains(name)
+                new_names.contains(other) || occupied_names(*kind, other).contains(name)
             };
             if self.families.iter().any(clash) {
                 return Err(Refused::Conflict);
@@ -127,15 +127,14 @@ impl Model {
             .iter()
             .position(|series| series.label == label)
             .unwrap_or_else(|| {
-                let (value, observed, members) = (0.0, Vec::new(), HashSet::new());
                 series.push(Series {
                     label,
                     touched: now,
                     ttl,
                     id,
-                    value,
-                    observed,
-                    members,
+                    value: 0.0,
+                    observed: Vec::new(),
+                    members: HashSet::new(),
                 });
                 series.len() - 1
             });
@@ -228,7 +227,8 @@ fn run(limits: Limits, operations: Vec<Operation>) {
     let names = [
         "a", "a_sum", "a_count", "a_bucket", "b", "b_total", "c", "d",
     ];
-    let (summary, histogram) = (summary_options(), histogram_options(1.1));
+    let summary = summary_options();
+    let histogram = histogram_options(1.1);
     let mut registry = Registry::new(limits);
     let mut model = Model {
         limits,
@@ -245,7 +245,8 @@ fn run(limits: Limits, operations: Vec<Operation>) {
                 value,
                 ttl,
             } => {
-                let (name, ttl) = (names[name], TTL[ttl]);
+                let name = names[name];
+                let ttl = TTL[ttl];
                 let text = format!("v{label}");
                 let labels = [("l", text.as_str())];
                 let shape = [

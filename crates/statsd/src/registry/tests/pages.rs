@@ -103,7 +103,8 @@ fn native_histograms_stand_beside_the_fixed_buckets() {
 #[test]
 fn sampled_observations_are_whole_in_every_format() {
     let mut registry = Registry::new(LIMITS);
-    let (summary, histogram) = (summary_options(), histogram_options(1.1));
+    let summary = summary_options();
+    let histogram = histogram_options(1.1);
     for shape in [Shape::Summary(&summary), Shape::Histogram(&histogram)] {
         let name = if matches!(shape, Shape::Summary(_)) {
             "s"

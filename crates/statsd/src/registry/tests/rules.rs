@@ -13,7 +13,7 @@ fn a_name_has_one_kind_and_so_have_the_names_that_it_implies() {
         'q' => Shape::Summary(&summary),
         _ => Shape::Histogram(&histogram),
     };
-    // What is there, what is to come, and whether it may.
+    // Each row has the existing family, the new family, and whether the new one is accepted.
     let table = [
         (('c', "a"), ('c', "a"), true),
         (('c', "a"), ('g', "a"), false),
@@ -42,10 +42,10 @@ fn a_name_has_one_kind_and_so_have_the_names_that_it_implies() {
         let mut registry = Registry::new(LIMITS);
         registry.intern(&spec(name, shape(kind), &[]), 0).unwrap();
         let other = registry.intern(&spec(other_name, shape(other_kind), &[("a", "b")]), 0);
-        let told = if fits { Ok(()) } else { Err(Refused::Conflict) };
+        let expected = if fits { Ok(()) } else { Err(Refused::Conflict) };
         assert_eq!(
             other.map(|_| ()),
-            told,
+            expected,
             "{kind} {name}, then {other_kind} {other_name}"
         );
         assert_eq!(registry.counters().conflicts, u64::from(!fits));
@@ -97,11 +97,9 @@ fn labels_are_sorted_reserved_ones_renamed_and_the_last_of_two_wins() {
         buckets: Vec::new(),
         ..histogram_options(0.0)
     };
-    let (counter, summary, histogram) = (
-        Shape::Counter,
-        Shape::Summary(&summary),
-        Shape::Histogram(&histogram),
-    );
+    let counter = Shape::Counter;
+    let summary = Shape::Summary(&summary);
+    let histogram = Shape::Histogram(&histogram);
     let long = "x".repeat(199) + "éé";
     let cut = format!("a=\"{}\"", &long[..199]);
     type Case<'a> = (Shape<'a>, &'a [(&'a str, &'a str)], &'a str, u64);
@@ -239,7 +237,7 @@ fn past_the_limit_in_all_there_is_no_new_family() {
             let refused = registry.intern(&spec(name, Shape::Counter, &[]), 0);
             assert_eq!(refused, Err(Refused::Limit));
         }
-        // What is there is found.
+        // An existing series is still found.
         registry
             .intern(&spec("b", Shape::Counter, &[("l", "x")]), 0)
             .unwrap();
@@ -260,7 +258,8 @@ fn a_flood_of_unique_names_and_labels_takes_bounded_memory() {
     let long = "v".repeat(10_000);
     let summary = summary_options();
     for at in 0..20_000 {
-        let (name, value) = (format!("name_{at}"), format!("{at}{long}"));
+        let name = format!("name_{at}");
+        let value = format!("{at}{long}");
         let labels: Vec<(String, &str)> = (0..20).map(|at| (format!("l{at}"), &*value)).collect();
         let labels: Vec<(&str, &str)> = labels.iter().map(|(n, v)| (&**n, *v)).collect();
         let name = if at % 3 == 0 { "same" } else { &name };
@@ -313,7 +312,7 @@ fn a_series_goes_when_nobody_has_touched_it_for_its_time() {
         "nothing is added to what has gone"
     );
     assert_eq!(registry.counters().expired, 2);
-    // It comes back empty, and with another id; the place is another series' too.
+    // An expired series comes back empty and with a new id. It may reuse the slot of another expired series.
     let again = registry.intern(&short, 28).unwrap();
     assert!(again != id && again.index == id.index.min(idle.index).max(again.index));
     registry.sweep(1_000_000);
@@ -363,7 +362,7 @@ fn a_time_to_live_that_changes_all_the_time_takes_no_memory() {
     assert!(registry.is_live(id) && registry.due.len() == 1);
     registry.sweep(107);
     assert!(!registry.is_live(id) && registry.due.is_empty());
-    // Of one that has gone.
+    // Keeping an expired series schedules nothing.
     registry.keep(id, 9);
     assert!(registry.due.is_empty());
 }
