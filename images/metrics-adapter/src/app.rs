@@ -28,10 +28,10 @@ use process::{PushedAddresses, Watched, live};
 /// target that is being scraped has a thread of its own, so a server that does not answer cannot use up these.
 const BLOCKING_MORE: usize = 32;
 
-/// The endpoints of this image's own.
+/// Management endpoints that this image adds to those of every image.
 pub const ENDPOINTS: &[Endpoint] = &[management::RELOAD];
 
-/// Runs the process; the whole of `main`.
+/// Runs the process. The binary's `main` only calls this function.
 pub fn main() -> ExitCode {
     management::main(&IMAGE, config::load, dispatch)
 }
@@ -40,25 +40,31 @@ fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     if let Subcommand::Other(name, matches) = &loaded.subcommand
         && name == "docs"
     {
-        let (ours, theirs) = metrics::all();
+        let (own_metrics, statsd_metrics) = metrics::all();
         return docs::run(matches, |text| {
-            let text = docs::readme(text, &IMAGE, &config::command(), ENDPOINTS, &ours)?;
-            docs::splice(&text, "statsd-metrics", &docs::metrics_table(&theirs))
+            let text = docs::readme(text, &IMAGE, &config::command(), ENDPOINTS, &own_metrics)?;
+            docs::splice(
+                &text,
+                "statsd-metrics",
+                &docs::metrics_table(&statsd_metrics),
+            )
         });
     }
     if let Subcommand::Check(matches) = &loaded.subcommand {
         let check = CheckArgs::from_arg_matches(matches)?;
         let config = checked(&loaded, &check).load(&ProcessEnvironment)?;
-        return match check.explain {
-            true => explain::run(&config, &check),
-            false => explain::summary(&config),
+        return if check.explain {
+            explain::run(&config, &check)
+        } else {
+            explain::summary(&config)
         };
     }
     let request = request(&mut loaded)?;
     let config = request.load(&ProcessEnvironment)?;
-    match request.check_only() {
-        true => explain::summary(&config),
-        false => run(&loaded, request, config),
+    if request.check_only() {
+        explain::summary(&config)
+    } else {
+        run(&loaded, request, config)
     }
 }
 
@@ -75,7 +81,7 @@ fn checked(loaded: &Loaded<Args>, check: &CheckArgs) -> Request {
     }
 }
 
-/// The command line as a request; log flags of the original's go to our own.
+/// Converts the command line to a request, and applies the log flags of `statsd_exporter` to the shared settings.
 fn request(loaded: &mut Loaded<Args>) -> anyhow::Result<Request> {
     let args = loaded.args.clone();
     let Subcommand::Other(name, matches) = &loaded.subcommand else {
@@ -98,7 +104,7 @@ fn request(loaded: &mut Loaded<Args>) -> anyhow::Result<Request> {
     })
 }
 
-/// Our own flags win where they were given.
+/// Applies the log level and format flags of `statsd_exporter`, unless the adapter's own log settings were given.
 fn log_flags(shared: &mut SharedArgs, effective: &Effective, flags: &StatsdArgs) {
     let unset = |name| {
         effective
@@ -118,7 +124,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     let started = Instant::now();
     let mut builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
     if config.mode != Mode::Own {
-        // The originals open no such ports, and several of them may stand in one pod.
+        // The original exporters have no probe or admin port, and several of them may run in one pod.
         builder = builder.any_port_if_taken();
     }
     let handle = builder.start()?;
@@ -135,11 +141,13 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     let runtime = handle.start_runtime("io", Some(blocking))?;
     let listener = Listener::bind("page", &config.web.listen, config.web.connections_max)?;
     handle.add_listener(&listener);
-    let (mode, limits, fixed) = (config.mode, config.pull, config.fixed());
+    let mode = config.mode;
+    let limits = config.pull;
+    let fixed = config.fixed();
     let watched = config.watched.clone().map(Watched::new);
-    let (live, plan) = live(config, started, None)?;
-    let pushed = plan.as_ref().map(PushedAddresses::new);
-    let ingest = plan.map(Ingest::bind).transpose()?;
+    let (live, ingest_config) = live(config, started, None)?;
+    let pushed = ingest_config.as_ref().map(PushedAddresses::new);
+    let ingest = ingest_config.map(Ingest::bind).transpose()?;
     let site = Arc::new_cyclic(|site| {
         let process = Process {
             request,
@@ -153,23 +161,25 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
         AppState::new(listener, mode, ingest.clone(), live, limits, process)
     });
 
-    let counted = Arc::clone(&site);
-    handle.set_metrics(move |all| metrics::read(&counted, all));
+    let metrics_site = Arc::clone(&site);
+    handle.set_metrics(move |all| metrics::read(&metrics_site, all));
     handle.set_network(Arc::<AppState>::clone(&site));
-    let (inputs, second) = (Arc::clone(&site), Duration::from_secs(1));
+    let health_site = Arc::clone(&site);
+    let second = Duration::from_secs(1);
     handle.check("inputs", Critical::No, second, second, move || {
-        std::future::ready(process::inputs(&inputs))
+        std::future::ready(process::inputs(&health_site))
     });
-    let inputs = Arc::clone(&site);
-    handle.show("inputs", move || process::shown(&inputs));
+    let config_site = Arc::clone(&site);
+    handle.show("inputs", move || process::shown(&config_site));
+
     info!(http = %site.listener.addr(), "the metrics page is available");
     if let Some(ingest) = &ingest {
         process::read(&handle, ingest)?;
     }
     let _entered = runtime.enter();
-    let again = Arc::clone(&site);
+    let reload_site = Arc::clone(&site);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
-        let site = Arc::clone(&again);
+        let site = Arc::clone(&reload_site);
         async move { site.process.take_up(loaded).await }
     });
     for pulled in &site.live().pulled {

@@ -356,7 +356,7 @@ fn cut(lines: &[u8], bytes: usize) -> (&[u8], &[u8]) {
     lines.split_at(end.map_or(lines.len(), |end| bytes + end + 1))
 }
 
-// Whether this thread has the locks: whoever does what may take long asks in tests.
+// Whether this thread holds the locks. In tests, code that may take long asserts that it does not.
 #[cfg(test)]
 thread_local!(static HELD: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
 

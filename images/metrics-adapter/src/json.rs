@@ -61,10 +61,11 @@ impl Json {
     /// Reads the document.
     ///
     /// # Errors
-    /// No answer, or none that is a document.
+    /// Fails if the server does not answer, or if its answer is not a usable JSON document.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
         let body = self.asked.get().await?;
-        let (mapping, prefix) = (Arc::clone(&self.mapping), self.prefix.clone());
+        let mapping = Arc::clone(&self.mapping);
+        let prefix = self.prefix.clone();
         let strict = self.strict;
         let read = move || families(&body, &prefix, &mapping, strict);
         // A large document takes longer than other tasks should wait.

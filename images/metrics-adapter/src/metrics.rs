@@ -1,7 +1,8 @@
 //! Metrics about metrics-adapter itself.
 //!
-//! Those of `statsd_exporter` stand on its page in its mode, and on the probe port with ours
-//! otherwise: a page of the application says nothing of us unless it always has.
+//! In statsd mode, the metrics of `statsd_exporter` are on the metrics page. In the other modes they are on the probe
+//! port, with the adapter's own. The application's page has metrics about the exporter only where the original has
+//! them.
 
 mod adapter;
 mod statsd;
@@ -20,24 +21,27 @@ use crate::config::Mode;
 use crate::ingest::Counters;
 use crate::web::{self, AppState};
 
-/// Every metric of ours, and every metric in the manner of `statsd_exporter`, for the README: those
-/// of an adapter that has done nothing.
+/// Declares every metric, for the README: first the adapter's own, then those that `statsd_exporter` also has. The
+/// declarations are collected from an adapter whose counters are all zero.
 #[must_use]
 pub fn all() -> (Vec<Metric>, Vec<Metric>) {
-    let (mut ours, mut theirs) = (Families::default(), Families::default());
-    adapter::page(&web::Counters::default(), Load::default(), 0, &mut ours);
-    adapter::reloads([("", 0); 2], &mut ours);
-    adapter::inputs(&[], 0, &mut ours);
+    let mut own = Families::default();
+    adapter::page(&web::Counters::default(), Load::default(), 0, &mut own);
+    adapter::reloads([("", 0); 2], &mut own);
+    adapter::inputs(&[], 0, &mut own);
     adapter::pushed(
         &Counters::default(),
         &registry::Counters::default(),
-        &mut ours,
+        &mut own,
     );
-    statsd::read(&Counters::default(), [0; 4], [("", 0); 2], &mut theirs);
-    (ours.declared(), theirs.declared())
+
+    let mut exporter = Families::default();
+    statsd::read(&Counters::default(), [0; 4], [("", 0); 2], &mut exporter);
+
+    (own.declared(), exporter.declared())
 }
 
-/// Reads all that stand on the probe port.
+/// Collects the metrics that the probe port serves.
 pub(crate) fn read(site: &AppState, all: &mut Families) {
     let live = site.live();
     adapter::page(
@@ -49,7 +53,8 @@ pub(crate) fn read(site: &AppState, all: &mut Families) {
     adapter::reloads(site.process.handle.reloads(), all);
     adapter::inputs(&live.pulled, live.probes.sessions().len(), all);
     if let Some(ingest) = &site.ingest {
-        let (counters, registry) = (ingest.counters(), registry(site));
+        let counters = ingest.counters();
+        let registry = registry(site);
         adapter::pushed(&counters, &registry, all);
         if site.mode != Mode::Statsd {
             theirs(site, &counters, registry.series, all);
@@ -76,17 +81,17 @@ pub(crate) fn statsd(site: &AppState) -> Vec<Family> {
 
 /// The exporter's own metrics on the page of `jmx_exporter`, except those of scrapes.
 pub(crate) fn jmx(site: &AppState) -> Vec<Family> {
-    let [(_, good), (_, bad)] = site.process.handle.reloads();
+    let [(_, successes), (_, failures)] = site.process.handle.reloads();
     let mut all = Families::default();
     all.counter(
         "jmx_config_reload_failure_total",
         "Reloads of the rules file that failed; the previous rules stayed in use",
-        bad,
+        failures,
     );
     all.counter(
         "jmx_config_reload_success_total",
         "Successful reloads of the rules file",
-        good,
+        successes,
     );
     let labels = ["jmx_prometheus_standalone", IMAGE.version];
     build_info(
@@ -112,18 +117,19 @@ fn build_info<const N: usize>(
     );
 }
 
-/// In the terms of the page.
+/// Converts metrics of the `management` crate to families that the metrics page can show.
 fn families(all: Families) -> Vec<Family> {
     let mut families = Vec::new();
     for (metric, family) in all.declared().into_iter().zip(all.into_families()) {
-        let counts = metric.kind == "counter";
+        let is_counter = metric.kind == "counter";
         let samples = family.get_metric().iter().map(|sample| {
             let labels = sample
                 .get_label()
                 .iter()
                 .map(|label| (label.name(), label.value()));
-            let (counter, gauge) = (sample.get_counter(), sample.get_gauge());
-            let value = if counts {
+            let counter = sample.get_counter();
+            let gauge = sample.get_gauge();
+            let value = if is_counter {
                 counter.get_value()
             } else {
                 gauge.get_value()
@@ -133,7 +139,11 @@ fn families(all: Families) -> Vec<Family> {
         families.push(Family {
             name: metric.name.to_owned(),
             help: metric.help.to_owned(),
-            kind: if counts { Kind::Counter } else { Kind::Gauge },
+            kind: if is_counter {
+                Kind::Counter
+            } else {
+                Kind::Gauge
+            },
             samples: samples.collect(),
         });
     }
@@ -151,6 +161,7 @@ fn registry(site: &AppState) -> registry::Counters {
         .counters()
 }
 
+/// Adds the metrics that `statsd_exporter` has about itself.
 fn theirs(site: &AppState, counters: &Counters, series: [u64; 4], all: &mut Families) {
     statsd::read(counters, series, site.process.handle.reloads(), all);
 }
@@ -159,7 +170,8 @@ fn theirs(site: &AppState, counters: &Counters, series: [u64; 4], all: &mut Fami
 
 impl TrafficSource for AppState {
     fn snapshot(&self) -> Vec<Traffic> {
-        let (counters, connections) = (&self.counters, self.listener.connections());
+        let counters = &self.counters;
+        let connections = self.listener.connections();
         let requests = self.listener.load();
         let read = |value: &AtomicU64| value.load(Ordering::Relaxed);
         let page = Traffic {

@@ -18,7 +18,7 @@ use crate::pull::{Origin, Probes, Pulled};
 use crate::web::auth::Auth;
 use crate::web::{AppState, Live};
 
-/// The process as a site sees it.
+/// The part of the process that request handlers use to reload the configuration or to shut down.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(super) request: Request,
@@ -27,7 +27,7 @@ pub(crate) struct Process {
     /// Settings in use that a reload cannot change, except flags.
     pub(super) fixed: BTreeMap<&'static str, String>,
     pub(super) started: Instant,
-    /// The file that is looked at when a scrape comes.
+    /// The file that each scrape checks for changes.
     pub(super) watched: Option<Watched>,
     /// Addresses of the pushed inputs, if there are any.
     pub(super) pushed: Option<PushedAddresses>,
@@ -44,16 +44,16 @@ pub(super) struct PushedAddresses {
     graphite_tcp: Vec<String>,
 }
 
-/// A file that may change.
+/// A configuration file that is reloaded when its modification time advances.
 #[derive(Debug)]
 pub(super) struct Watched {
     path: PathBuf,
     seen: Mutex<Seen>,
-    /// Held by the scrape that has it read again.
+    /// Held by the scrape that reloads the file, so that concurrent scrapes wait for that reload.
     looking: tokio::sync::Mutex<()>,
 }
 
-/// When a file was changed that was read.
+/// Modification times that the watched file had when it was read.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     /// Modification time of the file that is in use.
@@ -82,7 +82,8 @@ pub(super) fn live(
         }
         Pulled::new(pulled, limits, origin)
     });
-    let (modules, targets) = (config.modules, config.targets);
+    let modules = config.modules;
+    let targets = config.targets;
     let probes = match before.map(|live| &live.probes) {
         Some(probes) if probes.is_of(&modules, &targets) => Arc::clone(probes),
         Some(probes) => Arc::new(probes.with(modules, targets)),
@@ -100,7 +101,8 @@ pub(super) fn live(
 
 /// Starts the reader of pushed inputs.
 pub(super) fn read(handle: &Handle, ingest: &Arc<Ingest>) -> std::io::Result<()> {
-    let (tasks, ingest) = (handle.clone(), Arc::clone(ingest));
+    let tasks = handle.clone();
+    let ingest = Arc::clone(ingest);
     handle.spawn_thread("ingest", move || {
         let beat = tasks.heartbeat("ingest");
         if let Err(error) = ingest.run(|| beat.beat()) {
@@ -112,7 +114,7 @@ pub(super) fn read(handle: &Handle, ingest: &Arc<Ingest>) -> std::io::Result<()>
     Ok(())
 }
 
-/// Health: which pulled inputs do not answer.
+/// Health check that fails with the names of the pulled inputs whose last scrape failed.
 pub(super) fn inputs(site: &AppState) -> Result<(), String> {
     let live = site.live();
     let down: Vec<&str> = live
@@ -121,16 +123,17 @@ pub(super) fn inputs(site: &AppState) -> Result<(), String> {
         .filter(|pulled| pulled.is_up() == Some(false))
         .map(|pulled| pulled.name())
         .collect();
-    match down.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
+    if down.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
             "the last scrape of these inputs failed: {}",
             down.join(", ")
-        )),
+        ))
     }
 }
 
-/// The inputs, for `/mgmt/v1/config`.
+/// Describes the inputs for `/mgmt/v1/config`.
 pub(super) fn shown(site: &AppState) -> Value {
     let live = site.live();
     let counters = site
@@ -139,7 +142,8 @@ pub(super) fn shown(site: &AppState) -> Value {
         .map(|ingest| ingest.counters())
         .unwrap_or_default();
     let pushed = counters.listeners.iter().map(|it| {
-        let (protocol, transport) = (it.protocol.as_str(), it.transport.as_str());
+        let protocol = it.protocol.as_str();
+        let transport = it.transport.as_str();
         json!({"protocol": protocol, "transport": transport, "address": it.address})
     });
     let pulled = live.pulled.iter();
@@ -189,10 +193,10 @@ impl PushedAddresses {
 
 impl Watched {
     pub(super) fn new(path: PathBuf) -> Self {
-        let now = modified(&path);
+        let modified_at = modified(&path);
         let seen = Mutex::new(Seen {
-            good: now,
-            tried: now,
+            good: modified_at,
+            tried: modified_at,
         });
         Self {
             path,
@@ -205,29 +209,30 @@ impl Watched {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether it is newer than what is in force, and, unless `again`, than what was tried.
-    fn is_due(&self, again: bool) -> bool {
-        let Some(now) = modified(&self.path) else {
+    /// Whether the file is newer than the version in use. A version that failed to load counts only with
+    /// `retry_failed`.
+    fn is_due(&self, retry_failed: bool) -> bool {
+        let Some(modified_at) = modified(&self.path) else {
             return false;
         };
         let seen = *self.seen();
-        seen.good < Some(now) && (again || seen.tried < Some(now))
+        seen.good < Some(modified_at) && (retry_failed || seen.tried < Some(modified_at))
     }
 }
 
 // === impl Process ===
 
 impl Process {
-    /// Takes up what was read again. Flags stay as they are until a restart, but what would not
-    /// start again is refused now.
+    /// Loads and applies the configuration for a reload. Changed flags take effect only after a restart, but the reload
+    /// fails if the process could not start with them.
     pub(super) async fn take_up(&self, mut loaded: Loaded<Args>) -> Result<Reloaded, String> {
         let site = self.site.upgrade().ok_or("the process is shutting down")?;
-        let now = self
+        let modified_at = self
             .watched
             .as_ref()
             .and_then(|watched| modified(&watched.path));
         if let Some(watched) = &self.watched {
-            watched.seen().tried = now;
+            watched.seen().tried = modified_at;
         }
         let request = self.request.clone();
         let load = move || {
@@ -242,7 +247,7 @@ impl Process {
             .exchange(&site, config)
             .map_err(|error| format!("{error:#}"))?;
         if let Some(watched) = &self.watched {
-            watched.seen().good = now;
+            watched.seen().good = modified_at;
         }
         Ok(Reloaded {
             report: json!({"reloaded": true}),
@@ -250,7 +255,7 @@ impl Process {
         })
     }
 
-    /// Puts a configuration in force, and names what of it needs a restart.
+    /// Applies a configuration, and returns the names of the changed settings that need a restart.
     fn exchange(&self, site: &AppState, config: Config) -> anyhow::Result<Vec<String>> {
         for warning in &config.warnings {
             warn!(
@@ -258,29 +263,37 @@ impl Process {
                 "the configuration is valid, but may not do what you expect"
             );
         }
-        let now = config.fixed();
-        let names = now.keys().chain(self.fixed.keys()).collect::<BTreeSet<_>>();
+        let fixed = config.fixed();
+        let names = fixed
+            .keys()
+            .chain(self.fixed.keys())
+            .collect::<BTreeSet<_>>();
         let changed = names
             .into_iter()
-            .filter(|name| now.get(*name) != self.fixed.get(*name));
+            .filter(|name| fixed.get(*name) != self.fixed.get(*name));
         let changed = changed.map(|name| (*name).to_owned()).collect();
-        let before = site.live();
-        let (live, plan) = live(config, self.started, Some(&before))?;
-        match (&site.ingest, plan) {
-            (Some(ingest), Some(plan)) => {
+
+        let previous = site.live();
+        let (live, ingest_config) = live(config, self.started, Some(&previous))?;
+        match (&site.ingest, ingest_config) {
+            (Some(ingest), Some(ingest_config)) => {
                 // These mappings were just read, so there is no other reference to them.
-                if let Ok(mapping) = Arc::try_unwrap(plan.mapping) {
+                if let Ok(mapping) = Arc::try_unwrap(ingest_config.mapping) {
                     ingest.remap(mapping);
                 }
-                if let Ok(mapping) = Arc::try_unwrap(plan.graphite_mapping) {
-                    ingest.remap_graphite(mapping, plan.graphite_ttl);
+                if let Ok(mapping) = Arc::try_unwrap(ingest_config.graphite_mapping) {
+                    ingest.remap_graphite(mapping, ingest_config.graphite_ttl);
                 }
             }
             (None, None) => {}
             _ => warn!("inputs for statsd or Graphite were added or removed: this needs a restart"),
         }
         for pulled in &live.pulled {
-            if !before.pulled.iter().any(|known| Arc::ptr_eq(known, pulled)) {
+            if !previous
+                .pulled
+                .iter()
+                .any(|known| Arc::ptr_eq(known, pulled))
+            {
                 pulled.keep_alive();
             }
         }
@@ -293,19 +306,19 @@ impl Process {
         self.handle.reload("request", false).await.map(drop)
     }
 
-    /// Reads the configuration again if the watched file has changed since then. A file that had an error is only tried
-    /// again with `again`. Returns whether a new configuration is in use.
-    pub(crate) async fn reload_if_changed(&self, again: bool) -> bool {
+    /// Reloads the configuration if the watched file has changed since it was loaded. A file that had an error is only
+    /// tried again with `retry_failed`. Returns whether a new configuration is in use.
+    pub(crate) async fn reload_if_changed(&self, retry_failed: bool) -> bool {
         let Some(watched) = self
             .watched
             .as_ref()
-            .filter(|watched| watched.is_due(again))
+            .filter(|watched| watched.is_due(retry_failed))
         else {
             return false;
         };
-        let _alone = watched.looking.lock().await;
+        let _reload_guard = watched.looking.lock().await;
         // Another request may have reloaded the file in the meantime. If it had an error, the log says so.
-        watched.is_due(again) && self.handle.reload("file changed", false).await.is_ok()
+        watched.is_due(retry_failed) && self.handle.reload("file changed", false).await.is_ok()
     }
 
     /// Ends the process.

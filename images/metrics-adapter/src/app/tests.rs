@@ -19,19 +19,18 @@ fn site(file: &std::path::Path) -> AppState {
         file: Some(file.to_owned()),
     };
     let config = request.load(&BTreeMap::<String, String>::new()).unwrap();
-    let (mode, limits, started) = (config.mode, config.pull, Instant::now());
+    let mode = config.mode;
+    let limits = config.pull;
+    let started = Instant::now();
     let fixed = config.fixed();
     let (live, _) = live(config, started, None).unwrap();
     let mut shared = SharedArgs::defaults(&IMAGE);
-    (shared.probe_addr, shared.admin_addr) =
-        (([127, 0, 0, 1], 0).into(), ([127, 0, 0, 1], 0).into());
-    let (site, handle) = (
-        Weak::new(),
-        Builder::detached(IMAGE, &shared).unwrap().start().unwrap(),
-    );
+    shared.probe_addr = ([127, 0, 0, 1], 0).into();
+    shared.admin_addr = ([127, 0, 0, 1], 0).into();
+    let handle = Builder::detached(IMAGE, &shared).unwrap().start().unwrap();
     let process = Process {
         request,
-        site,
+        site: Weak::new(),
         handle,
         fixed,
         started,

@@ -46,9 +46,12 @@ fn respond(beans: &Beans, call: &Call) -> Action {
     }
     let asked = call.texts.iter().map(String::as_str);
     let there = asked.filter(|name| attributes.contains(name));
-    Action::Value(list(there, |name, sample| match name.starts_with("Odd") {
-        true => sample.object().class("com.example.Odd", 2, &[]).null(),
-        false => sample.integer(1),
+    Action::Value(list(there, |name, sample| {
+        if name.starts_with("Odd") {
+            sample.object().class("com.example.Odd", 2, &[]).null()
+        } else {
+            sample.integer(1)
+        }
     }))
 }
 
@@ -132,7 +135,7 @@ fn only_what_is_wanted_is_asked_for() {
     let config = "excludeObjectNames: ['b:*']\nexcludeObjectNameAttributes: {'d:e=f': [X]}";
     let mut collector = collector(&fake, config);
     assert_eq!(read(&mut collector), ["a:n=1: X Odd", "c:n=1: Odd"]);
-    // What is of no use is not asked for again, nor a bean that has nothing else.
+    // The second scrape skips attributes with unusable values, and beans that have no other attribute.
     assert_eq!(read(&mut collector), ["a:n=1: X"]);
     assert_eq!(fake.calls(methods::GET_MBEAN_INFO).len(), 2);
     assert_eq!(fake.calls(methods::GET_ATTRIBUTES).len(), 3);

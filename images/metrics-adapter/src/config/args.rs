@@ -347,9 +347,10 @@ pub fn unlinked(argv: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
 
 fn http_path(text: &str) -> Result<String, String> {
     let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '?' | '#');
-    match text.starts_with('/') && text.chars().all(plain) {
-        true => Ok(text.to_owned()),
-        false => Err("expected a path that begins with / and has no spaces, `?` or `#`".to_owned()),
+    if text.starts_with('/') && text.chars().all(plain) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected a path that begins with / and has no spaces, `?` or `#`".to_owned())
     }
 }
 
@@ -446,9 +447,10 @@ impl clap::FromArgMatches for Switches {
             check_config,
         ] = std::array::from_fn(|index| {
             let (name, default, _) = SWITCHES[index];
-            match default {
-                true => !matches.get_flag(SWITCHES_OFF[index]),
-                false => matches.get_flag(name),
+            if default {
+                !matches.get_flag(SWITCHES_OFF[index])
+            } else {
+                matches.get_flag(name)
             }
         });
         Ok(Self {

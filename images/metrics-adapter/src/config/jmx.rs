@@ -192,8 +192,8 @@ fn store(file: &StoreFile) -> Store {
 }
 
 fn user(basic: &BasicAuthentication) -> User {
-    let (hash, name) = (&basic.check, basic.username.clone());
-    let hash = match hash {
+    let name = basic.username.clone();
+    let hash = match &basic.check {
         PasswordCheck::Plain(password) => Hash::Plain(password.clone()),
         PasswordCheck::Digest {
             hash,

@@ -83,14 +83,13 @@ pub(super) fn remote(
         Some(tls) => web::tls_options(&tls, env)?,
         None => TlsOptions::default(),
     };
-    let tls = match url.starts_with("https://") {
-        true => {
-            let config = options.client(NameCheck::Always);
-            Some(Arc::new(
-                config.map_err(|error| at.error(format!("tls: {error}")))?,
-            ))
-        }
-        false => None,
+    let tls = if url.starts_with("https://") {
+        let config = options.client(NameCheck::Always);
+        Some(Arc::new(
+            config.map_err(|error| at.error(format!("tls: {error}")))?,
+        ))
+    } else {
+        None
     };
     Ok(Remote {
         url,

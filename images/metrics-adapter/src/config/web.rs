@@ -209,10 +209,11 @@ fn store(
     pem: &str,
     store: &str,
 ) -> Result<Option<Store>, ConfigError> {
-    let (pem, path) = (at.read(pem, Field::path)?, at.read(store, Field::path)?);
+    let pem_path = at.read(pem, Field::path)?;
+    let store_path = at.read(store, Field::path)?;
     let type_name = at.read(&format!("{store}-type"), Field::text)?;
     let password = at.secret(&format!("{store}-password"), env)?;
-    match (pem, path) {
+    match (pem_path, store_path) {
         (Some(_), Some(_)) => {
             Err(at.error("found both a PEM file and a key store: use only one of them"))
         }

@@ -67,9 +67,10 @@ impl Told<'_> {
                     .collect();
                 let rule = mapped.rule;
                 let place = format!("line {}, match {:?}", rule.line, rule.pattern);
-                match labels.is_empty() {
-                    true => format!("rule: {place}: {action}"),
-                    false => format!("rule: {place}: {action}, labels {}", labels.join(", ")),
+                if labels.is_empty() {
+                    format!("rule: {place}: {action}")
+                } else {
+                    format!("rule: {place}: {action}, labels {}", labels.join(", "))
                 }
             }
         };

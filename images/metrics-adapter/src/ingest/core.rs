@@ -381,7 +381,8 @@ impl Take<'_> {
         let settings = found
             .as_ref()
             .map_or(&mapping.unmapped, |mapped| &mapped.rule.settings);
-        let (scale, ttl) = (settings.scale.unwrap_or(1.0), whole_seconds(settings.ttl));
+        let scale = settings.scale.unwrap_or(1.0);
+        let ttl = whole_seconds(settings.ttl);
         let (name, labels, mapped) = match &found {
             None => {
                 self.counters.events_unmapped += 1;

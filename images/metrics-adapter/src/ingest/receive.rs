@@ -6,9 +6,9 @@ use std::os::fd::RawFd;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, MultiHeaders, recvmmsg};
 
-/// Most datagrams of a system call.
+/// Most datagrams that one system call receives.
 pub(super) const BATCH: usize = 64;
-/// Longest datagram. Longer ones exist only on unix sockets, and `statsd_exporter` reads no more of them either.
+/// Longest datagram. Only unix sockets carry longer ones, and `statsd_exporter` truncates those at this length too.
 pub(super) const DATAGRAM_BYTES_MAX: usize = 65_535;
 /// Distance between the buffers of two datagrams. With a power of two, all buffers would compete for the same few lines
 /// of the processor's cache.

@@ -90,12 +90,11 @@ impl Streams {
     pub(super) fn new(listeners: Vec<Connections>, first_token: usize) -> Self {
         // Without listeners nothing is ever read.
         let room = vec![0; if listeners.is_empty() { 0 } else { READ_BYTES }];
-        let (slots, free, ready) = (Vec::new(), Vec::new(), VecDeque::new());
         Self {
             listeners,
-            slots,
-            free,
-            ready,
+            slots: Vec::new(),
+            free: Vec::new(),
+            ready: VecDeque::new(),
             ticks: 0,
             first_token,
             room,
@@ -190,16 +189,15 @@ impl Streams {
             }
             counts.connections.add(1);
             counts.open.add(1);
-            let (framing, counts) = (Framing::default(), Arc::clone(&counts));
-            // A client that connects has something to say.
             self.slots[slot] = Some(Connection {
                 stream,
-                framing,
-                counts,
+                framing: Framing::default(),
+                counts: Arc::clone(&counts),
                 ready: false,
                 heard: self.ticks,
                 is_new: true,
             });
+            // A client usually sends right after it connects, so read without waiting for an event.
             self.queue_slot(slot);
         }
         Turn::More

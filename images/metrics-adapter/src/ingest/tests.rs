@@ -1,5 +1,5 @@
 //! The reader over real sockets. Most tests send first, ask for the end, and then let the reader
-//! run: it takes what the kernel holds, so that nothing has to be waited for.
+//! run. The reader drains the kernel's buffers before it stops, so the tests need not wait.
 
 mod turns;
 
@@ -16,7 +16,7 @@ use statsd::registry::{Cursor, Limits, Overflow, Registry, Seconds};
 
 use super::{Counters, Ingest, IngestConfig, REASONS};
 
-/// Longer than any wait that succeeds.
+/// Timeout that only a failing test reaches.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(super) const DIALECTS: Dialects = Dialects {
@@ -26,7 +26,7 @@ pub(super) const DIALECTS: Dialects = Dialects {
     signalfx: true,
 };
 
-/// Bounds that no test meets by accident.
+/// Limits that no test reaches by accident.
 pub(super) const LIMITS: Limits = Limits {
     family_series_max: 10_000,
     series_max: 100_000,
@@ -78,7 +78,7 @@ fn address(ingest: &Ingest, listener: usize) -> SocketAddr {
         .unwrap()
 }
 
-/// Lets the reader take what the kernel holds.
+/// Runs the reader until it has drained the kernel's buffers.
 fn finish(ingest: &Ingest) -> Counters {
     ingest.stop();
     ingest.run(|| {}).unwrap();
@@ -117,7 +117,8 @@ fn every_transport_feeds_one_registry() {
         ..config()
     })
     .unwrap();
-    let (udp, tcp) = (address(&ingest, 0), address(&ingest, 2));
+    let udp = address(&ingest, 0);
+    let tcp = address(&ingest, 2);
     sender().send_to(b"hits:1|c\nhits:2|c\r\n", udp).unwrap();
     UnixDatagram::unbound()
         .unwrap()
@@ -202,7 +203,7 @@ fn the_longest_datagram_is_taken_whole() {
 fn a_unix_datagram_that_is_too_long_loses_its_cut_line_only() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("statsd.sock");
-    // Nobody connects to it, so that what is passed on waits.
+    // The test never accepts a connection on this listener, so the relayed lines stay unread.
     let target = TcpListener::bind("127.0.0.1:0").unwrap();
     let relay = vec![format!("tcp://{}", target.local_addr().unwrap())];
     let config = IngestConfig {
@@ -241,7 +242,8 @@ fn what_arrived_and_what_was_dropped_is_what_was_sent() {
         ..config()
     };
     let ingest = Ingest::bind(config).unwrap();
-    let (sender, to) = (sender(), address(&ingest, 0));
+    let sender = sender();
+    let to = address(&ingest, 0);
     let mut sent = 0;
     for round in 0..3 {
         for _ in 0..400 * round + 20 {
@@ -267,10 +269,8 @@ fn a_line_without_end_closes_its_connection_and_no_other() {
     })
     .unwrap();
     let to = address(&ingest, 0);
-    let (mut bad, mut good) = (
-        TcpStream::connect(to).unwrap(),
-        TcpStream::connect(to).unwrap(),
-    );
+    let mut bad = TcpStream::connect(to).unwrap();
+    let mut good = TcpStream::connect(to).unwrap();
     bad.write_all(b"before:1|c\n").unwrap();
     bad.write_all(&[b'x'; 5000]).unwrap();
     good.write_all(b"good:1|c\n").unwrap();
@@ -310,11 +310,9 @@ fn connections_past_the_limit_are_closed_and_counted() {
 fn lines_are_passed_on_as_they_came() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("relay.sock");
-    let (udp, tcp, unix) = (
-        sender(),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-        UnixDatagram::bind(&path).unwrap(),
-    );
+    let udp = sender();
+    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+    let unix = UnixDatagram::bind(&path).unwrap();
     let relay = vec![
         udp.local_addr().unwrap().to_string(),
         format!("tcp://{}", tcp.local_addr().unwrap()),
@@ -340,12 +338,12 @@ fn lines_are_passed_on_as_they_came() {
         b"a:1|c\nb.c:0.5|ms|@0.1\n".as_slice(),
         b"no line\nlast:1|g\n",
     ];
-    let mut room = [0; 100];
+    let mut buffer = [0; 100];
     for packet in packets {
-        let bytes = udp.recv(&mut room).unwrap();
-        assert_eq!(&room[..bytes], packet);
-        let bytes = unix.recv(&mut room).unwrap();
-        assert_eq!(&room[..bytes], packet);
+        let bytes = udp.recv(&mut buffer).unwrap();
+        assert_eq!(&buffer[..bytes], packet);
+        let bytes = unix.recv(&mut buffer).unwrap();
+        assert_eq!(&buffer[..bytes], packet);
     }
     let mut stream = Vec::new();
     tcp.accept().unwrap().0.read_to_end(&mut stream).unwrap();
@@ -361,7 +359,7 @@ fn lines_are_passed_on_as_they_came() {
 
 #[test]
 fn a_target_that_takes_nothing_holds_up_nobody() {
-    // It is connected to by the kernel, and never read from.
+    // The kernel completes connections to this listener, but the test never reads from them.
     let slow = TcpListener::bind("127.0.0.1:0").unwrap();
     let gone = TcpListener::bind("127.0.0.1:0")
         .unwrap()
@@ -382,7 +380,7 @@ fn a_target_that_takes_nothing_holds_up_nobody() {
     let mut stream = TcpStream::connect(address(&ingest, 0)).unwrap();
     let lines = b"some.name.of.a.metric:1|c|#with:a,few:tags\n".repeat(1000);
     let mut sent = 0;
-    // More than the buffers of the kernel and ours take.
+    // Send until the buffers of the kernel and of every relay are full.
     let counters = loop {
         stream.write_all(&lines).unwrap();
         sent += 1000;
@@ -445,7 +443,7 @@ fn another_mapping_is_used_from_the_next_line_on() {
     assert_eq!(page(&ingest), ["a_b 3", "mapped{which=\"b\"} 1"]);
 }
 
-/// A reader on its thread.
+/// A reader that runs on its own thread.
 struct Running<'a> {
     ingest: &'a Arc<Ingest>,
     thread: std::thread::JoinHandle<()>,

@@ -3,11 +3,11 @@
 //! A reply of some megabytes can make a bean with a long name and a hundred thousand values, and
 //! each series of it has the long name in its labels. So bytes are counted, not samples.
 
-/// Most bytes of what one scrape makes of values: labels and samples, and what is remembered of
-/// their places. A usual series takes about 400.
+/// Most bytes that one scrape may keep for values: labels, samples and the cached paths of the values. A typical series
+/// takes about 400.
 const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Most bytes of match strings that one scrape tries rules on. A usual one has about 150, and only
-/// those are tried whose outcome is not known.
+/// Most bytes of match strings that one scrape may compare with rules. A typical match string has about 150, and only
+/// values without a cached outcome are compared.
 const TRIED_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Most bytes of the families that samples become: labels, with `_objectname` where it is needed,
 /// and help texts.
@@ -18,21 +18,21 @@ const PAGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub(super) struct Budget {
     /// Bytes held until the next scrape.
     pub(super) held: Pool,
-    /// Bytes looked at.
+    /// Bytes of match strings that are compared with rules.
     pub(super) tried: Pool,
-    /// Bytes given away.
+    /// Bytes of the families that the scrape returns.
     pub(super) page: Pool,
-    /// Samples refused, of all scrapes.
+    /// Samples refused in all scrapes so far.
     refused: u64,
 }
 
-/// Bytes of one kind.
+/// One limit in bytes, and how much of it is left.
 #[derive(Debug)]
 pub(super) struct Pool {
     max: usize,
     left: usize,
-    /// Some were refused; so are then all that follow, or small series among the last would come and
-    /// go.
+    /// Whether a request was refused. All later requests are then refused too; otherwise small series near the limit
+    /// would appear and disappear between scrapes.
     spent: bool,
 }
 
@@ -50,7 +50,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// For the next scrape. What was refused is counted on.
+    /// Refills the pools for the next scrape. The count of refused samples is kept.
     pub(super) fn renew(&mut self) {
         for pool in [&mut self.held, &mut self.tried, &mut self.page] {
             *pool = Pool::new(pool.max);

@@ -1,7 +1,7 @@
 //! Reads the rules file of `jmx_exporter`.
 //!
-//! It is accepted as the original accepts it: keys it does not know are ignored, numbers may stand
-//! where texts are meant, `yes` and `on` are true. What is wrong is said with line and key.
+//! The parser accepts what the original accepts: unknown keys are ignored, numbers may stand for strings, and `yes` and
+//! `on` are true. An error names the line and the key.
 
 mod connection;
 mod http;

@@ -8,20 +8,23 @@ const MONTHS: [&str; 12] = [
 /// Days of 400 years, after which the calendar repeats.
 const CYCLE: i64 = 146_097;
 
-/// Milliseconds since 1970 as `java.util.Date.toString()` has them in a JVM whose zone is UTC, by
-/// the calendar of today even for times before it. Source: its documentation.
+/// Formats milliseconds since 1970 as `java.util.Date.toString()` does in a JVM whose zone is UTC, following its
+/// documentation. Uses the Gregorian calendar even for dates before its introduction.
 pub(super) fn text(millis: i64) -> String {
     let seconds = millis.div_euclid(1000);
-    let (days, of_day) = (seconds.div_euclid(DAY), seconds.rem_euclid(DAY));
+    let days = seconds.div_euclid(DAY);
+    let of_day = seconds.rem_euclid(DAY);
     let (year, month, day) = civil(days);
     // Both remainders are within their tables.
     let weekday = WEEKDAYS[days.rem_euclid(7) as usize];
     let month = MONTHS[month];
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
+    let hour = of_day / 3600;
+    let minute = of_day / 60 % 60;
+    let second = of_day % 60;
     format!("{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} UTC {year:04}")
 }
 
-/// Year, month from 0, and day from 1 of a number of days since 1970.
+/// Converts days since 1970 to the year, the month (from 0) and the day (from 1).
 fn civil(days: i64) -> (i64, usize, i64) {
     let leap = |year: i64| year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     // 1970 is 719,528 days after the first of January of the year 0.

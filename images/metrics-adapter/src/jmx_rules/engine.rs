@@ -23,14 +23,14 @@ pub(super) struct Engine {
     lowercase_name: bool,
     lowercase_labels: bool,
     infer_counter: bool,
-    /// Some rule makes numbers of its own, so texts may become metrics.
+    /// Whether any rule has a `value` template, which can turn a text attribute into a metric.
     pub(super) text_matters: bool,
-    /// Some rule has `cache`.
+    /// Whether any rule has `cache`.
     pub(super) has_cache: bool,
     pub(super) step_limit_hits: StepLimitHits,
     /// How often rules were tried on a value.
     pub(super) evaluations: u64,
-    /// Texts that were cut.
+    /// How many names, labels and help texts were truncated.
     pub(super) cut: Cell<u64>,
 }
 
@@ -51,10 +51,10 @@ struct Rule {
 /// The result of evaluating a value.
 #[derive(Debug)]
 pub(super) struct Evaluation {
-    /// Index of the rule that was hit.
+    /// Index of the rule that matched.
     pub(super) rule: Option<usize>,
     pub(super) outcome: Outcome,
-    /// Every other number or truth value at this place has the same outcome.
+    /// Whether every other number or boolean at this path would have the same outcome.
     pub(super) stable: bool,
 }
 
@@ -65,14 +65,14 @@ pub(super) enum Outcome {
     Metric(MappedMetric),
 }
 
-/// Why a rule that was hit makes nothing.
+/// Why a rule that matched produces no metric.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Dropped {
     /// The template `value` gives this text, which is not a number.
     Value(String),
     /// The name is empty.
     Name,
-    /// A template refers to a group that is not there.
+    /// A template refers to a group that the pattern does not have.
     Template(String),
 }
 
@@ -80,12 +80,12 @@ pub(super) enum Dropped {
 #[derive(Debug, PartialEq)]
 pub(super) struct MappedMetric {
     pub(super) name: String,
-    /// Sorted, each name once.
+    /// Labels sorted by name, without duplicate names.
     pub(super) labels: Vec<(String, String)>,
     pub(super) kind: RuleKind,
-    /// `None` for the default text.
+    /// The rule's help text, or `None` for the default text.
     pub(super) help: Option<String>,
-    /// The number of `value`.
+    /// The result of the rule's `value` template, which replaces the attribute's value.
     pub(super) fixed: Option<f64>,
     pub(super) factor: f64,
     /// The match string before its last colon.
@@ -99,7 +99,7 @@ impl Engine {
         let mut variants: Vec<Variant> = Vec::new();
         let mut rules = Vec::with_capacity(config.rules.len());
         for (index, rule) in config.rules.iter().enumerate() {
-            // A configuration made by hand has nothing compiled yet.
+            // A configuration that was not parsed from a file has no compiled patterns yet.
             let pattern = match config.patterns.get(index) {
                 Some(pattern) if config.patterns.len() == config.rules.len() => pattern.clone(),
                 _ => rule.pattern.as_deref().map(Pattern::compile_or_never),
@@ -134,7 +134,7 @@ impl Engine {
         self.rules.get(rule).map_or(0, |rule| rule.line)
     }
 
-    /// The match string that a rule saw in the last evaluation; without a rule, that of the first.
+    /// Returns the match string that `rule` saw in the last evaluation. With `None`, returns the first rule's.
     pub(super) fn match_string(&self, rule: Option<usize>) -> &str {
         let variant = rule
             .and_then(|rule| self.rules.get(rule))
@@ -144,7 +144,7 @@ impl Engine {
             .map_or("", |variant| variant.text.as_str())
     }
 
-    /// Finds the first rule that fits and applies it.
+    /// Finds the first rule that matches and applies it.
     pub(super) fn evaluate(
         &mut self,
         bean: &Arc<BeanText>,
@@ -184,25 +184,29 @@ impl Engine {
                 stable &= !value_dependent;
                 continue;
             }
-            let sure = variant.prefilter.is_some() && variant.one_line && pattern.loose_is_exact();
+            let prefilter_is_exact =
+                variant.prefilter.is_some() && variant.one_line && pattern.loose_is_exact();
             let templates = rule.templates.as_ref();
             let uses_groups = templates.is_ok_and(|all| all.uses_groups);
             let uses_whole = templates.is_ok_and(|all| all.uses_whole);
-            let captures = match uses_groups {
-                true => pattern.captures(&variant.text, &self.step_limit_hits),
-                false => None,
+            let captures = if uses_groups {
+                pattern.captures(&variant.text, &self.step_limit_hits)
+            } else {
+                None
             };
-            let fits = match uses_groups {
-                true => captures.is_some(),
-                false => sure || pattern.is_match(&variant.text, &self.step_limit_hits),
+            let is_match = if uses_groups {
+                captures.is_some()
+            } else {
+                prefilter_is_exact || pattern.is_match(&variant.text, &self.step_limit_hits)
             };
-            if !fits {
+            if !is_match {
                 stable &= rule.cache;
                 continue;
             }
             if !rule.cache {
-                let early = sure && variant.scan.found_in_prefix.contains(rule.number);
-                stable &= early && !uses_whole && !(uses_groups && value_dependent);
+                let matches_before_value =
+                    prefilter_is_exact && variant.scan.found_in_prefix.contains(rule.number);
+                stable &= matches_before_value && !uses_whole && !(uses_groups && value_dependent);
             }
             let outcome = self.apply(rule, captures.as_ref(), bean, place, custom);
             return Evaluation {
@@ -218,7 +222,7 @@ impl Engine {
         }
     }
 
-    /// Cuts a text that is too long.
+    /// Truncates a text that is too long, and counts the truncation.
     pub(super) fn cut(&self, text: &mut String) {
         let kept = short(text).len();
         if kept < text.len() {
@@ -237,7 +241,7 @@ impl Engine {
     ) -> Outcome {
         let templates = match &rule.templates {
             Ok(templates) => templates,
-            Err(what) => return Outcome::Dropped(Dropped::Template(what.clone())),
+            Err(error) => return Outcome::Dropped(Dropped::Template(error.clone())),
         };
         let mut fixed = None;
         if let Some(value) = &templates.value {
@@ -259,8 +263,8 @@ impl Engine {
         if self.lowercase_name {
             name.make_ascii_lowercase();
         }
-        let counter = self.infer_counter && name.ends_with("_total");
-        let kind = if counter {
+        let is_counter = self.infer_counter && name.ends_with("_total");
+        let kind = if is_counter {
             RuleKind::Counter
         } else {
             rule.kind.clone()
@@ -280,7 +284,8 @@ impl Engine {
             add(&mut labels, safe_label(name), value.clone());
         }
         for (name, value) in &templates.labels {
-            let (name, value) = (safe_label(&name.expand(captures)), value.expand(captures));
+            let name = safe_label(&name.expand(captures));
+            let value = value.expand(captures);
             if !name.is_empty() && !value.is_empty() {
                 add(&mut labels, name, value);
             }
@@ -315,7 +320,8 @@ impl Engine {
     }
 }
 
-/// `domain_v1_key…_attribute`.
+/// Builds the metric name for a rule without `name`: domain, value of the first property, keys and attribute, joined
+/// by `_`.
 fn default_name(bean: &BeanText, place: &ScalarPath<'_>, snake: bool) -> String {
     let mut name = bean.domain.to_string();
     let first = bean.properties.first().map(|(_, value)| value.as_str());
@@ -324,9 +330,10 @@ fn default_name(bean: &BeanText, place: &ScalarPath<'_>, snake: bool) -> String 
         name.push_str(part);
     }
     name.push('_');
-    match snake {
-        true => name.push_str(&snake_case(place.attribute)),
-        false => name.push_str(place.attribute),
+    if snake {
+        name.push_str(&snake_case(place.attribute));
+    } else {
+        name.push_str(place.attribute);
     }
     safe(&name)
 }
@@ -335,14 +342,15 @@ fn default_name(bean: &BeanText, place: &ScalarPath<'_>, snake: bool) -> String 
 
 impl Rule {
     fn new(config: &RuleConfig, pattern: Option<Pattern>, variants: &mut Vec<Variant>) -> Self {
-        let (snake, cache) = (config.attr_name_snake_case, config.cache);
+        let snake = config.attr_name_snake_case;
+        let cache = config.cache;
         let same = |variant: &Variant| variant.snake == snake && variant.cache == cache;
         let variant = variants.iter().position(same).unwrap_or_else(|| {
             variants.push(Variant::new(snake, cache));
             variants.len() - 1
         });
         let number = variants[variant].split;
-        // Counts rules until the first text is written.
+        // Until the first match string is written, `split` counts the rules of the variant.
         variants[variant].split += 1;
         Self {
             line: config.line,

@@ -24,7 +24,7 @@ pub struct Explanation {
 /// A rule of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RuleHit {
-    /// ScalarPath in the file, from 0.
+    /// Position of the rule in the file, from 0.
     pub index: usize,
     /// First line of the rule, from 1. The value is 0 if the file has no rules.
     pub line: u64,
@@ -33,8 +33,8 @@ pub struct RuleHit {
 /// The metric that was made from a value, or the reason why the value was left out.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Explained {
-    /// A sample, before samples of one name are put together: kinds may still differ, and
-    /// `_objectname` may be added.
+    /// A sample before it is grouped with the others of its name. Grouping may still change its type and add the
+    /// label `_objectname`.
     Sample {
         /// Name without the ending that depends on the type.
         name: String,
@@ -42,13 +42,13 @@ pub enum Explained {
         labels: Vec<(String, String)>,
         value: f64,
     },
-    /// Nothing, and why.
+    /// The value was left out, for this reason.
     Dropped(String),
 }
 
 impl Rules {
-    /// Says for each value of a bean which rule it hits and what comes of it; of no more values than
-    /// a scrape may look at.
+    /// Returns, for each value of a bean, the rule that matches and the result. Values beyond the budget of one scrape
+    /// are skipped.
     pub fn explain(
         &mut self,
         name: &ObjectName,
@@ -60,45 +60,48 @@ impl Rules {
             .map(|one| customizer_labels(one, attributes))
             .unwrap_or_default();
         let extra = custom.map(extra_attributes).unwrap_or_default();
-        let mut out = Vec::new();
-        let (engine, naming) = (&mut self.engine, self.naming);
+        let mut explanations = Vec::new();
+        let engine = &mut self.engine;
+        let naming = self.naming;
         let mut budget = Budget::default();
-        let mut leaf = |place: &ScalarPath<'_>, scalar: Scalar<'_>| {
+        let mut explain_scalar = |place: &ScalarPath<'_>, scalar: Scalar<'_>| {
             let length = place.bean.angled.len() + scalar.len();
             if !budget.tried.take(length) || !budget.held.take(length) {
                 return;
             }
-            let bean = match place.rows.is_empty() {
-                true => Arc::clone(place.bean),
-                false => Arc::new(place.bean.extended(place.rows)),
+            let bean = if place.rows.is_empty() {
+                Arc::clone(place.bean)
+            } else {
+                Arc::new(place.bean.extended(place.rows))
             };
-            let found = engine.evaluate(&bean, place, scalar, &labels);
-            let rule = found.rule.map(|index| RuleHit {
+            let evaluation = engine.evaluate(&bean, place, scalar, &labels);
+            let rule = evaluation.rule.map(|index| RuleHit {
                 index,
                 line: engine.line(index),
             });
-            let match_string = engine.match_string(found.rule).to_owned();
-            let outcome = explained(found.outcome, scalar, naming);
-            out.push(Explanation {
+            let match_string = engine.match_string(evaluation.rule).to_owned();
+            let outcome = explained(evaluation.outcome, scalar, naming);
+            explanations.push(Explanation {
                 match_string,
                 rule,
                 outcome,
             });
         };
-        let mut flattener = Flattener::new(&bean, &mut leaf);
+
+        let mut flattener = Flattener::new(&bean, &mut explain_scalar);
         for (info, value) in &extra {
             flattener.attribute(&info.name, &info.description, value);
         }
         for (info, value) in attributes {
             flattener.attribute(&info.name, &info.description, value);
         }
-        out
+        explanations
     }
 }
 
 fn explained(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Explained {
-    let made = match outcome {
-        Outcome::Metric(made) => made,
+    let metric = match outcome {
+        Outcome::Metric(metric) => metric,
         Outcome::NoRule => return Explained::Dropped("no rule matches".to_owned()),
         Outcome::Dropped(Dropped::Name) => {
             return Explained::Dropped(
@@ -110,20 +113,20 @@ fn explained(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Explained 
                 "the `value` of the rule gives `{text}`, not a number"
             ));
         }
-        Outcome::Dropped(Dropped::Template(what)) => return Explained::Dropped(what),
+        Outcome::Dropped(Dropped::Template(error)) => return Explained::Dropped(error),
     };
     let factor = match scalar {
-        Scalar::Boolean(_) if made.fixed.is_none() => 1.0,
-        _ => made.factor,
+        Scalar::Boolean(_) if metric.fixed.is_none() => 1.0,
+        _ => metric.factor,
     };
     let name = match naming {
-        Naming::V1 => without_reserved(&made.name).to_owned(),
-        Naming::V0 => made.name,
+        Naming::V1 => without_reserved(&metric.name).to_owned(),
+        Naming::V0 => metric.name,
     };
-    match made.fixed.or_else(|| scalar.number()) {
+    match metric.fixed.or_else(|| scalar.number()) {
         Some(value) => Explained::Sample {
             name,
-            labels: made.labels,
+            labels: metric.labels,
             value: value * factor,
         },
         None => Explained::Dropped(

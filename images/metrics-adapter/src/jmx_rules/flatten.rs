@@ -177,13 +177,12 @@ impl<'a, 'v> Flattener<'a, 'v> {
         bean: &'a Arc<BeanText>,
         visit: &'v mut dyn FnMut(&ScalarPath<'_>, Scalar<'_>),
     ) -> Self {
-        let (rows, keys, path) = (Vec::new(), Vec::new(), String::new());
         Self {
             bean,
             visit,
-            rows,
-            keys,
-            path,
+            rows: Vec::new(),
+            keys: Vec::new(),
+            path: String::new(),
             odd: 0,
             refused: 0,
         }

@@ -1,8 +1,8 @@
 //! Makes the metrics of `jvmMetrics` from the beans of the JVM, with the names that the Java agent of `jmx_exporter`
 //! uses. Rules and filters of the file do not touch them.
 //!
-//! What no attribute tells is missing: states of threads, deadlocks, bytes allocated per pool.
-//! `jvm_runtime_info` has the name of the virtual machine for that of the runtime.
+//! Metrics that no attribute provides are missing: thread states, deadlocks, and bytes allocated per pool.
+//! The label `runtime` of `jvm_runtime_info` has the name of the virtual machine instead of the runtime's.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use jmx::{AttributeInfo, ObjectName, Value};
 use super::budget::Budget;
 use super::flatten::short;
 
-/// From where a family comes.
+/// The bean attribute from which a metric family gets its value.
 struct Source {
     /// `type` of the bean.
     bean: &'static str,
@@ -37,15 +37,14 @@ const fn plain(
     name: &'static str,
     help: &'static str,
 ) -> Source {
-    let (kind, factor) = (Kind::Gauge, 1.0);
     Source {
         bean,
         attribute,
         key: "",
         name,
         label: None,
-        kind,
-        factor,
+        kind: Kind::Gauge,
+        factor: 1.0,
         help,
     }
 }
@@ -234,7 +233,7 @@ const GC: &str =
     "Number of garbage collections (_count) and the seconds spent on them (_sum), by collector";
 const CPU: &str = "CPU time of the JVM process in user and system mode, in seconds";
 
-/// A composite attribute of memory.
+/// A composite attribute that describes memory usage. Each of its four keys becomes a metric family.
 struct Usage {
     bean: &'static str,
     attribute: &'static str,
@@ -285,7 +284,7 @@ const AREAS: [&str; 4] = [
     "jvm_memory_max_bytes",
     "jvm_memory_init_bytes",
 ];
-/// Keys of memory's composite data.
+/// Keys of the composite data that describes memory usage.
 const USAGE_KEYS: [&str; 4] = ["used", "committed", "max", "init"];
 /// Attributes and labels of `jvm_runtime_info`.
 const INFO: [(&str, &str); 3] = [
@@ -297,12 +296,12 @@ const INFO: [(&str, &str); 3] = [
 /// Patterns for the beans that are read.
 pub(super) const QUERIES: [&str; 2] = ["java.lang:*", "java.nio:*"];
 
-/// Whether something is read of a bean.
+/// Whether any JVM metric is read from this bean.
 pub(super) fn wants_bean(name: &ObjectName) -> bool {
     bean_type(name).is_some()
 }
 
-/// Whether an attribute of such a bean is read.
+/// Whether a JVM metric is read from this attribute of the bean.
 pub(super) fn wants_attribute(name: &ObjectName, attribute: &str) -> bool {
     bean_type(name).is_some_and(|bean| {
         sources().any(|source| source.bean == bean && source.attribute == attribute)
@@ -310,7 +309,7 @@ pub(super) fn wants_attribute(name: &ObjectName, attribute: &str) -> bool {
     })
 }
 
-/// Plain attributes and the keys of memory's composite data.
+/// Lists all sources: the plain attributes, then one for each key of each memory usage attribute.
 fn sources() -> impl Iterator<Item = Source> {
     let usages = USAGES.iter().flat_map(
         |Usage {
@@ -338,32 +337,31 @@ fn sources() -> impl Iterator<Item = Source> {
     SOURCES.into_iter().chain(usages)
 }
 
-/// `type` of a bean of which something is read.
+/// Returns the `type` property of the bean if a JVM metric is read from it.
 fn bean_type(name: &ObjectName) -> Option<&str> {
     let bean = name.property("type")?;
-    let known = match name.domain() {
+    let in_expected_domain = match name.domain() {
         "java.lang" => bean != "BufferPool",
         "java.nio" => bean == "BufferPool",
         _ => false,
     };
-    let read = bean == "Runtime" || sources().any(|source| source.bean == bean);
-    (known && read).then_some(bean)
+    let has_metrics = bean == "Runtime" || sources().any(|source| source.bean == bean);
+    (in_expected_domain && has_metrics).then_some(bean)
 }
 
 fn push(family: &mut Family, labels: Labels, value: f64, budget: &mut Budget) {
-    match budget
-        .page
-        .take(size_of::<(Labels, f64)>() + labels.as_str().len())
-    {
-        true => family.samples.push((labels, value)),
-        false => budget.refuse(1),
+    let bytes = size_of::<(Labels, f64)>() + labels.as_str().len();
+    if budget.page.take(bytes) {
+        family.samples.push((labels, value));
+    } else {
+        budget.refuse(1);
     }
 }
 
 // === impl JvmFamilies ===
 
 impl JvmFamilies {
-    /// Takes what there is of a bean.
+    /// Adds the JVM metrics that the attributes of this bean provide.
     pub(super) fn bean(
         &mut self,
         name: &ObjectName,
@@ -409,18 +407,16 @@ impl JvmFamilies {
     }
 
     fn family(&mut self, name: &'static str, kind: Kind, help: &str) -> &mut Family {
-        self.0.entry(name).or_insert_with(|| {
-            let (name, help) = (name.to_owned(), help.to_owned());
-            Family {
-                name,
-                help,
-                kind,
-                samples: Vec::new(),
-            }
+        self.0.entry(name).or_insert_with(|| Family {
+            name: name.to_owned(),
+            help: help.to_owned(),
+            kind,
+            samples: Vec::new(),
         })
     }
 
-    /// Adds the families to those of rules. Where both have a name, that of rules stays.
+    /// Inserts the JVM families into the sorted families of the rules. If both have a name, the family of the rules
+    /// wins.
     pub(super) fn finish(self, families: &mut Vec<Family>) {
         for family in self
             .0

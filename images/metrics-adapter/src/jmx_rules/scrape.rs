@@ -409,7 +409,8 @@ impl Visit<'_> {
             },
         };
         let tail = origin.strip_prefix(&*bean.angled).unwrap_or(&origin).into();
-        let (name, bean) = (self.intern(name), Arc::clone(bean));
+        let name = self.intern(name);
+        let bean = Arc::clone(bean);
         Emit {
             name,
             labels: Labels::new(labels),

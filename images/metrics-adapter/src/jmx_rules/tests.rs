@@ -20,7 +20,8 @@ fn config(text: &str) -> JmxConfig {
 }
 
 fn info(name: &str) -> AttributeInfo {
-    let (name, declared) = (name.to_owned(), "long".to_owned());
+    let name = name.to_owned();
+    let declared = "long".to_owned();
     AttributeInfo {
         description: name.clone(),
         name,

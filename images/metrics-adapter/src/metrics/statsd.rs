@@ -25,7 +25,8 @@ pub(super) fn read(
             .map(read)
             .sum()
     };
-    let (udp, tcp) = (Transport::Udp, Transport::Tcp);
+    let udp = Transport::Udp;
+    let tcp = Transport::Tcp;
     let packets = sum(udp, |it| it.packets);
     all.counter(
         "statsd_exporter_udp_packets_total",

@@ -7,13 +7,12 @@ use tracing::debug;
 
 use super::Pulled;
 
-/// Most goodbyes at the same time.
+/// Most connections that are closed at the same time.
 const GOODBYES_MAX: usize = 32;
-/// Longest that all goodbyes together may take.
+/// How long to wait for all connections to close.
 const GOODBYES_END: Duration = Duration::from_secs(2);
 
-/// Ends the connections of inputs, many at a time. Blocks for as long as goodbyes may take, and no
-/// longer than two seconds.
+/// Closes the connections of the inputs in parallel. Blocks until all are closed, for two seconds at most.
 pub fn close(inputs: &[Arc<Pulled>]) {
     let goodbyes: Vec<_> = inputs
         .iter()
@@ -21,9 +20,10 @@ pub fn close(inputs: &[Arc<Pulled>]) {
         .collect();
     let threads = goodbyes.len().min(GOODBYES_MAX);
     let goodbyes = Arc::new(Mutex::new(goodbyes));
-    let (said, all) = std::sync::mpsc::channel::<()>();
+    let (running, all_finished) = std::sync::mpsc::channel::<()>();
     for _ in 0..threads {
-        let (goodbyes, said) = (Arc::clone(&goodbyes), said.clone());
+        let goodbyes = Arc::clone(&goodbyes);
+        let running = running.clone();
         let next = move || {
             goodbyes
                 .lock()
@@ -32,7 +32,7 @@ pub fn close(inputs: &[Arc<Pulled>]) {
         };
         let thread = std::thread::Builder::new().name("goodbye".to_owned());
         let thread = thread.spawn(move || {
-            let _said = said;
+            let _running = running;
             while let Some(goodbye) = next() {
                 goodbye();
             }
@@ -45,7 +45,7 @@ pub fn close(inputs: &[Arc<Pulled>]) {
             );
         }
     }
-    drop(said);
-    // Nothing is ever sent: it ends with the last thread, or when the time is up.
-    let _ = all.recv_timeout(GOODBYES_END);
+    drop(running);
+    // Nothing is ever sent. The wait ends when the last thread drops its sender, or at the timeout.
+    let _ = all_finished.recv_timeout(GOODBYES_END);
 }

@@ -28,10 +28,10 @@ struct Session {
     pulled: Arc<Pulled>,
 }
 
-/// Why a target is not asked.
+/// Why a request to scrape a target is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
-    /// No `host:port`.
+    /// The parameter `target` is missing or is not `host:port`.
     #[error("parameter target is missing or invalid: expected target=HOST:PORT")]
     Target,
     /// The list of targets does not contain the target.
@@ -40,7 +40,7 @@ pub enum ProbeError {
     /// The module does not exist.
     #[error("unknown module: `modules` in the configuration file does not have it")]
     Module,
-    /// Too many are being asked.
+    /// Too many targets are being scraped at the same time.
     #[error("too many targets are being scraped at the same time; try again")]
     Busy,
     /// The client could not be made.
@@ -51,7 +51,7 @@ pub enum ProbeError {
 // === impl Probes ===
 
 impl Probes {
-    /// No sessions yet.
+    /// Creates the probes without any session.
     #[must_use]
     pub fn new(
         modules: Vec<ModuleConfig>,
@@ -68,16 +68,16 @@ impl Probes {
         }
     }
 
-    /// The same with other modules and targets. What is being asked keeps its place.
+    /// Creates probes with the same limits and other modules and targets. Scrapes in progress still count towards the
+    /// limit on concurrent scrapes.
     #[must_use]
     pub fn with(&self, modules: Vec<ModuleConfig>, targets: Vec<AllowedTarget>) -> Self {
-        let (limits, scrapes) = (self.limits, Arc::clone(&self.scrapes));
         Self {
             modules,
             targets,
-            limits,
+            limits: self.limits,
             sessions: Mutex::default(),
-            scrapes,
+            scrapes: Arc::clone(&self.scrapes),
         }
     }
 

@@ -127,15 +127,22 @@ impl Algorithm {
             hasher.finalize().to_vec()
         }
         let mut out = vec![0; length];
-        let (word, seasoning) = (password.as_bytes(), salt.as_bytes());
-        // Fails for no length of key at all: a MAC takes any.
+        let password_bytes = password.as_bytes();
+        let salt_bytes = salt.as_bytes();
+        // PBKDF2 fails only for an invalid key length, and HMAC accepts keys of any length.
         let _ = match self {
             Self::Sha1 => return digest::<Sha1>(password, salt),
             Self::Sha256 => return digest::<Sha256>(password, salt),
             Self::Sha512 => return digest::<Sha512>(password, salt),
-            Self::Pbkdf2Sha1 => pbkdf2::<Hmac<Sha1>>(word, seasoning, iterations, &mut out),
-            Self::Pbkdf2Sha256 => pbkdf2::<Hmac<Sha256>>(word, seasoning, iterations, &mut out),
-            Self::Pbkdf2Sha512 => pbkdf2::<Hmac<Sha512>>(word, seasoning, iterations, &mut out),
+            Self::Pbkdf2Sha1 => {
+                pbkdf2::<Hmac<Sha1>>(password_bytes, salt_bytes, iterations, &mut out)
+            }
+            Self::Pbkdf2Sha256 => {
+                pbkdf2::<Hmac<Sha256>>(password_bytes, salt_bytes, iterations, &mut out)
+            }
+            Self::Pbkdf2Sha512 => {
+                pbkdf2::<Hmac<Sha512>>(password_bytes, salt_bytes, iterations, &mut out)
+            }
         };
         out
     }

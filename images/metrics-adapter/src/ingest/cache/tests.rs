@@ -137,7 +137,7 @@ fn no_entries_means_no_cache() {
 }
 
 proptest! {
-    /// What the cache says, a map without bounds would say too; and its bounds hold.
+    /// Every cache hit agrees with an unbounded map, and the cache stays within its limits.
     #[test]
     fn never_answers_wrongly(steps in prop::collection::vec((0..4_u8, 0..30_u32), 1..400)) {
         let mut cache = Cache::new(12);

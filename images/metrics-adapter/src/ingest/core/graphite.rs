@@ -1,6 +1,6 @@
 //! Adds the values of Graphite lines to the registry, as gauges that expire.
 //!
-//! They are never remembered: their senders send each path once in ten seconds or a minute.
+//! Graphite lines are not cached, because clients send each path only once in ten seconds or a minute.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use statsd::registry::{Registry, Seconds, Shape, Spec};
 use super::{Change, Core, merge};
 
 impl Core {
-    /// Takes lines of Graphite. `unix_now` is what their times are compared with: a sample that is
-    /// older than its series would live is not worth one.
+    /// Adds Graphite lines to the registry. Timestamps are compared with `unix_now`: a sample that is older than the
+    /// time to live of its series is dropped.
     pub fn graphite(&mut self, registry: &mut Registry, bytes: &[u8], now: Seconds, unix_now: u64) {
         for line in bytes.split(|&byte| byte == b'\n') {
             match graphite::parse(line) {

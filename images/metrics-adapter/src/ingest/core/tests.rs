@@ -325,7 +325,8 @@ fn a_flood_of_names_fills_no_memory() {
         let line = format!("name.{index}:1|c\nsame:1|c|#id:{index}");
         core.datagram(&mut registry, line.as_bytes(), 1);
     }
-    let (counters, kept) = (core.counters(), registry.counters());
+    let counters = core.counters();
+    let kept = registry.counters();
     assert_eq!(counters.lines, 40_000);
     assert!(counters.cache.length <= 500, "{counters:?}");
     assert!(

@@ -13,7 +13,7 @@ fn who_waits_comes_before_who_just_had_it() {
             fair.lock().unwrap().push("second");
         });
         waiting.recv().unwrap();
-        // It is about to take its turn; with it, it is the next.
+        // Wait until the second thread holds `turn`, which makes it the next to get the lock.
         while fair.turn.try_lock().is_ok() {
             std::thread::yield_now();
         }

@@ -77,14 +77,12 @@ impl Resolver {
         if let Ok(address) = address.parse() {
             return Some(Ok(vec![address]));
         }
-        let (sender, waker, address) = (
-            self.sender.clone(),
-            Arc::clone(&self.waker),
-            address.to_owned(),
-        );
+        let sender = self.sender.clone();
+        let waker = Arc::clone(&self.waker);
+        let address = address.to_owned();
         let resolve = move || {
             let answer = address.to_socket_addrs().map(Iterator::collect);
-            // Neither can fail but at the end of the process.
+            // Sending and waking can fail only while the process shuts down.
             let _ = sender.send((index, answer));
             let _ = waker.wake();
         };
@@ -97,7 +95,7 @@ impl Resolver {
         }
     }
 
-    /// An answer that has come, with the index it was asked for.
+    /// Returns a finished lookup, with the index that was passed to [`Resolver::ask`].
     pub(super) fn answer(&self) -> Option<(usize, Answer)> {
         self.receiver.try_recv().ok()
     }

@@ -7,7 +7,7 @@ use socket2::Type;
 
 use super::{Connections, Datagrams, bind_first, drops_of, read_kernel_drops, unwrapped};
 
-/// As the kernel writes it: columns, and rows of other sockets.
+/// A socket table as the kernel writes it, with the header line and rows of other sockets.
 const TABLE: &str =
     "   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   \
 uid  timeout inode ref pointer drops            \x20
@@ -92,7 +92,7 @@ fn without_a_host_both_families_arrive() {
 
 #[test]
 fn of_many_addresses_the_first_of_ipv4_that_can_be_had_is_bound() {
-    // The last is of a network that nobody has.
+    // The last address is reserved for documentation, so no interface has it.
     let [six, four, foreign] =
         ["[::1]:0", "127.0.0.1:0", "192.0.2.1:0"].map(|text| text.parse::<SocketAddr>().unwrap());
     for kind in [Type::DGRAM, Type::STREAM] {

@@ -94,7 +94,7 @@ fn who_has_begun_to_speak_stays() {
     for peer in &mut peers {
         peer.write_all(b"a:1|c\n").unwrap();
     }
-    // Nobody has told the streams.
+    // No poll event has announced these lines yet.
     peers.push(bench.connect());
     assert_eq!(bench.closed(), [0, 1, 0]);
     let page = samples(&bench.ingest.registry().lock().unwrap(), 0);

@@ -61,7 +61,7 @@ fn the_beat_goes_on_within_a_batch() {
     ingest.run(|| beats.set(beats.get() + 1)).unwrap();
     assert_eq!(ingest.counters().batches, 1);
     assert_eq!(page(&ingest), ["x 21800"]);
-    // Once for each turn of the end, of which there is one, and the others within.
+    // The shutdown takes one turn and beats once for it. The other beats happen within the batch.
     assert!(
         beats.get() > 2 * datagram.len() / (64 << 10),
         "{}",
@@ -77,11 +77,11 @@ fn a_busy_connection_loses_nothing_at_the_end() {
     })
     .unwrap();
     let stream = RefCell::new(TcpStream::connect(address(&ingest, 0)).unwrap());
-    // Many reads.
+    // These lines need many reads.
     let lines = b"a:1|c\n".repeat(4_000);
     stream.borrow_mut().write_all(&lines).unwrap();
     let beat = || {
-        // It has been read once, and waits for its next turn.
+        // The connection has been read once and waits for its next turn.
         if ingest.counters().listeners[0].packets > 0 && !ingest.is_stopping() {
             stream.borrow_mut().write_all(&lines).unwrap();
             ingest.stop();
@@ -134,8 +134,11 @@ fn busy_streams_hold_up_no_datagram() {
     for _ in 0..150 {
         sender.send_to(b"udp:1|c", address(&ingest, 0)).unwrap();
     }
-    // Bytes of streams before the last datagram, and the most of one turn.
-    let (before, most, last) = (Cell::new(0), Cell::new(0), Cell::new(0));
+    // TCP bytes that were read before the last datagram.
+    let before = Cell::new(0);
+    // Most TCP bytes that were read in one turn.
+    let most = Cell::new(0);
+    let previous_total = Cell::new(0);
     let beat = || {
         let counters = ingest.counters();
         let [udp, tcp] = &counters.listeners[..] else {
@@ -144,13 +147,17 @@ fn busy_streams_hold_up_no_datagram() {
         if udp.packets < 150 {
             before.set(tcp.bytes);
         }
-        most.set(most.get().max(tcp.bytes - last.replace(tcp.bytes)));
+        most.set(
+            most.get()
+                .max(tcp.bytes - previous_total.replace(tcp.bytes)),
+        );
     };
     ingest.stop();
     ingest.run(beat).unwrap();
     assert_eq!(page(&ingest), ["tcp 24000", "udp 150"]);
-    let (before, most) = (before.get() as usize, most.get() as usize);
-    // Connections are taken in the first turn, and read from there.
+    let before = before.get() as usize;
+    let most = most.get() as usize;
+    // Connections are accepted in the first turn and read from then on.
     assert!(
         before <= TURN_BYTES,
         "{before} bytes of streams came before datagrams"

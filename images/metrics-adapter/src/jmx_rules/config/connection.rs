@@ -109,7 +109,8 @@ fn property_store(name: &str, env: &dyn Environment) -> Option<StoreFile> {
             .map(|word| word.trim_matches(['"', '\'']));
         words.find_map(|word| word.strip_prefix(&start).map(str::to_owned))
     };
-    let (path, password) = (property("")?.into(), property("Password").map(Secret::from));
+    let path = property("")?.into();
+    let password = property("Password").map(Secret::from);
     Some(StoreFile {
         path,
         kind: property("Type"),

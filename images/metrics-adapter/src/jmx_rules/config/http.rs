@@ -198,7 +198,8 @@ fn tls(at: &Field<'_>, env: &dyn Environment) -> Result<HttpTls, ConfigError> {
             "trustStore is missing: mutualTLS needs it to check the certificates of clients",
         ));
     }
-    let (protocols, ciphers) = (words(at, "protocols")?, words(at, "ciphers")?);
+    let protocols = words(at, "protocols")?;
+    let ciphers = words(at, "ciphers")?;
     Ok(HttpTls {
         key_store,
         alias,

@@ -167,7 +167,8 @@ fn customizer(at: &Field<'_>) -> Result<MetricCustomizer, ConfigError> {
         filter.error("domain is missing: expected the domain of the beans, such as `java.lang`")
     })?;
     let properties = filter.read("properties", sorted)?;
-    let (labels, extras) = (at.get("attributesAsLabels"), at.get("extraMetrics"));
+    let labels = at.get("attributesAsLabels");
+    let extras = at.get("extraMetrics");
     if labels.is_none() && extras.is_none() {
         let message =
             "found neither attributesAsLabels nor extraMetrics: expected at least one of them";

@@ -406,7 +406,8 @@ fn hashed_passwords() {
         parse(&text).map(|config| config.http.basic.unwrap().check)
     };
     let digest = check("algorithm: SHA-256, passwordHash: '0A:fF', salt: pepper").unwrap();
-    let (expected, salt) = (vec![10, 255], "pepper".to_owned());
+    let expected = vec![10, 255];
+    let salt = "pepper".to_owned();
     assert_eq!(
         digest,
         PasswordCheck::Digest {

@@ -9,14 +9,14 @@ use crate::jmx_rules::prefilter::{Prefilter, Scan};
 /// Replaces the value in the text that a rule with `cache` is compared with.
 const CACHED_VALUE: &str = "<cache>";
 
-/// Rules that see the same match string.
+/// The match string and prefilter that all rules with the same `attrNameSnakeCase` and `cache` share.
 #[derive(Debug)]
 pub(super) struct Variant {
     pub(super) snake: bool,
     pub(super) cache: bool,
     pub(super) prefilter: Option<Prefilter>,
     pub(super) text: String,
-    /// Where the value begins.
+    /// Offset in `text` at which the value begins.
     pub(super) split: usize,
     pub(super) one_line: bool,
     pub(super) scan: Scan,
@@ -51,17 +51,17 @@ impl Variant {
             text.push_str(key);
         }
         text.push('>');
-        match self.snake {
-            true => text.push_str(&snake_case(place.attribute)),
-            false => text.push_str(place.attribute),
+        if self.snake {
+            text.push_str(&snake_case(place.attribute));
+        } else {
+            text.push_str(place.attribute);
         }
         text.push_str(": ");
         self.split = text.len();
-        match self.cache {
-            true => text.push_str(CACHED_VALUE),
-            false => {
-                let _ = write!(text, "{scalar}");
-            }
+        if self.cache {
+            text.push_str(CACHED_VALUE);
+        } else {
+            let _ = write!(text, "{scalar}");
         }
         self.one_line = !text.contains(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}']);
     }

@@ -263,7 +263,8 @@ impl Writer<'_> {
         if self.open.len() >= DEPTH_MAX {
             return syntax(format!("groups are nested more than {DEPTH_MAX} deep"));
         }
-        let (flags, from) = (self.flags, self.out.text.len());
+        let flags = self.flags;
+        let from = self.out.text.len();
         let mut dropped = false;
         if !self.take("?") {
             self.out.groups += 1;

@@ -18,7 +18,7 @@ fn groups(pattern: &str, text: &str) -> Option<Vec<String>> {
 
 #[test]
 fn the_last_place_wins() {
-    // What a search would find first is not what the original takes.
+    // `jmx_exporter` uses the last match in the text, while a plain search would find the first.
     assert_eq!(groups(r"(\w)=", "a=1, b=2"), Some(vec!["b".to_owned()]));
     assert_eq!(
         groups(r"type=(\w+)", "d<type=Pool>"),
@@ -36,7 +36,7 @@ fn no_line_may_end() {
     for end in ["\n", "\r", "\u{85}", "\u{2028}", "\u{2029}"] {
         let text = format!("a: x{end}y");
         assert_eq!(groups("a", &text), None, "{end:?}");
-        // What says so itself may cross it.
+        // A pattern that matches the line break explicitly may cross it.
         assert!(groups(r"a: x\s?[^z]y", &text).is_some(), "{end:?}");
     }
     assert!(groups("(?s)x.y", "x\ny").is_some());
@@ -108,7 +108,7 @@ fn what_automata_cannot_do() {
         assert_eq!(found.as_deref(), expected, "{pattern} on {text}");
         let compiled = Pattern::compile(pattern).unwrap();
         assert!(!compiled.loose_is_exact());
-        // What is looser fits at least there.
+        // The loose pattern matches wherever the exact pattern does.
         let loose = regex::Regex::new(compiled.loose()).unwrap();
         assert!(expected.is_none() || loose.is_match(text), "{pattern}");
     }

@@ -11,7 +11,7 @@ use crate::jmx_rules::engine::Engine;
 use crate::jmx_rules::flatten::short;
 use crate::jmx_rules::flatten::{BeanText, Scalar};
 
-/// A series.
+/// A series that a rule produces: everything about a sample except the attribute's value.
 #[derive(Debug)]
 pub(super) struct Emit {
     pub(super) name: Arc<str>,
@@ -43,7 +43,7 @@ pub(super) struct Sample {
 // === impl Emit ===
 
 impl Emit {
-    /// The value of a sample; `None` for a text without a number of the rule.
+    /// Computes the value of a sample. Returns `None` for a text attribute if the rule has no `value`.
     pub(super) fn value(&self, scalar: Scalar<'_>) -> Option<f64> {
         match (self.fixed, scalar) {
             (Some(fixed), _) => Some(fixed * self.factor),
@@ -53,7 +53,7 @@ impl Emit {
         }
     }
 
-    /// Bytes that a sample of it takes, about.
+    /// Estimates the memory of one sample of this series, in bytes.
     pub(super) fn weight(&self) -> usize {
         let help = match &self.help {
             Help::Rule(help) => help.len(),
@@ -74,8 +74,10 @@ impl Emit {
                 attribute,
             } => {
                 let property = |key| short(self.bean.property(key).unwrap_or("null"));
-                let (name, kind) = (property("name"), property("type"));
-                let (domain, attribute) = (short(&self.bean.domain), short(attribute));
+                let name = property("name");
+                let kind = property("type");
+                let domain = short(&self.bean.domain);
+                let attribute = short(attribute);
                 let place = format!("{domain}:name={name},type={kind},attribute={attribute}");
                 match description {
                     Some(text) => format!("{} {place}", short(text)),
@@ -85,7 +87,7 @@ impl Emit {
         }
     }
 
-    /// Bytes of a sample of a family, about.
+    /// Estimates the bytes that one sample of this series adds to its family.
     fn page_weight(&self, with_origin: bool) -> usize {
         let origin = if with_origin {
             self.bean.angled.len() + self.tail.len()
@@ -95,7 +97,7 @@ impl Emit {
         size_of::<(Labels, f64)>() + self.labels.as_str().len() + origin
     }
 
-    /// The labels with `_objectname`, which tells apart what has the same labels.
+    /// Returns the labels with `_objectname` added, which distinguishes series whose other labels are equal.
     fn labels_with_origin(&self) -> Labels {
         let origin = format!("{}{}", self.bean.angled, self.tail);
         let mut pairs: Vec<(String, String)> = self
@@ -110,7 +112,7 @@ impl Emit {
     }
 }
 
-/// Samples of one name are one family.
+/// Groups samples with the same name into one family each, and sorts the families by name.
 pub(super) fn families(
     samples: &[Sample],
     naming: Naming,
@@ -126,23 +128,23 @@ pub(super) fn families(
             .push(sample);
     }
     let mut by_name: Vec<Vec<&Sample>> = by_name.into_values().collect();
-    // Before any is refused, that it be the same ones each time.
+    // Sort before the budget is spent, so that every scrape refuses the same samples.
     by_name.sort_unstable_by(|left, right| left[0].emit.name.cmp(&right[0].emit.name));
     let mut families: Vec<Family> = by_name
         .iter()
         .filter_map(|samples| {
             let family = family(samples, naming, engine, budget);
-            let made = family.as_ref().map_or(0, |family| family.samples.len());
-            budget.refuse((samples.len() - made) as u64);
+            let kept = family.as_ref().map_or(0, |family| family.samples.len());
+            budget.refuse((samples.len() - kept) as u64);
             family
         })
         .collect();
-    // The end that a kind gives a name may change the order.
+    // The suffix `_total` of counters may change the order.
     families.sort_unstable_by(|left, right| left.name.cmp(&right.name));
     families
 }
 
-/// The family of samples of one name; `None` when nothing of it fits the budget.
+/// Builds the family from samples with the same name. Returns `None` if no sample fits the budget.
 fn family(
     samples: &[&Sample],
     naming: Naming,
@@ -174,10 +176,13 @@ fn family(
             .iter()
             .all(|sample| labels.insert(sample.emit.labels.as_str()));
     let series = |sample: &&Sample| {
-        let labels = match budget.page.take(sample.emit.page_weight(!unique)) {
-            true if unique => sample.emit.labels.clone(),
-            true => sample.emit.labels_with_origin(),
-            false => return None,
+        if !budget.page.take(sample.emit.page_weight(!unique)) {
+            return None;
+        }
+        let labels = if unique {
+            sample.emit.labels.clone()
+        } else {
+            sample.emit.labels_with_origin()
         };
         Some((labels, sample.value))
     };

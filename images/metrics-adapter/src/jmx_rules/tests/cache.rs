@@ -313,7 +313,7 @@ proptest! {
         let file = format!("naming: {naming}\nrules:{}\n{}",
             if rules.is_empty() { " []" } else { "" }, rules.concat());
         let none: &[(&str, &str)] = &[];
-        // What cannot be compiled (a star after an anchor, …) is no subject here.
+        // Skip patterns that do not compile, such as a star after an anchor.
         let Ok(config) = JmxConfig::parse("rules.yml".as_ref(), &file, &none) else { return Ok(()) };
         let mut known = Rules::new(&config);
         for beans in &scrapes {

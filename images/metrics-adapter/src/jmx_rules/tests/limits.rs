@@ -5,7 +5,7 @@ use super::*;
 
 const ANY: usize = usize::MAX;
 
-/// Rules that may hold, look at and give away no more bytes than this.
+/// Creates rules with these budgets, in bytes, for held samples, match strings and the page.
 fn limited(text: &str, held: usize, tried: usize, page: usize) -> Rules {
     let mut rules = Rules::new(&config(text));
     rules.budget.held = Pool::new(held);

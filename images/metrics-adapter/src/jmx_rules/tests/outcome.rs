@@ -256,7 +256,8 @@ fn members_have_the_description_of_their_type() {
         ("value".to_owned(), long(1)),
         ("more".to_owned(), long(1)),
     ];
-    let (index, rows) = (vec!["key".to_owned()], vec![row]);
+    let index = vec!["key".to_owned()];
+    let rows = vec![row];
     let table = Value::Tabular {
         description: Some("a row".into()),
         index,
@@ -287,7 +288,7 @@ fn members_have_the_description_of_their_type() {
             ),
             ("d_T_O_Flat", "outer type d:name=null,type=T,attribute=Flat"),
             ("d_T_P", "d:name=null,type=T,attribute=P"),
-            // What says no more than the name is left out.
+            // A description that only repeats the name is left out.
             ("d_T_S_Flat", "d:name=null,type=T,attribute=Flat"),
             ("d_T_S_x", "Flat d:name=null,type=T,attribute=x"),
             ("d_T_T", "a row d:name=null,type=T,attribute=T"),
@@ -449,7 +450,7 @@ rules:
             "{attribute}"
         );
     }
-    // A group that is not there is worth a warning, no more.
+    // A reference to a missing group causes a warning, not an error.
     assert_eq!(config(text).warnings.len(), 1);
     assert!(
         config(text).warnings[0].contains("rules[2].name"),

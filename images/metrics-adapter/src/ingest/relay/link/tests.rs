@@ -24,7 +24,7 @@ fn what_a_target_says_is_read_a_little_at_a_time() {
     }
     assert!(turns > 48 / 16, "{turns}");
     assert_eq!(link.counts.connected.get(), 1);
-    // Its end is seen, though it has said something before.
+    // The link notices that the target has closed, even if unread data comes first.
     target.write_all(&[b'x'; 20 << 10]).unwrap();
     drop(target);
     link.ready();

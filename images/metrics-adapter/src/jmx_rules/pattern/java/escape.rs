@@ -126,7 +126,8 @@ impl Writer<'_> {
     }
 
     fn number(&mut self, radix: u32, most: usize, what: &str) -> Result<u32, Refused> {
-        let (mut number, mut count) = (0u32, 0);
+        let mut number = 0u32;
+        let mut count = 0;
         while count < most
             && let Some(digit) = self.peek().and_then(|c| c.to_digit(radix))
         {
