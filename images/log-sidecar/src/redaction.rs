@@ -1,14 +1,14 @@
 //! Replaces secrets in log lines before they are uploaded.
 //!
-//! Rules look at what the application wrote, wherever that stands: in a plain line, in a JSON string
-//! (`json`), in the query of a URL or in UTF-16 (`encoding`), or in several lines of the log file into which
-//! the container runtime has split it (`split`). Secrets are known by how they look (`presets`), by their names
-//! (`names`, `fields`), and may go on over several lines (`blocks`). Only the secrets are replaced; all other
-//! bytes stay as they are, so JSON stays valid.
+//! Rules search the text that the application wrote, in any of these forms: a plain line, a JSON string
+//! (`json`), the query of a URL or UTF-16 (`encoding`), or several lines of the log file into which the
+//! container runtime has split it (`split`). Secrets are recognised by their format (`presets`) or by the name
+//! of their field (`names`, `fields`), and may span several lines (`blocks`). Only the secrets are replaced;
+//! all other bytes stay as they are, so JSON stays valid.
 //!
-//! Lines are looked at whole. If a line is longer than a piece, the piece ends where no match is cut in two.
-//! Equal content gives equal results. No digest of the secrets is kept, because people could guess them from
-//! it. So when the rules have changed, `compare` tells whether a file has what was saved.
+//! Rules search whole lines. A line that is longer than a piece is cut at an offset that splits no match. Equal
+//! content gives equal results. No digest of the secrets is kept, because an attacker could guess them from it.
+//! After a change of the rules, `compare` therefore decides whether a file matches the saved content.
 
 mod blocks;
 mod compare;
@@ -35,17 +35,18 @@ use suspects::{Suspects, Suspicion};
 pub use blocks::BLOCK_BYTES_MAX as CONTEXT_BYTES;
 pub use compare::Comparison;
 
-/// A match that is longer may be cut in a line that is longer than a piece.
+/// Longest match that is never split when a long line is cut into pieces.
 pub const MATCH_BYTES_MAX: usize = 64 * 1024;
-/// Raise this whenever the same configuration gives another result than before. Objects have it in their
-/// fingerprint, which says whether their digests can be compared with those of a file.
+/// Version of the redaction logic. Raise it whenever the same configuration gives a different result. The
+/// version is part of the fingerprint of an object, which says whether its digests can be compared with those
+/// of a file.
 const VERSION: u32 = 4;
-/// JSON within a string within JSON is understood so often.
+/// How many levels of nested encodings are decoded, such as JSON within a JSON string.
 const DEPTH_MAX: u32 = 6;
 /// Marks the beginning of a file in UTF-8 or, when decoded, in UTF-16.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// All that is replaced.
+/// The configured rules that replace secrets in log lines.
 #[derive(Debug, Default)]
 pub struct Redaction {
     rules: Vec<Rule>,
@@ -61,34 +62,35 @@ struct Rule {
     replaced: AtomicU64,
 }
 
-/// A part of a text that is replaced.
+/// The replacement of one byte range of a text.
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Edit {
-    /// Where that begins by which the secret was found, such as its name.
+    /// Offset of the text that identified the secret, such as the name of its field.
     found_at: usize,
     start: usize,
     end: usize,
     text: Vec<u8>,
-    /// Place of the rule among the others.
+    /// Index of the rule in [`Redaction::rules`].
     rule: usize,
 }
 
 /// Facts about earlier lines of a log file that the next ones need, such as a value that is still open.
 #[derive(Clone, Debug, Default)]
 pub struct Context {
-    /// Secrets that go on in the next line of the same source.
+    /// For each source, the multi-line secret that continues in its next line.
     blocks: [Option<Block>; split::Source::COUNT],
-    /// UTF-16, if the file is written in that.
+    /// The byte order if the file is in UTF-16, otherwise `None`.
     encoding: Option<Encoding>,
 }
 
 // === impl Redaction ===
 
 impl Redaction {
-    /// Adds a preset by its name, or a pattern that shows as `name`.
+    /// Adds the preset called `name`, or a custom `pattern` whose matches are replaced by `[name]`.
     ///
     /// # Errors
-    /// What was expected.
+    /// The preset is unknown, or the pattern is invalid or matches empty text. The error says what was
+    /// expected.
     pub fn add(&mut self, name: &str, pattern: Option<&str>) -> Result<(), String> {
         let preset = PRESETS.iter().find(|(preset, ..)| *preset == name);
         let (text, parts) = match (pattern, preset) {
@@ -101,14 +103,14 @@ impl Redaction {
                 ));
             }
         };
-        let compiled =
-            Regex::new(text).map_err(|error| format!("a regular expression: {error}"))?;
-        if compiled.is_match(b"") {
+        let regex = Regex::new(text).map_err(|error| format!("a regular expression: {error}"))?;
+        if regex.is_match(b"") {
             return Err("a pattern that does not match empty text".to_owned());
         }
+
         self.rules.push(Rule {
             name: name.to_owned(),
-            pattern: compiled,
+            pattern: regex,
             parts,
             is_preset: pattern.is_none(),
             replaced: AtomicU64::new(0),
@@ -116,13 +118,13 @@ impl Redaction {
         Ok(())
     }
 
-    /// Whether nothing is replaced.
+    /// Whether no rules are configured.
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.rules.is_empty()
     }
 
-    /// Differs where the rules differ; `None` without any.
+    /// A hash of the rules and the version of their logic; `None` if there are no rules.
     #[must_use]
     pub fn fingerprint(&self) -> Option<String> {
         let rule = |rule: &Rule| format!("{}\0{}\0", rule.name, rule.pattern);
@@ -131,8 +133,9 @@ impl Redaction {
         (!self.is_none()).then(|| format!("{:016x}", Digest::of(text.as_bytes()).short()))
     }
 
-    /// Whole lines without what may not leave. Which lines come together does not matter, because `context`
-    /// has what those before said, but for lines that the container runtime has split.
+    /// Returns whole lines with their secrets replaced. The result does not depend on how lines are grouped
+    /// into calls, because `context` carries the state of earlier lines. Only the parts of a line that the
+    /// container runtime has split must be passed together.
     pub fn apply<'t>(&self, text: &'t [u8], context: &mut Context) -> Cow<'t, [u8]> {
         if self.is_none() {
             return Cow::Borrowed(text);
@@ -142,21 +145,21 @@ impl Redaction {
             return Cow::Borrowed(text);
         }
 
-        let mut kept = Vec::with_capacity(text.len());
-        let mut at = 0;
+        let mut redacted = Vec::with_capacity(text.len());
+        let mut copied_end = 0;
         for edit in edits {
-            kept.extend_from_slice(&text[at..edit.start]);
-            kept.extend_from_slice(&edit.text);
-            at = edit.end;
+            redacted.extend_from_slice(&text[copied_end..edit.start]);
+            redacted.extend_from_slice(&edit.text);
+            copied_end = edit.end;
             if let Some(rule) = self.rules.get(edit.rule) {
                 rule.replaced.fetch_add(1, Ordering::Relaxed);
             }
         }
-        kept.extend_from_slice(&text[at..]);
-        Cow::Owned(kept)
+        redacted.extend_from_slice(&text[copied_end..]);
+        Cow::Owned(redacted)
     }
 
-    /// The context of what stands behind this text. The last [`CONTEXT_BYTES`] are enough.
+    /// Returns the context for the lines that follow `text`. The last [`CONTEXT_BYTES`] before them are enough.
     #[must_use]
     pub fn context_after(&self, text: &[u8]) -> Context {
         let mut context = Context::default();
@@ -164,7 +167,7 @@ impl Redaction {
         context
     }
 
-    /// The end of the last line after which no line waits for its other parts; `None` if there is none.
+    /// Returns the last line end at which no split line is incomplete; `None` if `text` has no such line end.
     #[must_use]
     pub fn whole_lines(&self, text: &[u8], context: &Context) -> Option<usize> {
         if self.is_none() {
@@ -173,15 +176,15 @@ impl Redaction {
         split::Lines::of(text, context.encoding).whole_end
     }
 
-    /// Where the part of a long line may end of which only this is at hand. If the container runtime has
-    /// split it, that is the end of one of its lines.
+    /// Returns the offset at which to cut `part`, an incomplete long line, so that no secret is split. If the
+    /// container runtime has split the line, the offset is the end of one of the runtime's lines.
     #[must_use]
     pub fn cut(&self, part: &[u8], context: &Context) -> usize {
         if self.is_none() {
             return part.len();
         }
         let edits = self.edits(part, &mut context.clone());
-        let is_within = |cut: usize| {
+        let split_secret_start = |cut: usize| {
             edits
                 .iter()
                 .filter(|edit| edit.found_at < cut && cut < edit.end)
@@ -191,25 +194,29 @@ impl Redaction {
         let margin = part.len().saturating_sub(MATCH_BYTES_MAX);
         let mut cut = margin.max(part.len() / 2);
         if memrchr(b'\n', part).is_some() {
-            let ends = memchr_iter(b'\n', part).map(|at| at + 1);
-            let ends: Vec<usize> = ends.collect();
-            let before = ends
+            let ends: Vec<usize> = memchr_iter(b'\n', part).map(|at| at + 1).collect();
+            let earlier_end = ends
                 .iter()
                 .rev()
-                .find(|end| **end <= cut && is_within(**end).is_none());
-            let after = ends
+                .find(|end| **end <= cut && split_secret_start(**end).is_none());
+            let later_end = ends
                 .iter()
-                .find(|end| **end > cut && is_within(**end).is_none());
-            return before.or(after).or(ends.last()).copied().unwrap_or(cut);
+                .find(|end| **end > cut && split_secret_start(**end).is_none());
+            return earlier_end
+                .or(later_end)
+                .or(ends.last())
+                .copied()
+                .unwrap_or(cut);
         }
+
         loop {
-            // A backslash belongs to the sign behind it.
+            // A backslash must stay with the character that it escapes.
             while cut > 1 && part[cut - 1] == b'\\' {
                 cut -= 1;
             }
-            match is_within(cut) {
+            match split_secret_start(cut) {
                 None => return cut,
-                // The secret fills all that there is, and goes as a whole.
+                // The secret begins at offset 0, so the only safe cut is after its end.
                 Some(0) => {
                     let ends = edits.iter().filter(|edit| edit.found_at == 0);
                     return ends.map(|edit| edit.end).max().unwrap_or(cut);
@@ -226,7 +233,7 @@ impl Redaction {
             .map(|rule| (rule.name.as_str(), rule.replaced.load(Ordering::Relaxed)))
     }
 
-    /// All that is replaced in some lines of a log file.
+    /// Returns the replacements for some lines of a log file.
     fn edits(&self, text: &[u8], context: &mut Context) -> Vec<Edit> {
         let mut edits = Vec::new();
         let suspects = self.suspects(text);
@@ -242,8 +249,8 @@ impl Redaction {
                 continue;
             }
 
-            edits.extend(line.edits(text, |written, edits| {
-                self.find_in_lines(written, suspicion, 0, block, edits);
+            edits.extend(line.edits(text, |application_text, edits| {
+                self.find_in_lines(application_text, suspicion, 0, block, edits);
             }));
             for part in line.wrapped() {
                 self.find_around(text, part, suspicion, &mut edits);
@@ -252,7 +259,7 @@ impl Redaction {
         edits
     }
 
-    /// Adds what is replaced beside the text of the application, for example in the labels of a container.
+    /// Adds the replacements outside the application's own text, for example in the labels of a container.
     fn find_around(
         &self,
         file: &[u8],
@@ -264,13 +271,13 @@ impl Redaction {
         let mut found = Vec::new();
         let mut found_at = part.line.start;
         if !part.is_in_json() {
-            // Patterns of users may name the tags that the container runtime puts before a line.
-            for (at, rule) in self.own_rules() {
-                rule.find(at, line, &mut found);
+            // Custom patterns may match the tags that the container runtime puts before a line.
+            for (rule_index, rule) in self.own_rules() {
+                rule.find(rule_index, line, &mut found);
             }
         } else if json::is_json(line) {
-            let known = part.text.start - part.line.start;
-            json::find(line, Some(known), self, suspicion, 0, &mut found);
+            let text_start = part.text.start - part.line.start;
+            json::find(line, Some(text_start), self, suspicion, 0, &mut found);
         } else {
             // The end of the document is missing, or damaged.
             found_at = part.text.end;
@@ -279,7 +286,7 @@ impl Redaction {
         edits.extend(found.into_iter().map(|edit| edit.moved(found_at)));
     }
 
-    /// Looks through some lines quickly. Patterns of users are not searched here.
+    /// Scans some lines quickly for possible matches of the presets. Custom patterns are not searched here.
     fn suspects(&self, text: &[u8]) -> Suspects {
         let mut suspects = Suspects::default();
         for rule in self.rules.iter().filter(|rule| rule.is_preset) {
@@ -294,15 +301,15 @@ impl Redaction {
         suspects
     }
 
-    /// All that is replaced in a text that an application wrote.
+    /// Returns the replacements for a text that an application wrote.
     fn edits_of_text(&self, text: &[u8], suspicion: Suspicion, depth: u32) -> Vec<Edit> {
         let mut edits = Vec::new();
         self.find_in_lines(text, suspicion, depth, &mut None, &mut edits);
         edits
     }
 
-    /// Adds all that is replaced in some lines. `block` is the secret that goes on from the line before, and
-    /// then the one that goes on in the next line.
+    /// Adds the replacements for some lines. On entry, `block` is the multi-line secret that continues from the
+    /// previous line. On return, `block` is the one that continues in the next line.
     fn find_in_lines(
         &self,
         text: &[u8],
@@ -318,26 +325,29 @@ impl Redaction {
             }
             let mut found = Vec::new();
             let line = &text[start..end];
-            let mut rest = line.len() - line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).len();
-            if let Some(open) = block {
-                let block_end = open.next(line, &mut found);
+            let mut rest_start =
+                line.len() - line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).len();
+            if let Some(open_block) = block {
+                let block_end = open_block.next(line, &mut found);
                 self.mark_as_token(&mut found);
                 if block_end.is_some() {
                     *block = None;
                 }
-                rest = rest.max(block_end.unwrap_or(line.len()));
+                rest_start = rest_start.max(block_end.unwrap_or(line.len()));
             }
-            if rest < line.len() {
+            if rest_start < line.len() {
                 let mut found_in_rest = Vec::new();
-                *block = self.find_in_line(&line[rest..], suspicion, depth, &mut found_in_rest);
-                found.extend(found_in_rest.into_iter().map(|edit| edit.moved(rest)));
+                *block =
+                    self.find_in_line(&line[rest_start..], suspicion, depth, &mut found_in_rest);
+                found.extend(found_in_rest.into_iter().map(|edit| edit.moved(rest_start)));
             }
             edits.extend(found.into_iter().map(|edit| edit.moved(start)));
             start = end + 1;
         }
     }
 
-    /// Adds all that is replaced in a line. Gives the secret that goes on in the next line.
+    /// Adds the replacements for one line. Returns the multi-line secret that continues in the next line, if
+    /// any.
     fn find_in_line(
         &self,
         line: &[u8],
@@ -354,9 +364,9 @@ impl Redaction {
             return None;
         }
 
-        for (at, rule) in self.rules.iter().enumerate() {
+        for (rule_index, rule) in self.rules.iter().enumerate() {
             if rule.may_match(suspicion) {
-                rule.find(at, line, edits);
+                rule.find(rule_index, line, edits);
             }
         }
         json::quote_numbers(line, edits);
@@ -368,7 +378,8 @@ impl Redaction {
             self.mark_as_token(&mut found);
             edits.append(&mut found);
         }
-        // No encoding hides the address of a machine.
+
+        // IP addresses look the same in these encodings, so they need no decoding.
         let may_be_encoded = suspicion.token || suspicion.email || suspicion.card;
         if depth < DEPTH_MAX && may_be_encoded {
             for encoding in Encoding::within(line) {
@@ -381,17 +392,17 @@ impl Redaction {
         block
     }
 
-    /// Adds what the presets find in a number.
+    /// Adds the matches of the presets in a JSON number.
     fn presets(&self, number: &[u8], suspicion: Suspicion, edits: &mut Vec<Edit>) {
         let presets = self
             .rules
             .iter()
             .enumerate()
             .filter(|(_, rule)| rule.is_preset && rule.may_match(suspicion));
-        presets.for_each(|(at, rule)| rule.find(at, number, edits));
+        presets.for_each(|(rule_index, rule)| rule.find(rule_index, number, edits));
     }
 
-    /// The patterns of users, with their places among the rules.
+    /// The custom rules, each with its index among all rules.
     fn own_rules(&self) -> impl Iterator<Item = (usize, &Rule)> {
         self.rules
             .iter()
@@ -403,7 +414,7 @@ impl Redaction {
         self.own_rules().next().is_some()
     }
 
-    /// Whether values are replaced by their names.
+    /// Whether the preset `token` is configured, which replaces values by the names of their fields.
     fn has_token(&self) -> bool {
         self.rules.iter().any(Rule::is_token)
     }
@@ -428,7 +439,7 @@ impl Rule {
         self.is_preset && self.name == TOKEN
     }
 
-    /// Whether a line may have a match after the quick look at it.
+    /// Whether this rule can match a line, given the result of the quick scan.
     fn may_match(&self, suspicion: Suspicion) -> bool {
         match self.name.as_str() {
             _ if !self.is_preset => true,
@@ -439,8 +450,8 @@ impl Rule {
         }
     }
 
-    /// Adds all matches. `at` is the place of this rule among the others.
-    fn find(&self, at: usize, text: &[u8], edits: &mut Vec<Edit>) {
+    /// Adds a replacement for each match in `text`. `rule_index` is the index of this rule among all rules.
+    fn find(&self, rule_index: usize, text: &[u8], edits: &mut Vec<Edit>) {
         let mut parts = Vec::new();
         for found in self.pattern.find_iter(text) {
             (self.parts)(text, found.range(), &mut parts);
@@ -450,7 +461,7 @@ impl Rule {
             start: part.start,
             end: part.end,
             text: format!("[{}]", self.name).into_bytes(),
-            rule: at,
+            rule: rule_index,
         }));
     }
 }
@@ -458,7 +469,7 @@ impl Rule {
 // === impl Edit ===
 
 impl Edit {
-    /// The same in a text that begins so much earlier.
+    /// Returns this edit with `by` added to all its offsets.
     fn moved(self, by: usize) -> Self {
         Self {
             found_at: self.found_at + by,
@@ -469,7 +480,7 @@ impl Edit {
     }
 }
 
-/// The same in their order, and one for each that overlap: the first says what was there.
+/// Sorts edits by offset and merges those that overlap. A merged edit keeps the replacement text of the first.
 fn merged(mut edits: Vec<Edit>) -> Vec<Edit> {
     edits.sort_by_key(|edit| (edit.start, edit.end));
     let mut merged = Vec::<Edit>::with_capacity(edits.len());

@@ -17,8 +17,8 @@ use json::JsonTime;
 pub(crate) use moment::Moment;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
 
-/// What stands before the timestamp of a line: nothing, brackets, the priority of syslog, a day of the week,
-/// a level such as `INFO` or that of Ruby's logger, or a name as in `level=info ts=`.
+/// Pattern of the text that may precede the timestamp of a line: nothing, brackets, the priority of syslog, a
+/// day of the week, a level such as `INFO` or that of Ruby's logger, or a name as in `level=info ts=`.
 const BEFORE_TIMESTAMP: &str = r#"(?x-u) \A (?:
       (?: <\d{1,3}> (?: \d \x20 )? )?
       (?: [A-Z] , \x20 | [\[(]? (?i: trace|debug|info|notice|warn|warning|error|critical|fatal|severe ) [\])]? :? \x20+ )?
@@ -32,13 +32,13 @@ static BEFORE: LazyLock<Regex> =
 /// How far into a line its timestamp may stand, if all formats are recognised.
 const TIMESTAMP_AT_MAX: usize = 1024;
 
-/// How many lines tell whether most lines have a timestamp.
+/// How many lines are sampled to decide whether most lines have a timestamp.
 const SAMPLE_LINES: usize = 100;
 
 /// First line of an entry as `journalctl -o export` writes it. Its member `t` has the time.
 const JOURNAL_ENTRY: &[u8] = b"__CURSOR=";
 
-/// By which times lines are chosen.
+/// The source of the times by which lines are selected.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub(crate) enum TimeFormat {
     /// Timestamps in the lines, in any usual format
@@ -55,7 +55,7 @@ pub(crate) enum TimeFormat {
 /// Reads the name of a time zone, or an offset such as `+05:30`.
 ///
 /// # Errors
-/// What was expected.
+/// The text is neither a known time zone nor an offset. The error says what was expected.
 pub(crate) fn parse_zone(text: &str) -> Result<TimeZone, String> {
     let parser = DateTimeParser::new();
     let zone = match text {
@@ -70,14 +70,14 @@ pub(crate) fn parse_zone(text: &str) -> Result<TimeZone, String> {
 #[derive(Clone, Debug)]
 pub(crate) struct LineTimes {
     format: TimeFormat,
-    /// Zone of timestamps that name none.
+    /// The time zone assumed for timestamps without one.
     zone: TimeZone,
-    /// Last write to the file: its lines are not later.
+    /// Time of the last write to the file. No line in it is newer.
     written: Timestamp,
     /// Time of the last line that had one. Lines without a time belong to that line, as in a stack trace.
     last: Option<Timestamp>,
-    /// Whether most lines have a timestamp, which need not be at their beginning. A message with a date is
-    /// not taken for a timestamp otherwise.
+    /// Whether most lines have a timestamp, at any position. If they do not, a date in the middle of a line is
+    /// treated as part of the message.
     has_times_within_lines: bool,
     /// Whether the file has entries of the systemd journal, of several lines each.
     has_journal_entries: bool,
@@ -100,7 +100,7 @@ impl LineTimes {
         }
     }
 
-    /// Begins another file: its first lines have nothing to do with the lines before.
+    /// Resets the state for a new file, whose first lines do not continue the previous file.
     pub(crate) fn begin_file(&mut self) {
         self.last = None;
         self.has_journal_entries = false;
@@ -124,20 +124,21 @@ impl LineTimes {
         while first_lines.len() < SAMPLE_LINES && content.read_until(b'\n', &mut line)? > 0 {
             first_lines.push(std::mem::take(&mut line));
         }
-        let have_times = first_lines
+
+        let lines_with_time = first_lines
             .iter()
             .filter(|line| stamps(beginning(line)).next().is_some());
-        self.has_times_within_lines = have_times.count() * 2 >= first_lines.len();
+        self.has_times_within_lines = lines_with_time.count() * 2 >= first_lines.len();
 
-        let mut ahead = self.clone();
-        let mut first = first_lines.iter().find_map(|line| ahead.own_time(line));
-        while first.is_none() && content.read_until(b'\n', &mut line)? > 0 {
-            first = ahead.own_time(&line);
+        let mut lookahead = self.clone();
+        let mut first_time = first_lines.iter().find_map(|line| lookahead.own_time(line));
+        while first_time.is_none() && content.read_until(b'\n', &mut line)? > 0 {
+            first_time = lookahead.own_time(&line);
             line.clear();
         }
         // Lines at the beginning of a file, such as a banner, belong to the first line with a time.
-        self.last = self.last.or(first);
-        Ok(first.is_some())
+        self.last = self.last.or(first_time);
+        Ok(first_time.is_some())
     }
 
     /// Whether the content has timestamps, and each of them names its time zone.
@@ -159,13 +160,13 @@ impl LineTimes {
         self.lacks_zone
     }
 
-    /// When a line was written; `None` if no line before it had a time.
+    /// Returns when a line was written; `None` if neither this line nor an earlier one has a time.
     pub(crate) fn of(&mut self, line: &[u8]) -> Option<Timestamp> {
         self.last = self.own_time(line).or(self.last);
         self.last
     }
 
-    /// The time that stands in the line itself.
+    /// Returns the time in the line itself, without falling back to earlier lines.
     fn own_time(&mut self, line: &[u8]) -> Option<Timestamp> {
         match self.format {
             TimeFormat::Rfc3339 => self.time_of_format(line, Format::Rfc3339),
@@ -204,6 +205,7 @@ impl LineTimes {
         if is_of_line {
             return Some(time);
         }
+
         // Other times within a line may be a part of the message, such as an old date in a stack trace.
         let is_plausible =
             self.last.is_none_or(|last| time >= last) && time <= latest(self.written);

@@ -10,10 +10,10 @@ use regex::bytes::Regex;
 use super::names::{self, Meaning};
 use super::{Edit, fields};
 
-/// A block that is longer is taken for one whose end never came.
+/// Maximum length of a multi-line secret. Beyond this length, its end is assumed to be missing.
 pub const BLOCK_BYTES_MAX: usize = 32 * 1024;
 
-/// A secret that goes on in the next line.
+/// A multi-line secret that continues in the next line.
 #[derive(Clone, Debug)]
 pub(super) struct Block {
     kind: Kind,
@@ -23,22 +23,22 @@ pub(super) struct Block {
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// A list or an object in JSON, and how many of them are open.
+    /// An array or an object in JSON. `depth` counts the brackets that are open.
     Json { depth: usize },
     /// A value in YAML: all lines that are indented more than its name. `is_text` if the name is followed by `|` or `>`.
     Yaml { indent: usize, is_text: bool },
-    /// A private key in the format PEM.
+    /// A private key in PEM format.
     PrivateKey,
-    /// The value of a name that stands on the line before, as in `name: DB_PASSWORD`, `value: …`.
+    /// A value whose name is on the previous line, as in `name: DB_PASSWORD`, `value: …`.
     Named,
-    /// A field of a form that is sent in parts (RFC 7578). The next part begins with two dashes.
+    /// A field of a multipart form (RFC 7578). The next part begins with two dashes.
     FormField,
 }
 
 struct Patterns {
     /// A line with a name and nothing else.
     yaml: Regex,
-    /// A line that says what the next one is the value of.
+    /// A line that names the value on the next line, such as `name: DB_PASSWORD`.
     name: Regex,
     value: Regex,
     /// The header of a field of a form.
@@ -71,16 +71,16 @@ impl Block {
         Self { kind, length: 0 }
     }
 
-    /// The block that a line begins. Adds what is replaced in this line already. `value_at` is where a value
-    /// begins whose end is not in the line.
+    /// Returns the block that `line` begins, if any, and adds the replacements for this first line. `value_at`
+    /// is the offset of a JSON value that does not end in the line.
     pub(super) fn begun_by(
         line: &[u8],
         value_at: Option<usize>,
         edits: &mut Vec<Edit>,
     ) -> Option<Self> {
-        if let Some(body) = private_key(line) {
-            let end = memmem::find(&line[body..], KEY_ENDS).map(|end| body + end);
-            replace(line, body..end.unwrap_or(line.len()), edits);
+        if let Some(body_start) = private_key(line) {
+            let end = memmem::find(&line[body_start..], KEY_ENDS).map(|end| body_start + end);
+            replace(line, body_start..end.unwrap_or(line.len()), edits);
             return end.is_none().then(|| Self::new(Kind::PrivateKey));
         }
         if let Some(at) = value_at {
@@ -92,28 +92,29 @@ impl Block {
         let patterns = &*PATTERNS;
         let is_secret = |name: &[u8]| names::meaning(name) == Meaning::Secret;
         let form_field = patterns.form_field.captures(line);
-        if form_field.is_some_and(|found| is_secret(&found[1])) {
+        if form_field.is_some_and(|captures| is_secret(&captures[1])) {
             return Some(Self::new(Kind::FormField));
         }
         if !patterns.yaml.is_match(line) && !patterns.name.is_match(line) {
             return None;
         }
-        if let Some(found) = patterns
+        if let Some(captures) = patterns
             .yaml
             .captures(line)
-            .filter(|found| is_secret(&found[2]))
+            .filter(|captures| is_secret(&captures[2]))
         {
-            let is_text = found.get(3).is_some();
-            let indent = found[1]
+            let is_text = captures.get(3).is_some();
+            let indent = captures[1]
                 .iter()
                 .take_while(|byte| byte.is_ascii_whitespace())
                 .count();
             return Some(Self::new(Kind::Yaml { indent, is_text }));
         }
+
         let named = patterns
             .name
             .captures(line)
-            .filter(|found| is_secret(&found[1]));
+            .filter(|captures| is_secret(&captures[1]));
         named.map(|_| Self::new(Kind::Named))
     }
 
@@ -139,8 +140,8 @@ impl Block {
         }
     }
 
-    /// Adds what is replaced in the next line. Gives the place where the block ends in it, or `None` if it
-    /// goes on.
+    /// Adds the replacements for the next line. Returns the offset in the line at which the block ends, or
+    /// `None` if the block continues.
     pub(super) fn next(&mut self, line: &[u8], edits: &mut Vec<Edit>) -> Option<usize> {
         self.length += line.len() + 1;
         if self.length > BLOCK_BYTES_MAX || !self.may_have(line) {
@@ -177,16 +178,16 @@ impl Block {
     }
 }
 
-/// Where the text of a private key begins, behind `-----BEGIN RSA PRIVATE KEY-----`.
+/// Returns the offset of the body of a private key, after a header such as `-----BEGIN RSA PRIVATE KEY-----`.
 fn private_key(line: &[u8]) -> Option<usize> {
-    let label = KEY_BEGINS_FINDER.find(line)? + KEY_BEGINS.len();
-    let length = memmem::find(&line[label..], b"-----")?;
-    let text = &line[label..label + length];
-    let is_private = text.ends_with(b"KEY") || text.ends_with(b"KEY BLOCK");
-    (is_private && memmem::find(text, b"PUBLIC").is_none()).then_some(label + length + 5)
+    let label_start = KEY_BEGINS_FINDER.find(line)? + KEY_BEGINS.len();
+    let length = memmem::find(&line[label_start..], b"-----")?;
+    let label = &line[label_start..label_start + length];
+    let is_private = label.ends_with(b"KEY") || label.ends_with(b"KEY BLOCK");
+    (is_private && memmem::find(label, b"PUBLIC").is_none()).then_some(label_start + length + 5)
 }
 
-/// Adds the value on a line below a name in YAML, as [`Block::next`] does.
+/// Adds the replacement for a YAML line below a secret name. Returns the same as [`Block::next`].
 fn yaml(line: &[u8], indent: usize, is_text: bool, edits: &mut Vec<Edit>) -> Option<usize> {
     let text = line.trim_ascii();
     if text.is_empty() {
@@ -203,18 +204,20 @@ fn yaml(line: &[u8], indent: usize, is_text: bool, edits: &mut Vec<Edit>) -> Opt
         at += 2;
     }
     if !is_text {
-        // Names of members are no secrets.
+        // The keys of a nested mapping are not secret; only its values are replaced.
         let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_.-\"'".contains(byte);
-        let name = line[at..].iter().take_while(is_of_name).count();
-        if line[at + name..].starts_with(b":") {
-            at += name + 1;
+        let name_length = line[at..].iter().take_while(is_of_name).count();
+        if line[at + name_length..].starts_with(b":") {
+            at += name_length + 1;
         }
     }
+
     let value = &line[at..];
     let is_quoted = matches!(value.trim_ascii_start().first(), Some(b'"' | b'\''));
-    match is_quoted && !is_text {
-        true => fields::add_value(line, line.len() - value.trim_ascii_start().len(), edits),
-        false => replace(line, at..line.len(), edits),
+    if is_quoted && !is_text {
+        fields::add_value(line, line.len() - value.trim_ascii_start().len(), edits);
+    } else {
+        replace(line, at..line.len(), edits);
     }
     None
 }
@@ -229,8 +232,8 @@ fn replace(line: &[u8], range: Range<usize>, edits: &mut Vec<Edit>) {
     }
 }
 
-/// Replaces all texts and numbers of a value in JSON, from its opening bracket or the beginning of a further
-/// line on. Gives the place behind its end, or the end of the line.
+/// Replaces all strings and numbers of a JSON value. `start` is its opening bracket or the beginning of a
+/// continuation line. Returns the offset after the value, or the length of the line if the value continues.
 fn scalars(line: &[u8], start: usize, depth: &mut usize, edits: &mut Vec<Edit>) -> usize {
     let mut at = start;
     while let Some(byte) = line.get(at) {

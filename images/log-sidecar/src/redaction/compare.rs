@@ -1,7 +1,7 @@
 //! Tells whether a log file has what was saved of it, though the rules have changed since.
 //!
-//! The rules of an earlier version or configuration are not known. But whatever they were, they replaced parts
-//! of lines by the name of a rule in brackets, and left everything else as it was.
+//! The rules of an earlier version or configuration are unknown. But all rules replace parts of lines by their
+//! name in brackets and leave everything else unchanged.
 
 use std::sync::LazyLock;
 
@@ -20,12 +20,12 @@ static MARK: LazyLock<Regex> = LazyLock::new(|| {
 /// Compares the lines of a file with saved ones, one after the other.
 #[derive(Debug, Default)]
 pub struct Comparison {
-    /// Whether a line before had the name of a rule.
+    /// Whether an earlier saved line was redacted.
     is_redacted: bool,
 }
 
 impl Comparison {
-    /// Whether some rules can have made the saved line from the other one.
+    /// Whether `saved` can be the result of redacting `line` with some set of rules.
     pub fn may_be_same(&mut self, line: &[u8], saved: &[u8]) -> bool {
         if line == saved {
             return true;
@@ -36,7 +36,7 @@ impl Comparison {
     }
 }
 
-/// Whether a line differs from what was saved only where that has the names of rules.
+/// Whether `line` differs from `saved` only where `saved` has the name of a rule in brackets.
 fn is_made_from(line: &[u8], saved: &[u8]) -> bool {
     if let Some(encoding) = Encoding::of_line(line) {
         return is_made_from(&encoding.decode(line).text, &encoding.decode(saved).text);
@@ -44,8 +44,8 @@ fn is_made_from(line: &[u8], saved: &[u8]) -> bool {
     has_in_order(line, MARK.split(saved))
 }
 
-/// Whether the container runtime has split a line in the middle of a secret. Then the name of the rule stands
-/// in the part before, and the rest of the secret is missing in this one.
+/// Whether `saved` equals `line` without the rest of a secret at its beginning. This happens when the container
+/// runtime splits a line within a secret: the name of the rule is then in the previous part.
 fn is_rest(line: &[u8], saved: &[u8]) -> bool {
     let Some(text_at) = split::text_start(line).filter(|at| saved.get(..*at) == line.get(..*at))
     else {
@@ -67,6 +67,7 @@ fn has_in_order<'p>(text: &[u8], parts: impl Iterator<Item = &'p [u8]>) -> bool 
     else {
         return false;
     };
+
     for part in middle {
         let Some(at) = memmem::find(rest, part) else {
             return false;

@@ -1,7 +1,7 @@
 //! Ways in which a log file writes the text of an application: as the string of a JSON document, in the query
 //! of a URL, in HTML, or in UTF-16.
 //!
-//! Rules look at the decoded text, and [`Decoded`] translates what they replace back into the bytes of the
+//! Rules search the decoded text, and [`Decoded`] translates their replacements back into the bytes of the
 //! file. Everything else keeps its encoding.
 
 use std::sync::LazyLock;
@@ -11,34 +11,34 @@ use regex::bytes::Regex;
 
 use super::{Edit, json};
 
-/// How some text is written.
+/// An encoding that can hide a secret from the rules.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Encoding {
-    /// As a string of a JSON document, without its quotes.
+    /// The content of a JSON string, without its quotes.
     JsonString,
-    /// As in a URL: `%40` stands for `@`.
+    /// Percent-encoding of URLs: `%40` stands for `@`.
     Percent,
-    /// As in HTML: `&quot;` stands for a quotation mark.
+    /// HTML entities: `&quot;` stands for a quotation mark.
     Html,
-    /// With letters for characters, as .NET writes JSON within JSON: `\u0022` stands for a quotation mark.
+    /// Unicode escapes, which .NET uses for JSON within JSON: `\u0022` stands for a quotation mark.
     Unicode,
-    /// As in CSV, where two quotation marks stand for one within a quoted field.
+    /// CSV quoting: two quotation marks stand for one within a quoted field.
     Csv,
-    /// Units of two bytes, the less significant one first. Windows writes such files.
+    /// Little-endian UTF-16. Windows writes such files.
     Utf16Little,
-    /// Units of two bytes, the more significant one first.
+    /// Big-endian UTF-16.
     Utf16Big,
 }
 
-/// Some text without its encoding.
+/// Decoded text, with a map back to the offsets in the encoded text.
 pub(super) struct Decoded {
     encoding: Encoding,
     pub(super) text: Vec<u8>,
-    /// For each byte of the text, and for its end, where that is in the encoded text.
+    /// The offset in the encoded text of each decoded byte, and of the end.
     places: Vec<usize>,
 }
 
-/// Finds what may be one of the encodings within other text: `%3D`, also in a URL within a URL, `&quot;`,
+/// Finds signs of an encoding within other text: `%3D` (also encoded twice, in a URL within a URL), `&quot;`,
 /// `\u0022`, and `"":` in CSV.
 static WITHIN: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(?i-u)(%(?:25)*(?:2[0256789BCEF]|3[0-9ABCDEF]|40|5[BCD]|7[BCD]))|(&(?:quot|apos|amp|lt|gt|commat|#[0-9x]+);)|(\\u00)|("":)"#;
@@ -65,18 +65,19 @@ const HTML: [(&[u8], u8); 14] = [
 // === impl Encoding ===
 
 impl Encoding {
-    /// The encoding of a line that stands in a file alone, if that is UTF-16.
+    /// Detects UTF-16 and its byte order in a line that no container runtime has wrapped.
     pub(super) fn of_line(line: &[u8]) -> Option<Self> {
         memchr(0, line)?;
         let mut zeros = [0, 0];
         memchr_iter(0, line).for_each(|at| zeros[at % 2] += 1);
         let high_at = usize::from(zeros[1] > zeros[0]);
-        let (most, others) = (zeros[high_at], zeros[1 - high_at]);
+        let high_zeros = zeros[high_at];
+        let low_zeros = zeros[1 - high_at];
 
-        // Nearly all Western text has a zero in each unit. Others have at least spaces, digits and line ends, and
-        // their other bytes are no UTF-8.
-        let is_western = most * 5 >= line.len() && others * 8 <= most;
-        let is_other = most >= 4 && others == 0 && std::str::from_utf8(line).is_err();
+        // Western text has a zero byte in nearly every code unit. Other scripts have one at least in spaces,
+        // digits and line ends, and their remaining bytes are not valid UTF-8.
+        let is_western = high_zeros * 5 >= line.len() && low_zeros * 8 <= high_zeros;
+        let is_other = high_zeros >= 4 && low_zeros == 0 && std::str::from_utf8(line).is_err();
         let encoding = match high_at {
             0 => Self::Utf16Big,
             _ => Self::Utf16Little,
@@ -91,6 +92,7 @@ impl Encoding {
         if !has_sign || !WITHIN.is_match(line) {
             return encodings;
         }
+
         for found in WITHIN.captures_iter(line) {
             let group = (1..=4).find(|group| found.get(*group).is_some());
             let encoding = match group {
@@ -123,7 +125,7 @@ impl Encoding {
         }
     }
 
-    /// Text that replaces a secret, in this encoding.
+    /// Encodes the text that replaces a secret.
     pub(super) fn encode(self, text: &[u8]) -> Vec<u8> {
         match self {
             Self::JsonString => json::escaped(text),
@@ -140,12 +142,12 @@ impl Encoding {
 // === impl Decoded ===
 
 impl Decoded {
-    /// Where a byte of the decoded text stands in the encoded one.
+    /// Translates an offset in the decoded text to the offset in the encoded text.
     pub(super) fn place(&self, at: usize) -> usize {
         self.places[at.min(self.text.len())]
     }
 
-    /// A replacement in the decoded text as one in the encoded text.
+    /// Translates a replacement in the decoded text to a replacement in the encoded text.
     pub(super) fn encoded(&self, edit: Edit) -> Edit {
         Edit {
             found_at: self.place(edit.found_at),
@@ -157,7 +159,8 @@ impl Decoded {
     }
 }
 
-/// Decodes what `character` understands: its byte, and how many bytes stand for it.
+/// Decodes a text with `character`, which reads one escape sequence and returns its byte and its length.
+/// Returns the decoded bytes and their offsets in `text`.
 fn decode_by(text: &[u8], character: fn(&[u8]) -> Option<(u8, usize)>) -> (Vec<u8>, Vec<usize>) {
     let mut decoded = Vec::with_capacity(text.len());
     let mut places = Vec::with_capacity(text.len() + 1);
@@ -175,7 +178,7 @@ fn decode_by(text: &[u8], character: fn(&[u8]) -> Option<(u8, usize)>) -> (Vec<u
 fn percent(text: &[u8]) -> Option<(u8, usize)> {
     let digits = text.strip_prefix(b"%")?.get(..2)?;
     let digits = std::str::from_utf8(digits).ok()?;
-    // A line end would make two lines of one.
+    // A decoded newline would split the line in two.
     let byte = u8::from_str_radix(digits, 16)
         .ok()
         .filter(|byte| *byte != b'\n')?;
@@ -219,7 +222,7 @@ fn units(text: &[u8]) -> impl Iterator<Item = u16> {
         .into_iter()
 }
 
-/// The text with something else for each quotation mark.
+/// Returns the text with each quotation mark replaced by `quote`.
 fn quoted_as(text: &[u8], quote: &[u8]) -> Vec<u8> {
     let parts: Vec<&[u8]> = text.split(|byte| *byte == b'"').collect();
     parts.join(quote)

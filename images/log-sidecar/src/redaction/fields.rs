@@ -11,7 +11,7 @@ use super::names::{self, Meaning};
 use super::presets::{TOKEN, looks_random};
 use super::{Edit, json};
 
-/// Parts of names that may be those of secrets. [`names`] decides.
+/// Pattern of substrings that may belong to the name of a secret. [`names`] makes the final decision.
 const STEM: &str = concat!(
     "(?:(?:access|account|admin|aes|api|app|application|auth|authentication|cipher|client|consumer|database|db",
     "|decryption|deploy|encryption|functions?|hmac|ingest|ingestion|instrumentation|integration|jwt|license|master",
@@ -25,7 +25,7 @@ const STEM: &str = concat!(
     "|(?-i:[a-z](?:Otp|Pin|Cvv|Cvc|Ssn|Sid|Sig|Pw|Psk|Auth)))",
 );
 
-/// Finds names with what stands between them and their values.
+/// The regular expressions that find secrets in text other than JSON.
 struct Patterns {
     /// A name and its value, in the notations of most languages and formats.
     named: Regex,
@@ -37,7 +37,7 @@ struct Patterns {
     api_key: Regex,
     /// Programs that take a secret without naming it, such as `curl -u eve:secret`.
     command: Regex,
-    /// Names of these programs, which are searched quickly.
+    /// Names of the programs in `command`, for a quick check before that slower pattern runs.
     program: Regex,
     /// Values of headers that have several parts: `Digest username="eve", response="…"`.
     parameters: Regex,
@@ -101,7 +101,7 @@ const SCHEMES: [&[u8]; 9] = [
     b"aws4-hmac-sha256",
 ];
 
-/// What stands in the place of a secret where there is none.
+/// Values that mean that no secret is set.
 const HARMLESS_VALUES: [&str; 12] = [
     "null",
     "none",
@@ -117,7 +117,7 @@ const HARMLESS_VALUES: [&str; 12] = [
     "n/a",
 ];
 
-/// What follows the name of a secret in sentences, as in `token: expired`.
+/// Words that follow the name of a secret in messages, as in `token: expired`.
 const HARMLESS_WORDS: [&str; 31] = [
     "accepted",
     "authentication",
@@ -152,19 +152,19 @@ const HARMLESS_WORDS: [&str; 31] = [
     "wrong",
 ];
 
-/// How sentences about a secret go on, as in `password: must have 8 characters`.
+/// First words of a sentence about a secret, as in `password: must have 8 characters`.
 const SENTENCE_BEGINS: [&str; 7] = ["must", "should", "cannot", "is", "was", "has", "not"];
 
-/// The value of a name.
+/// The position of a field's value in a line.
 struct Value {
-    /// With its quotes.
+    /// The byte range of the value including its quotes.
     whole: Range<usize>,
-    /// Without.
+    /// The byte range of the value without its quotes.
     inner: Range<usize>,
 }
 
-/// Adds all secrets in a line that is not JSON. Gives the place of a secret value in JSON whose end is not in
-/// this line.
+/// Adds all secrets in a line that is not JSON. Returns the offset of a secret JSON value that does not end in
+/// this line, if any.
 pub(super) fn find(line: &[u8], edits: &mut Vec<Edit>) -> Option<usize> {
     let unfinished = find_named(line, edits);
     if memchr(b'<', line).is_some() {
@@ -191,7 +191,7 @@ fn find_named(line: &[u8], edits: &mut Vec<Edit>) -> Option<usize> {
         let place = |group: usize| {
             groups
                 .get(group)
-                .map_or(found.end()..found.end(), |it| it.range())
+                .map_or(found.end()..found.end(), |capture| capture.range())
         };
         let name = place(1);
         let field = Field {
@@ -204,7 +204,7 @@ fn find_named(line: &[u8], edits: &mut Vec<Edit>) -> Option<usize> {
             return Some(field.value_at);
         }
         let edit = field.secret(line);
-        // What follows a name may be a name as well.
+        // The text after a name may itself be the name of a secret, so the search continues there.
         at = edit.as_ref().map_or(name.end, |edit| edit.end).max(at + 1);
         edits.extend(edit);
         if at > line.len() {
@@ -260,14 +260,14 @@ fn find_in_commands(line: &[u8], edits: &mut Vec<Edit>) {
     }
 }
 
-/// Adds the value that begins here, whatever its name is.
+/// Adds the replacement for the value at `start`, without checking its name.
 pub(super) fn add_value(line: &[u8], start: usize, edits: &mut Vec<Edit>) {
     let value =
         value(line, start).filter(|value| !is_harmless(b"", &line[value.inner.clone()], true));
     edits.extend(value.map(|value| edit(start, value.inner, b"")));
 }
 
-/// Whether this is the port and the path of a URL, whose `@` stands in the path.
+/// Whether an apparent password is really the port and the path of a URL that has an `@` in its path.
 fn is_port(text: &[u8]) -> bool {
     let host_end = text.iter().position(|byte| *byte == b'/');
     host_end.is_some_and(|end| text[..end].iter().all(u8::is_ascii_digit))
@@ -301,16 +301,18 @@ impl Field {
             && names::meaning(&line[self.name.clone()]) == Meaning::Secret
     }
 
-    /// The replacement of the value, if that is a secret.
+    /// Returns the replacement for the field's value if the value is a secret.
     fn secret(&self, line: &[u8]) -> Option<Edit> {
         let name = &line[self.name.clone()];
         let meaning = names::meaning(name);
         if meaning == Meaning::Harmless {
             return None;
         }
-        let value = match self.is_apart {
-            true => self.value_apart(line)?,
-            false => self.value(line)?,
+
+        let value = if self.is_apart {
+            self.value_apart(line)?
+        } else {
+            self.value(line)?
         };
         let inner = &line[value.inner.clone()];
         let is_quoted = value.whole != value.inner;
@@ -318,14 +320,16 @@ impl Field {
         if is_argument && !is_quoted {
             return None;
         }
-        // Another field or an object may have the secret.
+
+        // A value that is another field or an object may contain the secret, so it is not judged as a whole.
         let has_fields = !is_quoted
             && (begins_field(inner) || inner.starts_with(b"{") || inner.starts_with(b"["));
         let is_random = !has_fields && is_random_secret(inner);
         if is_harmless(name, inner, is_quoted) || meaning == Meaning::SecretIfRandom && !is_random {
             return None;
         }
-        // In what looks like JSON, a value without quotes gets those of its name.
+
+        // In JSON-like text, an unquoted value is replaced with the same quotes as its name has.
         let closing = &line[self.closing.clone()];
         let is_json = closing.ends_with(b"\"") && !self.is_apart;
         let quote: &[u8] = if is_json && !is_quoted { closing } else { b"" };
@@ -344,6 +348,7 @@ impl Field {
         if is_quoted || is_nested || !self.has_spaces(line) {
             return Some(value);
         }
+
         // A line of a configuration file or a header, whose value goes on to the end of the line.
         let rest = &line[self.value_at..];
         let patterns = &*PATTERNS;
@@ -359,7 +364,7 @@ impl Field {
 
     /// Whether the line has nothing but this name and its value, which then may have spaces.
     fn has_spaces(&self, line: &[u8]) -> bool {
-        let before = line[..self.name.start].trim_ascii();
+        let line_prefix = line[..self.name.start].trim_ascii();
         let is_first = [
             &b""[..],
             b"-",
@@ -371,7 +376,7 @@ impl Field {
             b"ENV",
             b"#",
         ]
-        .contains(&before);
+        .contains(&line_prefix);
         let name = line[self.name.clone()].to_ascii_lowercase();
         let may_have_spaces = [
             &b"pass"[..],
@@ -390,11 +395,11 @@ impl Field {
     /// The value behind a space or a comma, if this notation is one of names and values.
     fn value_apart(&self, line: &[u8]) -> Option<Value> {
         let name = &line[self.name.clone()];
-        let link = &line[self.closing.end..self.value_at];
+        let separator = &line[self.closing.end..self.value_at];
         let value = value(line, self.value_at)?;
         let inner = &line[value.inner.clone()];
         let is_quoted = value.whole != value.inner;
-        let has_comma = link.starts_with(b",");
+        let has_comma = separator.starts_with(b",");
         let is_of_list = has_comma && !self.closing.is_empty() && is_quoted;
 
         // `POST /oauth/token HTTP/1.1`
@@ -415,13 +420,15 @@ impl Field {
         if !self.closing.is_empty() || begins_field(inner) {
             return None;
         }
+
         // `PASSWORD 'secret'` in SQL, and `with password s3cret`
         let is_password = memmem::find(&name.to_ascii_lowercase(), b"pass").is_some();
         let has_letter_and_digit =
             inner.iter().any(u8::is_ascii_digit) && inner.iter().any(u8::is_ascii_alphabetic);
-        let is_secret = match is_password {
-            true => is_quoted || inner.len() >= 6 && has_letter_and_digit,
-            false => !is_quoted && looks_random(inner),
+        let is_secret = if is_password {
+            is_quoted || inner.len() >= 6 && has_letter_and_digit
+        } else {
+            !is_quoted && looks_random(inner)
         };
         is_secret.then_some(value)
     }
@@ -440,19 +447,21 @@ pub(super) fn is_header(name: &[u8]) -> bool {
     is_known || name.starts_with(b"x-") && names::meaning(&name) == Meaning::Secret
 }
 
-/// Where the name begins that has a part here.
+/// Returns the offset at which the name that contains `part_at` begins.
 fn name_start(line: &[u8], part_at: usize) -> usize {
     let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
     part_at - line[..part_at].iter().rev().take_while(is_of_name).count()
 }
 
-/// Whether a value says that there is no secret, or something about it.
+/// Whether a value is a placeholder or a remark about a secret, such as `null` or `expired`, rather than a
+/// secret.
 pub(super) fn is_harmless(name: &[u8], value: &[u8], is_quoted: bool) -> bool {
     let value = String::from_utf8_lossy(value).to_ascii_lowercase();
     let is_sign = !is_quoted && !value.contains(char::is_alphanumeric);
     if value.is_empty() || is_sign || HARMLESS_VALUES.contains(&&value[..]) {
         return true;
     }
+
     let word = value.trim_end_matches(['.', '!', ',', ')']);
     let first_word = value.split(' ').next().unwrap_or_default();
     let is_sentence = HARMLESS_WORDS.contains(&word) || SENTENCE_BEGINS.contains(&first_word);
@@ -461,9 +470,10 @@ pub(super) fn is_harmless(name: &[u8], value: &[u8], is_quoted: bool) -> bool {
     }
 
     let name = name.to_ascii_lowercase();
-    // The variable with the current folder.
+    // `PWD` is also the environment variable that holds the current folder.
     let is_folder = name.ends_with(b"pwd") && value.starts_with('/');
-    // `"token": 5` is a place or a count. Of these names, short numbers are values as well.
+    // `"token": 5` is a position or a count. Only passwords and one-time or card codes can be such short
+    // numbers.
     let is_small = value.len() <= 3 && value.bytes().all(|byte| byte.is_ascii_digit());
     let may_be_short = [&b"passw"[..], b"passcode", b"pwd", b"cvv", b"cvc", b"otp"]
         .iter()
@@ -494,21 +504,22 @@ fn unquoted(range: Range<usize>) -> Value {
     }
 }
 
-/// The value that begins here.
+/// Parses the value that begins at `start`.
 fn value(line: &[u8], start: usize) -> Option<Value> {
     let start = start + prefix_length(&line[start..]);
     let rest = &line[start..];
     let backslashes = rest.iter().take_while(|byte| **byte == b'\\').count();
-    // The sign between name and value is not complete: `=\u003e` stands for `=>`.
+    // The separator between name and value is incomplete: `=\u003e` stands for `=>`.
     if backslashes > 0 && rest[backslashes..].starts_with(b"u00") {
         return None;
     }
+
     match rest.get(backslashes)? {
         quote @ (b'"' | b'\'' | b'`') => {
-            let opened = backslashes + 1;
-            let length = quoted_length(&rest[opened..], *quote, backslashes);
-            let inner = start + opened..start + opened + length;
-            let end = (inner.end + opened).min(line.len());
+            let opening_length = backslashes + 1;
+            let length = quoted_length(&rest[opening_length..], *quote, backslashes);
+            let inner = start + opening_length..start + opening_length + length;
+            let end = (inner.end + opening_length).min(line.len());
             (length > 0).then_some(Value {
                 whole: start..end,
                 inner,
@@ -530,7 +541,7 @@ fn value(line: &[u8], start: usize) -> Option<Value> {
     }
 }
 
-/// Length of what some languages write before a quote: `b'…'` in Python, `string(7) "…"` in PHP.
+/// Length of the prefix that some languages write before a quote: `b'…'` in Python, `string(7) "…"` in PHP.
 fn prefix_length(text: &[u8]) -> usize {
     let letters = text
         .iter()
@@ -548,36 +559,38 @@ fn prefix_length(text: &[u8]) -> usize {
     quoted.map_or(0, |quoted| text.len() - quoted.len())
 }
 
-/// Length of the text in quotes, or of all there is if they do not end. The quotes may stand behind
-/// backslashes, as JSON in a JSON string does; those within the text stand behind more.
+/// Length of a quoted text up to its closing quote, or the length of `text` if that quote is missing.
+/// `backslashes` counts the backslashes before the opening quote, as in JSON within a JSON string. Quotes
+/// within the text have more backslashes.
 pub(super) fn quoted_length(text: &[u8], quote: u8, backslashes: usize) -> usize {
-    let mut run = 0;
+    let mut backslash_run = 0;
     let mut at = 0;
     while let Some(byte) = text.get(at) {
-        if *byte == quote && ends_string(run, backslashes) {
+        if *byte == quote && ends_string(backslash_run, backslashes) {
             // SQL writes `it''s` for `it's`.
             let is_doubled =
                 matches!(text[at..], [b'\'', b'\'', next, ..] if next.is_ascii_alphanumeric());
             if !is_doubled {
-                return at - run.min(backslashes);
+                return at - backslash_run.min(backslashes);
             }
             at += 1;
         }
-        run = if *byte == b'\\' { run + 1 } else { 0 };
+        backslash_run = if *byte == b'\\' { backslash_run + 1 } else { 0 };
         at += 1;
     }
     text.len()
 }
 
-/// Whether a quote behind so many backslashes ends a string that began behind `opened` ones.
+/// Whether a quote after `run` backslashes closes a string whose opening quote followed `opened` backslashes.
 fn ends_string(mut run: usize, mut opened: usize) -> bool {
-    // Each string around halves them.
+    // Decoding each enclosing string halves both numbers of backslashes.
     while opened > 0 {
         if run.is_multiple_of(2) {
             // This quote ends an outer string, and with it the inner one.
             return true;
         }
-        (run, opened) = (run / 2, opened / 2);
+        run /= 2;
+        opened /= 2;
     }
     run.is_multiple_of(2)
 }
@@ -609,7 +622,8 @@ fn word_length(line: &[u8], start: usize) -> usize {
         let after = &line[at + 1..];
         let is_end = match byte {
             b' ' | b'\t' | b'\r' | b'\n' => true,
-            // These end a value only where another field or nothing follows: passwords may have them.
+            // Passwords may contain these characters, so they end a value only before another field or at the
+            // end of a word.
             b',' | b';' | b'&' => begins_field(after) || !after.first().is_some_and(is_of_word),
             b'"' | b'\'' | b'`' => {
                 is_open(before, *byte) || !after.first().is_some_and(u8::is_ascii_alphanumeric)
@@ -625,7 +639,7 @@ fn word_length(line: &[u8], start: usize) -> usize {
                 };
                 !after.first().is_some_and(is_of_word) && count(before, open) > count(before, *byte)
             }
-            // The end of a string, or of a line within it.
+            // An escaped quote, line end or tab ends a value within a string.
             b'\\' => {
                 matches!(after.first(), Some(b'"' | b'n' | b'r' | b't'))
                     && memchr(b'"', before).is_some()
@@ -640,7 +654,7 @@ fn word_length(line: &[u8], start: usize) -> usize {
     at - start
 }
 
-/// Length of a value that may have spaces: the rest of the line, or as much as stands before another field.
+/// Length of a value that may contain spaces: up to the next quote, the next field or the end of the line.
 fn end_of_fields(rest: &[u8]) -> usize {
     let is_between = |at: &usize| b" \t,;&|".contains(&rest[*at]) && begins_field(&rest[at + 1..]);
     let end = (0..rest.len()).find(|at| matches!(rest[*at], b'"' | b'\'') || is_between(at));
@@ -648,15 +662,16 @@ fn end_of_fields(rest: &[u8]) -> usize {
     rest[..end].trim_ascii_end().len()
 }
 
-/// Whether another name with its value stands here, as in `user=eve`.
+/// Whether `text` begins with a name and its value, as in `user=eve`.
 fn begins_field(text: &[u8]) -> bool {
     let text = text.trim_ascii_start();
     let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_.-[]%".contains(byte);
-    let name = text.iter().take_while(is_of_name).count();
-    // Base64 ends with such signs as well.
-    let ends = matches!(text.get(name..), Some([b'=', next, ..]) if *next != b'=');
-    let ends_as_yaml = matches!(text.get(name..), Some([b':', b' ', ..]));
-    name > 0 && (ends || ends_as_yaml)
+    let name_length = text.iter().take_while(is_of_name).count();
+    // Base64 padding also uses `=`, so a single `=` must be followed by a value.
+    let has_equals_sign =
+        matches!(text.get(name_length..), Some([b'=', next, ..]) if *next != b'=');
+    let has_colon = matches!(text.get(name_length..), Some([b':', b' ', ..]));
+    name_length > 0 && (has_equals_sign || has_colon)
 }
 
 fn is_of_word(byte: &u8) -> bool {

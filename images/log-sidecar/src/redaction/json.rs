@@ -10,7 +10,7 @@ use super::names::{self, Meaning};
 use super::suspects::Suspicion;
 use super::{Edit, Redaction, fields};
 
-/// Members that say what the value beside them is.
+/// Keys whose value names a sibling value, as in `{"name": "DB_PASSWORD", "value": "…"}`.
 const NAMES_OF_NAME: [&str; 9] = [
     "name",
     "key",
@@ -23,14 +23,14 @@ const NAMES_OF_NAME: [&str; 9] = [
     "attribute",
 ];
 
-/// Whether a line is a JSON document: an object, a list or a text.
+/// Whether a line is a JSON document: an object, an array or a string.
 pub(super) fn is_json(line: &[u8]) -> bool {
-    let begins = matches!(line.trim_ascii_start().first(), Some(b'{' | b'[' | b'"'));
-    begins && serde_json::from_slice::<IgnoredAny>(line).is_ok()
+    let begins_like_json = matches!(line.trim_ascii_start().first(), Some(b'{' | b'[' | b'"'));
+    begins_like_json && serde_json::from_slice::<IgnoredAny>(line).is_ok()
 }
 
-/// Adds all that is replaced in a line that [`is_json`]: in its strings, its numbers, and the values of secret
-/// names. `known` is where a string begins that is not looked at.
+/// Adds the replacements for a line that [`is_json`]: in its strings, its numbers, and the values of secret
+/// names. `known` is the offset of a string that was searched already and is skipped.
 pub(super) fn find(
     line: &[u8],
     known: Option<usize>,
@@ -52,10 +52,10 @@ pub(super) fn find(
         edits: Vec::new(),
     };
     walk.value(Meaning::Harmless, 0);
-    // Patterns of users may name what lies between strings.
-    for (rule, own) in redaction.own_rules() {
-        for found in own.pattern.find_iter(line) {
-            walk.replace_across(rule, &own.name, found.range());
+    // Custom patterns may also match the JSON syntax between strings.
+    for (rule, custom_rule) in redaction.own_rules() {
+        for found in custom_rule.pattern.find_iter(line) {
+            walk.replace_across(rule, &custom_rule.name, found.range());
         }
     }
     edits.append(&mut walk.edits);
@@ -82,16 +82,17 @@ pub(super) fn quote_numbers(line: &[u8], edits: &mut [Edit]) {
         let quote_at = last_quote - backslashes.count();
         let quote = &before[quote_at..=last_quote];
         edit.text = [quote, &edit.text[..], quote].concat();
-        // A long line is not cut between the name and the number, which would hide what that is.
+        // A long line must not be cut between the name and the number, or the number would not be recognised as
+        // a JSON value.
         edit.found_at = edit.found_at.min(quote_at);
     }
 }
 
-/// Whether a member or an item of JSON stands here.
+/// Whether the range `start..end` is the value of a JSON member or an item of a JSON array.
 fn is_value(line: &[u8], start: usize, end: usize) -> bool {
     let before = line[..start].trim_ascii_end();
     let after = line[end..].trim_ascii_start();
-    let ends = matches!(after.first(), None | Some(b',' | b']' | b'}'));
+    let ends_like_value = matches!(after.first(), None | Some(b',' | b']' | b'}'));
     let is_member = before.ends_with(b"\":");
     let is_item = match before.last() {
         // A line with nothing else is an item if it is indented.
@@ -99,10 +100,10 @@ fn is_value(line: &[u8], start: usize, end: usize) -> bool {
         Some(b'[' | b',') => before.iter().rev().find(|byte| b"[]".contains(byte)) == Some(&b'['),
         _ => false,
     };
-    ends && (is_member || is_item)
+    ends_like_value && (is_member || is_item)
 }
 
-/// Where a string ends whose content begins here; `None` if it does not end.
+/// Length of the JSON string content at the beginning of `text`; `None` if the closing quote is missing.
 pub(super) fn string_length(text: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
@@ -114,7 +115,8 @@ pub(super) fn string_length(text: &[u8]) -> Option<usize> {
     }
 }
 
-/// The text of a JSON string, and for each of its bytes, and its end, the place in the string.
+/// Decodes the content of a JSON string. Also returns the offset in `string` of each decoded byte, and of the
+/// end.
 pub(super) fn unescaped(string: &[u8]) -> (Vec<u8>, Vec<usize>) {
     let mut text = Vec::with_capacity(string.len());
     let mut places = Vec::with_capacity(string.len() + 1);
@@ -158,7 +160,8 @@ fn escape_of(escape: u8) -> char {
     }
 }
 
-/// The character of `\u0040`, or of two such escapes that are one character, and the length of them.
+/// Decodes an escape such as `\u0040`, or a surrogate pair of them. Returns the bytes consumed and the
+/// character.
 fn unicode(text: &[u8]) -> (usize, char) {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
@@ -172,20 +175,21 @@ fn unicode(text: &[u8]) -> (usize, char) {
     }
 }
 
-/// Goes through a line once.
+/// The state of a single pass through a line of JSON.
 struct Walk<'l> {
     line: &'l [u8],
     at: usize,
     redaction: &'l Redaction,
-    /// What the line may have.
+    /// The kinds of secrets that the line may contain.
     suspicion: Suspicion,
     depth: u32,
     known: Option<usize>,
-    /// Whether names are those of fields that are described, as in `"errors": {"password": ["is too short"]}`.
+    /// Whether the current object describes fields instead of holding them, as in
+    /// `"errors": {"password": ["is too short"]}`.
     describes_fields: bool,
     /// Whether the next value is an item of a list.
     is_item: bool,
-    /// Texts without their quotes, and numbers. Only filled if there are patterns of users.
+    /// All strings (without their quotes) and numbers seen so far. Only filled if there are custom patterns.
     values: Vec<Value>,
     edits: Vec<Edit>,
 }
@@ -203,30 +207,32 @@ enum Kind {
 }
 
 impl Walk<'_> {
-    /// Whether values are replaced by their names, and the line may have such names.
+    /// Whether the preset `token` is configured and the line may contain the name of a secret.
     fn has_token(&self) -> bool {
         self.suspicion.token && self.redaction.has_token()
     }
 
-    /// The next byte that is no space.
+    /// Skips white space and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
         let rest = self.line.get(self.at..)?;
         self.at += rest.len() - rest.trim_ascii_start().len();
         self.line.get(self.at).copied()
     }
 
-    /// A value. `meaning` is what its name says, which begins at `name_at`.
+    /// Walks one value. `meaning` is what the name of the value says about it, and `name_at` is the offset of
+    /// that name.
     fn value(&mut self, meaning: Meaning, name_at: usize) {
         let is_item = std::mem::take(&mut self.is_item);
         let first = self.peek();
         let start = self.at;
-        let count = self.edits.len();
+        let earlier_edits = self.edits.len();
         match first {
             Some(b'"') => return self.text(meaning, name_at),
             Some(b'{') => self.members(),
             Some(b'[') => self.items(is_item),
             _ => self.number(name_at),
         }
+
         let value = &self.line[start..self.at];
         let is_empty = value.iter().all(|byte| b"{}[] \t".contains(byte));
         let name = &self.line[name_at..start];
@@ -234,8 +240,8 @@ impl Walk<'_> {
             && !is_empty
             && !fields::is_harmless(name_of(name), value, false)
         {
-            // All of it, whatever was found within.
-            self.edits.truncate(count);
+            // The whole value is replaced, so the replacements within it are dropped.
+            self.edits.truncate(earlier_edits);
             self.replace_secret(name_at, start..self.at, b"\"[token]\"");
         }
     }
@@ -244,7 +250,7 @@ impl Walk<'_> {
         let start = self.at;
         self.at += 1;
         // An object with a name and a value, such as `{"name": "DB_PASSWORD", "value": "…"}`.
-        let mut named = Meaning::Harmless;
+        let mut name_meaning = Meaning::Harmless;
         let mut value = None;
         while self.peek().is_some_and(|byte| byte != b'}') {
             if self.line[self.at] == b',' {
@@ -256,30 +262,33 @@ impl Walk<'_> {
             let name = name_at + 1..self.at - 1;
             self.note(name.clone(), Kind::Name);
             let name = &self.line[name];
-            let meaning = match self.has_token() {
-                true if self.describes_fields => names::meaning(name).min(Meaning::SecretIfRandom),
-                true => names::meaning(name),
-                false => Meaning::Harmless,
+            let meaning = if !self.has_token() {
+                Meaning::Harmless
+            } else if self.describes_fields {
+                names::meaning(name).min(Meaning::SecretIfRandom)
+            } else {
+                names::meaning(name)
             };
-            let described_before = self.describes_fields;
+
+            let outer_describes_fields = self.describes_fields;
             self.describes_fields |= names::describes_fields(name);
-            // The colon.
+            // Skip the colon and the white space around it.
             self.peek();
             self.at += 1;
             self.peek();
             let value_at = self.at;
             self.value(meaning, name_at);
-            self.describes_fields = described_before;
+            self.describes_fields = outer_describes_fields;
 
             let member = &self.line[value_at..self.at];
             let text = text_of(member).filter(|text| !text.is_empty());
             let is_any_of = |names: &[&str]| {
                 names
                     .iter()
-                    .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+                    .any(|candidate| name.eq_ignore_ascii_case(candidate.as_bytes()))
             };
             if let Some(text) = text.filter(|_| is_any_of(&NAMES_OF_NAME)) {
-                named = named.max(names::meaning(text));
+                name_meaning = name_meaning.max(names::meaning(text));
             } else if is_any_of(&["value", "val", "v"]) {
                 // OpenTelemetry has the text in an object: `"value": {"stringValue": "…"}`.
                 let text_at = match text {
@@ -293,17 +302,19 @@ impl Walk<'_> {
                 });
             }
         }
+
         self.at += 1;
-        if let Some(value) = value.filter(|_| named == Meaning::Secret && self.has_token()) {
+        if let Some(value) = value.filter(|_| name_meaning == Meaning::Secret && self.has_token()) {
             self.replace_text(start, value);
         }
     }
 
-    /// A list. If it `is_item` of another list, it may be a name with its value, as in `["password", "…"]`.
+    /// Walks an array. An array that `is_item` of another array may be a name with its value, as in
+    /// `["password", "…"]`.
     fn items(&mut self, is_item: bool) {
         self.at += 1;
         let mut items = Vec::new();
-        // Lists of arguments and headers have the name of a secret before it.
+        // In arrays of arguments or headers, the name of a secret is the item before it.
         let mut meaning = Meaning::Harmless;
         let mut name_at = self.at;
         while self.peek().is_some_and(|byte| byte != b']') {
@@ -320,7 +331,7 @@ impl Walk<'_> {
             let is_name = |text: &&[u8]| {
                 text.starts_with(b"-") && !text.contains(&b'=') || fields::is_header(text)
             };
-            // What follows the value of a secret is not named by that.
+            // A secret value never counts as the name of the next item.
             meaning = match text
                 .filter(is_name)
                 .filter(|_| meaning == Meaning::Harmless)
@@ -342,14 +353,14 @@ impl Walk<'_> {
         }
     }
 
-    /// Replaces a text, whatever was found within.
+    /// Replaces a whole string and drops the replacements within it.
     fn replace_text(&mut self, found_at: usize, range: Range<usize>) {
         self.edits
             .retain(|edit| edit.end <= range.start || edit.start >= range.end);
         self.replace_secret(found_at, range, b"[token]");
     }
 
-    /// Where a string ends, with its quotes, that begins here.
+    /// Returns the offset after the closing quote of the string whose opening quote is at `start`.
     fn string_end(&self, start: usize) -> usize {
         let rest = self.line.get(start + 1..).unwrap_or_default();
         (start + 2 + string_length(rest).unwrap_or(rest.len())).min(self.line.len())
@@ -363,6 +374,7 @@ impl Walk<'_> {
         if self.known == Some(start) {
             return;
         }
+
         let string = &self.line[start..end];
         let is_secret = match meaning {
             Meaning::Harmless => false,
@@ -373,7 +385,7 @@ impl Walk<'_> {
             return self.replace_secret(name_at, start..end, b"[token]");
         }
 
-        let count = self.edits.len();
+        let earlier_edits = self.edits.len();
         let depth = self.depth + 1;
         if memchr(b'\\', string).is_none() {
             let found = self.redaction.edits_of_text(string, self.suspicion, depth);
@@ -390,14 +402,15 @@ impl Walk<'_> {
                     .map(|edit| decoded.encoded(edit).moved(start)),
             );
         }
+
         // A long number in quotes may be an identifier as well.
         let is_number = string.iter().all(u8::is_ascii_digit);
         if is_number && names::is_of_number(name_of(&self.line[name_at..start - 1])) {
-            self.edits.truncate(count);
+            self.edits.truncate(earlier_edits);
         }
     }
 
-    /// A number, or `true` and the like.
+    /// Walks a number, `true`, `false` or `null`.
     fn number(&mut self, name_at: usize) {
         let rest = &self.line[self.at..];
         let is_end = |byte: &u8| b",]} \t\r\n".contains(byte);
@@ -408,8 +421,10 @@ impl Walk<'_> {
         let mut found = Vec::new();
         self.redaction
             .presets(&self.line[range.clone()], self.suspicion, &mut found);
-        let is_of_number = || names::is_of_number(name_of(&self.line[name_at..range.start]));
-        if let Some(first) = found.into_iter().next().filter(|_| !is_of_number()) {
+
+        if let Some(first) = found.into_iter().next()
+            && !names::is_of_number(name_of(&self.line[name_at..range.start]))
+        {
             self.edits.push(Edit {
                 found_at: range.start,
                 start: range.start,
@@ -436,8 +451,8 @@ impl Walk<'_> {
         });
     }
 
-    /// Replaces the values in a match that goes beyond one string. What lies between them must stay, or the
-    /// line would be no JSON.
+    /// Replaces the values in a match that spans more than one string. The syntax between them must stay, or
+    /// the line would not be valid JSON.
     fn replace_across(&mut self, rule: usize, name: &str, found: Range<usize>) {
         let is_found =
             |value: &&Value| value.range.start < found.end && found.start < value.range.end;
@@ -452,6 +467,7 @@ impl Walk<'_> {
         if values.iter().any(|value| is_within(value)) || self.edits.iter().any(was_replaced) {
             return;
         }
+
         let has_value = values.iter().any(|value| value.kind != Kind::Name);
         let name = String::from_utf8(escaped(name.as_bytes())).unwrap_or_default();
         let edits = values
@@ -472,12 +488,12 @@ impl Walk<'_> {
     }
 }
 
-/// What stands in a string, with its quotes.
+/// Returns the content between the quotes, if `value` is a string.
 fn text_of(value: &[u8]) -> Option<&[u8]> {
     value.strip_prefix(b"\"")?.strip_suffix(b"\"")
 }
 
-/// The name in `"name": `, which may have other texts behind it.
+/// Returns the name from text that begins with `"name": `.
 fn name_of(member: &[u8]) -> &[u8] {
     let Some(name) = member.strip_prefix(b"\"") else {
         return b"";

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use regex::bytes::Regex;
 
-/// What the name of a field says about its value.
+/// The conclusion that the name of a field allows about its value.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Meaning {
-    /// The value is no secret.
+    /// The value is not a secret.
     Harmless,
     /// The value is a secret if it looks random, as in `session=9f86d081884c7d65`.
     SecretIfRandom,
@@ -55,7 +55,7 @@ const SECRET_PARTS: &[&str] = &[
     "mnemonic",
 ];
 
-/// Words before `key` that make it a secret. A `public_key` or a `cache_key` is none.
+/// Words that make a following `key` a secret. A `public_key` or a `cache_key` is not a secret.
 const SECRET_KEYS: &[&str] = &[
     "access",
     "account",
@@ -103,13 +103,13 @@ const SECRET_KEYS: &[&str] = &[
     "write",
 ];
 
-/// Names that are secrets as a whole word only: `pin` is one, `shipping` is none.
+/// Names that mean a secret only as a whole word: `pin` does, `shipping` does not.
 const SECRET_WORDS: &[&str] = &[
     "pass", "pw", "pwd", "psk", "otp", "totp", "jwt", "pin", "pincode", "cvv", "cvv2", "cvc",
     "cvc2", "ssn", "cookie", "cookies", "passkey",
 ];
 
-/// Endings of words such as `PGPASS`, `dbpass` and `mysqlpwd`.
+/// Prefixes that make `pass` or `pwd` a secret, as in `PGPASS`, `dbpass` and `mysqlpwd`.
 const PASS_OF: &[&str] = &[
     "admin", "bind", "db", "ftp", "http", "imap", "ldap", "mail", "my", "mysql", "old", "new",
     "pg", "postgres", "proxy", "redis", "root", "smtp", "ssh", "store", "sudo", "user", "wifi",
@@ -127,7 +127,7 @@ const WORDS_OF_RANDOM_SECRETS: &[&str] = &[
     "nonce",
 ];
 
-/// Last words of names that say something about a secret, but are none: `token_type`, `password_changed`.
+/// Last words of names that describe a secret without holding it: `token_type`, `password_changed`.
 const HARMLESS_ENDS: &[&str] = &[
     "age",
     "alg",
@@ -311,7 +311,7 @@ const SOURCE_ENDS: &[&str] = &[
 /// Words that only look like names of secrets.
 const HARMLESS_PARTS: &[&str] = &["secretar", "tokeni", "passwordless", "csrfexempt"];
 
-/// Most names have none of these in them, and need no closer look.
+/// Substrings that every secret name contains. Most names have none of them and need no further check.
 static STEMS: LazyLock<Regex> = LazyLock::new(|| {
     let stems = "pass|pwd|pw|psk|secret|token|credential|bearer|auth|csrf|xsrf|cookie|sess|sid|jwt|otp|pin|cv[vc]|ssn\
                  |sig|salt|nonce|key|kennwort|motdepasse|contrase|community|samlresp|assertion|verif|recovery|backup\
@@ -319,58 +319,65 @@ static STEMS: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!("(?i-u){stems}")).expect("a constant pattern, which the tests use")
 });
 
-/// Tells what the value of a field is that has this name.
+/// Decides from the name of a field whether its value is a secret.
 pub(super) fn meaning(name: &[u8]) -> Meaning {
     if !STEMS.is_match(name) {
         return Meaning::Harmless;
     }
     let name = &name[name.len().saturating_sub(NAME_BYTES_MAX)..];
     let words = words(name);
-    let Some(last) = words.last() else {
+    let Some(last_word) = words.last() else {
         return Meaning::Harmless;
     };
-    let whole = words.concat();
+    let joined_words = words.concat();
 
-    // These end with `id`, and yet their value is what matters.
+    // These names end with `id`, but their values are secrets.
     let is_secret_id = ["sessionid", "secretid", "connectsid", "sessid"]
         .iter()
-        .any(|end| whole.ends_with(end));
+        .any(|end| joined_words.ends_with(end));
     if is_secret_id {
         return Meaning::Secret;
     }
+
     let ends_harmless =
-        HARMLESS_ENDS.contains(&last.as_str()) || SOURCE_ENDS.contains(&last.as_str());
+        HARMLESS_ENDS.contains(&last_word.as_str()) || SOURCE_ENDS.contains(&last_word.as_str());
     let is_about_secret = words.len() > 1 && ends_harmless;
-    if is_about_secret || HARMLESS_PARTS.iter().any(|part| whole.contains(part)) {
+    if is_about_secret
+        || HARMLESS_PARTS
+            .iter()
+            .any(|part| joined_words.contains(part))
+    {
         return Meaning::Harmless;
     }
 
     let is_word = words
         .iter()
         .any(|word| SECRET_WORDS.contains(&word.trim_end_matches(is_digit)));
-    if SECRET_PARTS.iter().any(|part| whole.contains(part))
+    if SECRET_PARTS.iter().any(|part| joined_words.contains(part))
         || is_word
-        || has_key(&whole)
-        || has_pass(last)
+        || has_key(&joined_words)
+        || has_pass(last_word)
     {
         return Meaning::Secret;
     }
+
     // `total_tokens` and the like are counts.
-    if whole.ends_with("tokens") || WORDS_OF_RANDOM_SECRETS.contains(&last.as_str()) {
+    if joined_words.ends_with("tokens") || WORDS_OF_RANDOM_SECRETS.contains(&last_word.as_str()) {
         return Meaning::SecretIfRandom;
     }
     // `prompt_tokens_details` is about counts, too.
     if words.iter().any(|word| word == "tokens") {
         return Meaning::SecretIfRandom;
     }
-    match whole.contains("token") {
-        true => Meaning::Secret,
-        false => Meaning::Harmless,
+    if joined_words.contains("token") {
+        Meaning::Secret
+    } else {
+        Meaning::Harmless
     }
 }
 
-/// Whether the name ends like one of a counter or a number, such as `trace_id` or `ts`. A long number
-/// there is no card number.
+/// Whether the name is that of a counter or an identifier, such as `trace_id` or `ts`. A long number in such a
+/// field is not a card number.
 pub(super) fn is_of_number(name: &[u8]) -> bool {
     let name = &name[name.len().saturating_sub(NAME_BYTES_MAX)..];
     let words = words(name);
@@ -458,10 +465,10 @@ fn has_key(whole: &str) -> bool {
 /// Whether a word is one such as `dbpass` or `mysqlpwd`.
 fn has_pass(word: &str) -> bool {
     let word = word.trim_end_matches(is_digit);
-    let before = word
+    let prefix = word
         .strip_suffix("pass")
         .or_else(|| word.strip_suffix("pwd"));
-    before.is_some_and(|before| PASS_OF.contains(&before))
+    prefix.is_some_and(|prefix| PASS_OF.contains(&prefix))
 }
 
 fn is_digit(character: char) -> bool {

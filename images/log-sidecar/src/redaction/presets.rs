@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::names;
 
-/// Adds the parts of a match that are what the rule is about. Gets the line and the place of the match.
+/// A filter that receives a line and the range of a match, and adds the ranges that must be replaced.
 pub(super) type Parts = fn(&[u8], Range<usize>, &mut Vec<Range<usize>>);
 
 /// The rule that also replaces the values of fields by their names.
@@ -20,11 +20,11 @@ macro_rules! letter {
     };
 }
 
-/// The rule for addresses of machines.
+/// The rule for IP addresses.
 pub(super) const ADDRESS: &str = "address";
 /// The rule for numbers of payment cards.
 pub(super) const CARD: &str = "card";
-/// No card has fewer digits.
+/// Number of digits in the shortest card numbers.
 pub(super) const CARD_DIGITS_MIN: usize = 13;
 
 /// An address such as 10.0.0.1.
@@ -34,7 +34,8 @@ macro_rules! ipv4 {
     };
 }
 
-/// Finds most addresses. Those with colons are searched in another way, which is faster.
+/// Pattern of IPv4 addresses for the quick scan. The scan finds IPv6 addresses by counting colons, which is
+/// faster.
 pub(super) const IPV4: &str = ipv4!();
 
 /// Name, pattern and parts of each rule.
@@ -68,8 +69,8 @@ pub(super) const PRESETS: [(&str, &str, Parts); 4] = [
     (CARD, r"(?-u)\b\d(?:[ -]?\d){12,}\b", cards),
 ];
 
-/// Secrets that are known by how they look, whatever stands before them. Most services begin theirs with
-/// letters that occur nowhere else.
+/// Pattern of secrets that are recognised by their format alone. Most services begin their tokens with a unique
+/// prefix.
 const SECRETS: &str = concat!(
     r"(?-u)\b(?:",
     r"(?i:bearer|basic|apikey)[ \t]+[A-Za-z0-9._~+/=-]{8,}",
@@ -95,7 +96,7 @@ const SECRETS: &str = concat!(
     r")",
 );
 
-/// Words before numbers in sentences that are no card numbers.
+/// Words that mark the following number as a counter or an identifier rather than a card number.
 const COUNTED_WORDS: [&str; 9] = [
     "id",
     "offset",
@@ -108,25 +109,26 @@ const COUNTED_WORDS: [&str; 9] = [
     "ts",
 ];
 
-/// Adds the whole match: all that matches a pattern of a user is replaced.
+/// Adds the whole match. Custom patterns use this filter.
 pub(super) fn whole(_line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     parts.push(found);
 }
 
-/// Leaves out `Basic authentication` and `sk-fading-circle`, which are words.
+/// Adds a token, unless the match is ordinary words such as `Basic authentication` or `sk-fading-circle`.
 fn secrets(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     let text = &line[found.clone()];
-    let random = match text.iter().position(u8::is_ascii_whitespace) {
+    let credential = match text.iter().position(u8::is_ascii_whitespace) {
         Some(scheme_end) => text[scheme_end..].trim_ascii_start(),
         None => text,
     };
-    let may_be_words = random.len() < text.len() || text.starts_with(b"sk-");
-    if !may_be_words || looks_random(random) {
+    let may_be_words = credential.len() < text.len() || text.starts_with(b"sk-");
+    if !may_be_words || looks_random(credential) {
         parts.push(found);
     }
 }
 
-/// Whether a text cannot be words of a language: it has digits, or capital letters behind small ones.
+/// Whether a text looks like a random token rather than words: it has at least 8 bytes and no space, and it
+/// mixes letters with digits, has an upper-case letter after a lower-case one, or ends with `=`.
 pub(super) fn looks_random(text: &[u8]) -> bool {
     let has_letter = text.iter().any(u8::is_ascii_alphabetic);
     let has_digit = text.iter().any(u8::is_ascii_digit);
@@ -138,8 +140,8 @@ pub(super) fn looks_random(text: &[u8]) -> bool {
         && (has_letter && has_digit || has_inner_capital || text.ends_with(b"="))
 }
 
-/// Leaves out `git@github.com:owner/name`, which is the address of a repository, and the users of URLs, as in
-/// `https://eve:secret@example.com`.
+/// Adds a mail address, unless the match is a repository such as `git@github.com:owner/name` or the user of a
+/// URL, as in `https://eve:secret@example.com`.
 fn emails(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     let is_repository =
         line[found.clone()].starts_with(b"git@") && line.get(found.end) == Some(&b':');
@@ -154,8 +156,8 @@ fn emails(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Leaves out versions of browsers such as `Chrome/120.0.0.0`, numbers with more than four parts, and what only
-/// looks like IPv6, such as `std::fs`.
+/// Adds an IP address, unless the match is a browser version such as `Chrome/120.0.0.0`, a number with more
+/// than four parts, or text that only looks like IPv6, such as `std::fs`.
 fn addresses(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     let text = &line[found.clone()];
     let before = &line[..found.start];
@@ -178,8 +180,8 @@ fn addresses(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Adds the card numbers among digits. Their first digits belong to an issuer, their length is one of that
-/// issuer, and the check digit is right. Times in milliseconds begin with 1, as no card does.
+/// Adds the card numbers in a run of digits. A card number has the prefix of an issuer, a length that this
+/// issuer uses, and a correct check digit. Timestamps in milliseconds begin with 1, which no card number does.
 fn cards(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     let mut groups = Vec::new();
     let mut group_start = found.start;
@@ -194,10 +196,8 @@ fn cards(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
     // Another number may stand before the card, and its security code behind it.
     let mut first = 0;
     while first < groups.len() {
-        let lasts = (first..groups.len()).take(5).rev();
-        let last = lasts
-            .into_iter()
-            .find(|last| is_card(line, &groups[first..=*last]));
+        let mut candidates = (first..groups.len()).take(5).rev();
+        let last = candidates.find(|last| is_card(line, &groups[first..=*last]));
         if let Some(last) = last {
             parts.push(groups[first].start..groups[last].end);
         }
@@ -215,6 +215,7 @@ fn is_card(line: &[u8], groups: &[Range<usize>]) -> bool {
     if !is_grouped_like_card {
         return false;
     }
+
     let digits: Vec<u8> = groups
         .iter()
         .flat_map(|group| &line[group.clone()])
@@ -227,8 +228,8 @@ fn is_card(line: &[u8], groups: &[Range<usize>]) -> bool {
         && !is_counted(line, &whole)
 }
 
-/// Whether digits are the part of a longer number, such as 0.4111111111111111, which goes on behind one of
-/// these signs.
+/// Whether the digits are part of a longer number, such as 0.4111111111111111. `signs` are the separators that
+/// can join the parts of a number.
 fn is_in_number(line: &[u8], digits: &Range<usize>, signs: &[u8]) -> bool {
     let before = &line[..digits.start];
     let after = line.get(digits.end..).unwrap_or_default();
@@ -239,20 +240,20 @@ fn is_in_number(line: &[u8], digits: &Range<usize>, signs: &[u8]) -> bool {
     goes_on_before || goes_on_after
 }
 
-/// Whether the text around says that digits are a number of something, as in `"trace_id": 4…`, `offset 4…` and
-/// `4… ns`.
+/// Whether the surrounding text marks the digits as an identifier, a counter or a measurement, as in
+/// `"trace_id": 4…`, `offset 4…` and `4… ns`.
 fn is_counted(line: &[u8], digits: &Range<usize>) -> bool {
-    let is_between = |byte: &u8| b" \t\"'\\".contains(byte);
+    let is_padding = |byte: &u8| b" \t\"'\\".contains(byte);
     let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
     let end = |text: &[u8]| {
-        let last = text.iter().rposition(|byte| !is_between(byte));
+        let last = text.iter().rposition(|byte| !is_padding(byte));
         last.map_or(0, |last| last + 1)
     };
     let before = &line[..end(&line[..digits.start])];
-    let separated = before
+    let before_separator = before
         .strip_suffix(b":")
         .or_else(|| before.strip_suffix(b"="));
-    let name = separated.unwrap_or(before);
+    let name = before_separator.unwrap_or(before);
     let name = &name[..end(name)];
     let start = name
         .iter()
@@ -269,19 +270,18 @@ fn is_counted(line: &[u8], digits: &Range<usize>) -> bool {
     let is_word_before = COUNTED_WORDS
         .iter()
         .any(|word| name.eq_ignore_ascii_case(word.as_bytes()));
-    has_unit || is_word_before || separated.is_some() && names::is_of_number(name)
+    has_unit || is_word_before || before_separator.is_some() && names::is_of_number(name)
 }
 
 /// Whether the first digits belong to an issuer of cards, whose numbers have this length (ISO/IEC 7812).
 fn is_of_issuer(digits: &[u8]) -> bool {
-    let first = |count: usize| {
-        digits
-            .iter()
-            .take(count)
-            .fold(0_u32, |sum, digit| sum * 10 + u32::from(*digit))
-    };
+    let prefix = digits
+        .iter()
+        .take(6)
+        .fold(0_u32, |sum, digit| sum * 10 + u32::from(*digit));
     let length = digits.len();
-    match first(6) {
+
+    match prefix {
         // Visa
         400_000..=499_999 => [13, 16, 19].contains(&length),
         // Mastercard
@@ -311,7 +311,7 @@ fn is_of_issuer(digits: &[u8]) -> bool {
     }
 }
 
-/// Whether digits end as those of a card number do (ISO/IEC 7812-1, annex B).
+/// Whether the last digit is a valid Luhn check digit (ISO/IEC 7812-1, annex B).
 fn has_check_digit(digits: &[u8]) -> bool {
     let weighted = digits.iter().rev().enumerate().map(|(place, digit)| {
         let digit = u32::from(*digit);

@@ -13,38 +13,38 @@ use memchr::{memchr, memmem};
 use super::encoding::{Decoded, Encoding};
 use super::{Edit, json, merged};
 
-/// So many lines may come between two parts of one. A part whose rest never came is then left as it is.
+/// Maximum number of other lines between two parts of a split line. After that, the line is treated as ended.
 const LINES_BETWEEN_MAX: usize = 100;
 
 /// The lines that applications wrote, found in some lines of a log file.
 pub(super) struct Lines {
-    /// In the order in which they ended.
+    /// The application's lines, in the order in which they ended.
     pub(super) all: Vec<Line>,
-    /// UTF-16, if the last line that the application wrote to the file itself has it.
+    /// The byte order if the last line that the application wrote directly to the file is in UTF-16.
     pub(super) encoding: Option<Encoding>,
-    /// End of the last line of the file after which no other part is missing.
+    /// The last line end in the text at which no split line is incomplete.
     pub(super) whole_end: Option<usize>,
 }
 
 /// One line of an application: where its parts are in the file.
 pub(super) struct Line {
-    /// Lines of the same source follow each other. Containers have two in one file: standard output and
-    /// standard error.
+    /// The stream that the line belongs to. A container has two in one file: standard output and standard
+    /// error. Only lines of the same source continue each other.
     pub(super) source: Source,
     parts: Vec<Part>,
 }
 
-/// What an application wrote in a line of the file.
+/// The part of an application's line that is in one line of the file.
 #[derive(Clone, Debug)]
 pub(super) struct Part {
-    /// The line of the file.
+    /// The byte range of the whole line of the file.
     pub(super) line: Range<usize>,
-    /// The text of the application in it.
+    /// The byte range of the application's text within that line.
     pub(super) text: Range<usize>,
     encoding: Option<Encoding>,
 }
 
-/// Who wrote a line.
+/// The stream through which a line reached the file.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(super) enum Source {
     /// The application itself wrote the file.
@@ -87,48 +87,53 @@ pub(super) fn text_start(line: &[u8]) -> Option<usize> {
 // === impl Lines ===
 
 impl Lines {
-    /// `encoding` is that of the lines before.
+    /// Finds the application's lines in `text`. `encoding` is the encoding of the preceding lines.
     pub(super) fn of(text: &[u8], encoding: Option<Encoding>) -> Self {
         let mut lines = Self {
             all: Vec::new(),
             encoding,
             whole_end: None,
         };
-        let mut open = Vec::<Open>::new();
+        let mut open_lines = Vec::<Open>::new();
         let mut start = 0;
         while start < text.len() {
             let line_end = memchr(b'\n', &text[start..]).map(|length| start + length);
             let end = line_end.unwrap_or(text.len());
-            lines.add(&text[start..end], start, text.get(end + 1), &mut open);
-            for given_up in open.extract_if(.., |it| it.lines_since > LINES_BETWEEN_MAX) {
-                lines.all.push(given_up.into());
+            lines.add(&text[start..end], start, text.get(end + 1), &mut open_lines);
+            for abandoned_line in
+                open_lines.extract_if(.., |open_line| open_line.lines_since > LINES_BETWEEN_MAX)
+            {
+                lines.all.push(abandoned_line.into());
             }
 
             start = end + 1;
-            // The second byte of a line end.
+            // Skip the second byte of a UTF-16 line end.
             if lines.encoding == Some(Encoding::Utf16Little) && text.get(start) == Some(&0) {
                 start += 1;
             }
-            if line_end.is_some() && open.is_empty() {
+            if line_end.is_some() && open_lines.is_empty() {
                 lines.whole_end = Some(start);
             }
         }
-        lines.all.extend(open.into_iter().map(Line::from));
+        lines.all.extend(open_lines.into_iter().map(Line::from));
         lines
     }
 
     /// Adds a line of the file. `next` is the byte behind its end.
-    fn add(&mut self, line: &[u8], start: usize, next: Option<&u8>, open: &mut Vec<Open>) {
+    fn add(&mut self, line: &[u8], start: usize, next: Option<&u8>, open_lines: &mut Vec<Open>) {
         let whole = start..start + line.len();
-        open.iter_mut().for_each(|it| it.lines_since += 1);
+        open_lines
+            .iter_mut()
+            .for_each(|open_line| open_line.lines_since += 1);
         let Some(entry) = Entry::of(line) else {
-            // Lines without a space or a digit are known by those before, and by the second byte of their ends.
+            // A UTF-16 line without a space or a digit may have no zero byte. Such a line is recognised by the
+            // encoding of the previous line and by the second byte of its line end.
             let has_wide_end = match self.encoding {
                 Some(Encoding::Utf16Little) => next.is_none_or(|next| *next == 0),
                 _ => line.ends_with(&[0]),
             };
-            let like_before = self.encoding.filter(|_| has_wide_end);
-            let encoding = Encoding::of_line(line).or(like_before);
+            let previous_encoding = self.encoding.filter(|_| has_wide_end);
+            let encoding = Encoding::of_line(line).or(previous_encoding);
             self.encoding = encoding;
             self.all.push(Line {
                 source: Source::File,
@@ -146,17 +151,19 @@ impl Lines {
             text: start + entry.text.start..start + entry.text.end,
             encoding: (entry.format == Format::JsonFile).then_some(Encoding::JsonString),
         };
-        let is_same = |it: &Open| (it.format, it.is_stderr) == (entry.format, entry.is_stderr);
-        let before = open.iter().position(is_same);
-        match (before, entry.is_last) {
+        let is_same = |open_line: &Open| {
+            (open_line.format, open_line.is_stderr) == (entry.format, entry.is_stderr)
+        };
+        let open_index = open_lines.iter().position(is_same);
+        match (open_index, entry.is_last) {
             (Some(at), true) => {
-                let mut line = open.remove(at);
+                let mut line = open_lines.remove(at);
                 line.parts.push(part);
                 self.all.push(line.into());
             }
             (Some(at), false) => {
-                open[at].parts.push(part);
-                open[at].lines_since = 0;
+                open_lines[at].parts.push(part);
+                open_lines[at].lines_since = 0;
             }
             (None, is_last) => {
                 let line = Open {
@@ -165,9 +172,10 @@ impl Lines {
                     parts: vec![part],
                     lines_since: 0,
                 };
-                match is_last {
-                    true => self.all.push(line.into()),
-                    false => open.push(line),
+                if is_last {
+                    self.all.push(line.into());
+                } else {
+                    open_lines.push(line);
                 }
             }
         }
@@ -177,9 +185,10 @@ impl Lines {
 impl From<Open> for Line {
     fn from(open: Open) -> Self {
         Self {
-            source: match open.is_stderr {
-                true => Source::Stderr,
-                false => Source::Stdout,
+            source: if open.is_stderr {
+                Source::Stderr
+            } else {
+                Source::Stdout
             },
             parts: open.parts,
         }
@@ -189,7 +198,8 @@ impl From<Open> for Line {
 // === impl Line ===
 
 impl Line {
-    /// The line of the file, if words of the application can be found there without decoding or joining it.
+    /// Returns the byte range of the line in the file, if the quick scan can search it without decoding or
+    /// joining parts.
     pub(super) fn searchable(&self) -> Option<Range<usize>> {
         match &self.parts[..] {
             [part] if matches!(part.encoding, None | Some(Encoding::JsonString)) => {
@@ -199,12 +209,13 @@ impl Line {
         }
     }
 
-    /// Lines of the file that have something beside what the application wrote.
+    /// The parts that a container runtime has wrapped in text of its own, such as a timestamp.
     pub(super) fn wrapped(&self) -> impl Iterator<Item = &Part> {
         self.parts.iter().filter(|part| part.line != part.text)
     }
 
-    /// Translates the replacements that `find` adds for what the application wrote into places of the file.
+    /// Calls `find` with the application's joined and decoded text, and translates the replacements to offsets
+    /// in the file.
     pub(super) fn edits(&self, file: &[u8], find: impl FnOnce(&[u8], &mut Vec<Edit>)) -> Vec<Edit> {
         let mut found = Vec::new();
         if let [
@@ -239,12 +250,13 @@ impl Line {
         let mut edits = Vec::new();
         for edit in merged(found) {
             // The part in which a secret is named may be an earlier one.
-            let named = parts
+            let part_with_name = parts
                 .iter()
                 .find(|(_, range, _)| range.contains(&edit.found_at));
-            let found_at = named.map_or(self.parts[0].line.start, |(part, range, decoded)| {
-                place(part, range, decoded.as_ref(), edit.found_at)
-            });
+            let found_at = part_with_name
+                .map_or(self.parts[0].line.start, |(part, range, decoded)| {
+                    place(part, range, decoded.as_ref(), edit.found_at)
+                });
             for (part, range, decoded) in &parts {
                 edits.extend(edit_of_part(&edit, found_at, part, range, decoded.as_ref()));
             }
@@ -253,14 +265,15 @@ impl Line {
     }
 }
 
-/// Where a byte of the joined line stands in the file, if it is in this part, or else the end of the part that
-/// is next to it.
+/// Translates an offset in the joined line to an offset in the file. An offset outside this part is clamped to
+/// the nearer end of the part.
 fn place(part: &Part, range: &Range<usize>, decoded: Option<&Decoded>, at: usize) -> usize {
     let at = at.clamp(range.start, range.end) - range.start;
     part.text.start + decoded.map_or(at, |decoded| decoded.place(at))
 }
 
-/// What a replacement in the joined line changes in one of its parts, which has this range of the line.
+/// Translates a replacement in the joined line to a replacement in one part. `range` is the position of that
+/// part in the joined line.
 fn edit_of_part(
     edit: &Edit,
     found_at: usize,
@@ -268,11 +281,12 @@ fn edit_of_part(
     range: &Range<usize>,
     decoded: Option<&Decoded>,
 ) -> Option<Edit> {
-    // The part in which a secret begins says what was there; nothing of it is in the others.
+    // The part in which a secret begins gets the replacement text. In later parts, the secret is only removed.
     let begins_here = range.contains(&edit.start);
     if !begins_here && (edit.end <= range.start || edit.start >= range.end) {
         return None;
     }
+
     let text = match part.encoding {
         _ if !begins_here => Vec::new(),
         Some(encoding) => encoding.encode(&edit.text),
@@ -306,7 +320,9 @@ impl Entry {
     /// `2026-01-31T12:00:00.123456789Z stdout F text`
     fn of_cri(line: &[u8]) -> Option<Self> {
         let mut words = line.splitn(4, |byte| *byte == b' ');
-        let (time, stream, tags) = (words.next()?, words.next()?, words.next()?);
+        let time = words.next()?;
+        let stream = words.next()?;
+        let tags = words.next()?;
         let text = words.next().unwrap_or_default();
         let is_time = time.len() >= 20 && time[0].is_ascii_digit() && time[10] == b'T';
         let is_stderr = match stream {
@@ -336,7 +352,8 @@ impl Entry {
         if !is_stderr && memmem::find(rest, br#""stream":"stdout""#).is_none() {
             return None;
         }
-        // `\n`, but not the end of `\\n`.
+
+        // The last part ends with the escape `\n`, which must not be confused with the end of `\\n`.
         let is_last = text.strip_suffix(b"n").is_some_and(|text| {
             let backslashes = text.iter().rev().take_while(|byte| **byte == b'\\');
             backslashes.count() % 2 == 1

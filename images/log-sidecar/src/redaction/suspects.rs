@@ -11,7 +11,7 @@ use regex::bytes::Regex;
 
 use super::presets::{CARD_DIGITS_MIN, IPV4};
 
-/// What a line may have.
+/// The kinds of secrets that a line may contain, according to the quick scan.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Suspicion {
     pub(super) token: bool,
@@ -20,7 +20,7 @@ pub(super) struct Suspicion {
     pub(super) card: bool,
 }
 
-/// Places in some lines, at most one for each line and rule.
+/// For each preset, the sorted offsets at which the quick scan found a possible match.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     tokens: Vec<usize>,
@@ -29,8 +29,7 @@ pub(super) struct Suspects {
     cards: Vec<usize>,
 }
 
-/// Parts of the names of secrets. They are searched as they stand here, in capital letters, and with a capital
-/// letter at the beginning.
+/// Substrings of the names of secrets. Each is searched in lower case, in upper case and capitalised.
 const OF_NAMES: [&[&str]; 2] = [
     &[
         "pass", "pwd", "secret", "token", "cred", "bearer", "auth", "cookie", "srf", "sess", "jwt",
@@ -58,8 +57,8 @@ const OF_NAMES: [&[&str]; 2] = [
     ],
 ];
 
-/// How secrets begin that are known by how they look, unless they have one of the names above in them. Last come
-/// the programs that take a secret without naming it.
+/// Prefixes of the secrets that are recognised by their format, except those that [`OF_NAMES`] covers. The last
+/// entries are programs that take a secret as an unnamed argument.
 const OF_SECRETS: &[&str] = &[
     "eyJ",
     "AKIA",
@@ -149,7 +148,7 @@ static WORDS: LazyLock<[Regex; 4]> = LazyLock::new(|| {
 // === impl Suspicion ===
 
 impl Suspicion {
-    /// For text that cannot be searched before it is decoded.
+    /// Suspects every kind of secret. Used for text that cannot be scanned before it is decoded.
     pub(super) const ALL: Self = Self {
         token: true,
         email: true,
@@ -157,11 +156,12 @@ impl Suspicion {
         card: true,
     };
 
-    /// What a part of the line may have, such as one of its strings.
+    /// Narrows the suspicion of a line to one part of it, such as a JSON string.
     pub(super) fn of_part(self, text: &[u8]) -> Self {
         let has = |sign: u8| memchr(sign, text).is_some();
         let is_encoded = memchr3(b'%', b'&', b'\\', text).is_some();
-        // Secrets without a name have at least this length.
+        // A secret needs either a separator after its name, or at least 12 bytes to be recognised by its
+        // format.
         let may_have_name = memchr3(b'=', b':', b' ', text).is_some();
         let is_long = text.len() >= 12;
         Self {
@@ -180,7 +180,7 @@ impl Suspicion {
 // === impl Suspects ===
 
 impl Suspects {
-    /// Looks for what has to do with tokens, that is with any secrets that have names or look like secrets.
+    /// Scans for the preset `token`: names of secrets and prefixes of known token formats.
     pub(super) fn add_tokens(&mut self, text: &[u8]) {
         let [names, more_names, secrets, encoded_at] = &*WORDS;
         for words in [names, more_names, secrets, encoded_at] {
@@ -211,40 +211,41 @@ impl Suspects {
             Some(IPV4_PATTERN.find_at(text, from)?.start())
         });
         // IPv6 has two colons beside each other, or seven with at most four digits between them.
-        let mut near = 0;
-        let mut last = None;
+        let mut close_colons = 0;
+        let mut previous_colon = None;
         for colon in memchr_iter(b':', text) {
-            let distance = last.map_or(usize::MAX, |last| colon - last);
-            near = if distance <= 5 { near + 1 } else { 0 };
-            if distance == 1 || near == 6 {
+            let distance =
+                previous_colon.map_or(usize::MAX, |previous_colon| colon - previous_colon);
+            close_colons = if distance <= 5 { close_colons + 1 } else { 0 };
+            if distance == 1 || close_colons == 6 {
                 self.addresses.push(colon);
             }
-            last = Some(colon);
+            previous_colon = Some(colon);
         }
         self.addresses.sort_unstable();
     }
 
     /// Looks for as many digits as a card has, alone or in groups.
     pub(super) fn add_cards(&mut self, text: &[u8]) {
-        let mut digits = 0;
+        let mut digit_count = 0;
         let mut after_digit = false;
         for (at, byte) in text.iter().enumerate() {
             if byte.is_ascii_digit() {
-                digits += 1;
+                digit_count += 1;
                 after_digit = true;
-                if digits == CARD_DIGITS_MIN {
+                if digit_count == CARD_DIGITS_MIN {
                     self.cards.push(at);
                 }
             } else {
                 // A space in a URL is `+` or `%20`.
-                let is_between = after_digit && b" -+%".contains(byte);
-                digits = if is_between { digits } else { 0 };
+                let is_separator = after_digit && b" -+%".contains(byte);
+                digit_count = if is_separator { digit_count } else { 0 };
                 after_digit = false;
             }
         }
     }
 
-    /// What a line may have that stands here.
+    /// Returns the kinds of secrets that the line in this byte range may contain.
     pub(super) fn of(&self, line: &Range<usize>) -> Suspicion {
         let has = |places: &Vec<usize>| {
             let next = places.partition_point(|place| *place < line.start);
@@ -259,7 +260,7 @@ impl Suspects {
     }
 }
 
-/// Adds the first place in each line that `find` gives, from a place on.
+/// Adds the offset of the first match in each line. `find` returns the next match at or after an offset.
 fn first_of_lines(text: &[u8], places: &mut Vec<usize>, find: impl Fn(usize) -> Option<usize>) {
     let mut from = 0;
     while let Some(place) = find(from) {

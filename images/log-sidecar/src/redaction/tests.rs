@@ -10,7 +10,7 @@ fn redaction(names: &[&str]) -> Redaction {
     redaction
 }
 
-/// What leaves of a text that begins a file.
+/// Returns the redacted form of a text that begins a file.
 fn apply<'t>(redaction: &Redaction, text: &'t [u8]) -> Cow<'t, [u8]> {
     redaction.apply(text, &mut Context::default())
 }
@@ -57,7 +57,7 @@ fn presets_find_what_people_mean() {
     assert_eq!(counted, 13);
 }
 
-/// What each secret has in it, and nothing else.
+/// A marker that is in every test secret and in no other text.
 const SECRET: &str = "hunter";
 
 /// Lines with secrets, as applications write them.
@@ -72,7 +72,7 @@ fn texts(lines: &'static str, over_lines: &'static str) -> impl Iterator<Item = 
     lines.lines().chain(over_lines.trim_end().split("\n---\n"))
 }
 
-/// As Docker's json-file has a line.
+/// Wraps a line in the format of Docker's json-file.
 fn json_file(line: &str, end: &str) -> String {
     let text = serde_json::to_string(&format!("{line}{end}")).unwrap();
     format!(r#"{{"log":{text},"stream":"stdout","time":"2026-12-22T07:00:00.1Z"}}"#)
@@ -127,7 +127,7 @@ fn no_secret_is_left_in_any_log_format() {
 #[test]
 fn keys_of_services_are_known_by_how_they_look() {
     let redaction = redaction(&["token"]);
-    // In two parts, so that scanners of repositories do not take them for real ones.
+    // The tokens are written in two parts, so that secret scanners do not take them for real ones.
     for (start, rest) in [
         ("AK", "IAIOSFODNN7EXAMPLE"),
         ("gh", "p_hunter2hunter2hunter2hunter2hunter2x"),
@@ -214,7 +214,7 @@ fn times_and_identifiers_are_no_card_numbers() {
     }
 }
 
-/// Lines are saved in parts. What those before say is read from the file again.
+/// Lines are saved in parts, and the context of earlier parts is read from the file again.
 #[test]
 fn a_secret_over_several_lines_goes_on_in_the_next_part() {
     let redaction = redaction(&["token"]);
@@ -330,7 +330,7 @@ fn a_split_line_is_taken_when_all_its_parts_are_there() {
     assert_eq!(whole(&split), Some(first.len()));
     let all = format!("{split}{}\n", cri("ter2", "F"));
     assert_eq!(whole(&all), Some(all.len()));
-    // One whose rest never comes does not keep the others waiting for ever.
+    // A split line whose rest never comes does not hold back other lines for ever.
     let other = "2026-12-22T07:00:00.2Z stderr F other\n".repeat(200);
     assert!(whole(&format!("{split}{other}")) > Some(split.len()));
 }
@@ -356,7 +356,7 @@ fn a_long_line_is_never_cut_within_a_match() {
             "{cut} is within {middle}"
         );
     }
-    // One that is all there is goes as a whole.
+    // A secret that fills the whole piece is not cut.
     assert_eq!(redaction.cut(card, &Context::default()), card.len());
 }
 

@@ -21,11 +21,11 @@ pub(super) enum JsonTime {
     Text(Stamp),
 }
 
-/// How likely a member has the time of its line, from its name.
+/// How likely a member holds the time of its line, judged by its name.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 enum Likelihood {
     None,
-    /// The time of something, perhaps of the line.
+    /// The name suggests a time, but perhaps that of another event.
     Possible,
     /// The name has a part that means time.
     Likely,
@@ -127,8 +127,10 @@ impl<'de> Deserialize<'de> for Members {
             fn visit_map<M: MapAccess<'de>>(self, mut members: M) -> Result<Members, M::Error> {
                 let mut best: Option<(Likelihood, JsonTime)> = None;
                 while let Some(likelihood) = members.next_key::<Likelihood>()? {
-                    let least = best.as_ref().map_or(Likelihood::None, |(it, _)| *it);
-                    if likelihood <= least {
+                    let likelihood_to_beat = best
+                        .as_ref()
+                        .map_or(Likelihood::None, |(best_likelihood, _)| *best_likelihood);
+                    if likelihood <= likelihood_to_beat {
                         members.next_value::<IgnoredAny>()?;
                         continue;
                     }

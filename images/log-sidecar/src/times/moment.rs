@@ -9,25 +9,25 @@ use super::stamp::{Context, Stamp, from_epoch, stamps};
 /// A time as the user typed it. The zone is known later, when all options have been read.
 #[derive(Clone, Debug)]
 pub(crate) enum Moment {
-    /// So long ago, or in the future if the span is negative.
+    /// A span before the present time, or after it if the span is negative.
     Ago(Span),
-    /// Midnight, so many days after today.
+    /// Midnight at the start of the day that is this many days after today.
     Day(i32),
     Date(Date),
     /// A time of today.
     Today(Time),
     Epoch(Timestamp),
-    /// In one of the formats that lines have, so that a timestamp can be copied from a log.
+    /// A timestamp in any format of log lines, so that a user can copy it from a log.
     Stamp(Stamp),
 }
 
 // === impl Moment ===
 
 impl Moment {
-    /// Reads what `docker logs`, `kubectl logs` and `journalctl` accept.
+    /// Parses the time formats that `docker logs`, `kubectl logs` and `journalctl` accept.
     ///
     /// # Errors
-    /// What was expected.
+    /// The text has none of these formats. The error gives examples.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         read(text).ok_or_else(|| {
@@ -37,7 +37,7 @@ impl Moment {
         })
     }
 
-    /// Whether it is the same time in all time zones.
+    /// Whether this moment is the same instant in all time zones.
     pub(crate) fn has_zone(&self) -> bool {
         match self {
             Self::Ago(_) | Self::Epoch(_) => true,
@@ -46,7 +46,7 @@ impl Moment {
         }
     }
 
-    /// When that is.
+    /// Converts this moment to an instant, using the time and the zone of `now`.
     ///
     /// # Errors
     /// The time is too long ago, or too far away.
@@ -92,7 +92,8 @@ fn read(text: &str) -> Option<Moment> {
     if let Ok(seconds) = text.strip_prefix('@').unwrap_or(text).parse() {
         return from_epoch(seconds).map(Moment::Epoch);
     }
-    // These would also read the beginning of a longer text.
+
+    // The parsers of dates and times also accept longer texts, so the length decides which one is used.
     if text.len() == "2026-01-31".len() {
         return text.replace('/', "-").parse().ok().map(Moment::Date);
     }

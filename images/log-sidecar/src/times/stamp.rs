@@ -95,9 +95,9 @@ const LEAP_YEARS_APART: i16 = 8;
 /// A timestamp in a text.
 #[derive(Clone, Debug)]
 pub(crate) struct Stamp {
-    /// Place of its first byte in the text.
+    /// Offset of the timestamp's first byte in the text.
     pub(super) start: usize,
-    /// Place after its last byte.
+    /// Offset after the timestamp's last byte.
     pub(super) end: usize,
     pub(super) format: Format,
     time: Written,
@@ -113,7 +113,7 @@ pub(super) enum Format {
     Other,
 }
 
-/// What a timestamp says.
+/// The parsed fields of a timestamp, which may lack a year or a time zone.
 #[derive(Clone, Debug)]
 enum Written {
     Instant(Timestamp),
@@ -126,9 +126,9 @@ enum Written {
     },
 }
 
-/// What completes a timestamp that lacks its year or its time zone.
+/// The information that completes a timestamp without a year or a time zone.
 pub(super) struct Context<'c> {
-    /// Zone of timestamps that name none.
+    /// The time zone assumed for timestamps without one.
     pub(super) zone: &'c TimeZone,
     /// Last write to the file, or the present time. The timestamp is not later.
     pub(super) latest: Timestamp,
@@ -175,8 +175,8 @@ fn read(found: &Captures<'_>) -> Option<Stamp> {
 
 fn read_epoch(found: &Captures<'_>) -> Option<Timestamp> {
     let time = from_epoch(number(found, "epoch")?)?;
-    let fraction = found.name("epoch_fraction").is_some();
-    let nanoseconds = if fraction {
+    let has_fraction = found.name("epoch_fraction").is_some();
+    let nanoseconds = if has_fraction {
         nanoseconds(found, "epoch_fraction")
     } else {
         0
@@ -197,6 +197,7 @@ fn read_clock(found: &Captures<'_>) -> Option<(Format, Written)> {
         let is_afternoon = half.as_bytes().eq_ignore_ascii_case(b"pm");
         hour = hour % 12 + if is_afternoon { 12 } else { 0 };
     }
+
     // A leap second is counted as the second before it.
     let second = number::<i8>(found, "second").unwrap_or(0).min(59);
     let nanosecond = nanoseconds(found, "fraction");
@@ -214,13 +215,13 @@ fn read_clock(found: &Captures<'_>) -> Option<(Format, Written)> {
 
 fn read_date(found: &Captures<'_>) -> Option<(Format, Option<i16>, i8, i8)> {
     if let Some(year) = number(found, "iso_year") {
-        let dashes = number(found, "iso_month");
-        let format = if dashes.is_some() {
+        let dashed_month = number(found, "iso_month");
+        let format = if dashed_month.is_some() {
             Format::Rfc3339
         } else {
             Format::Other
         };
-        let month = dashes.or_else(|| number(found, "iso_month_2"))?;
+        let month = dashed_month.or_else(|| number(found, "iso_month_2"))?;
         return Some((format, Some(year), month, number(found, "iso_day")?));
     }
     if let Some(month) = month(found, "common_month") {
@@ -248,6 +249,7 @@ fn read_date(found: &Captures<'_>) -> Option<(Format, Option<i16>, i8, i8)> {
     if let Some(month) = number(found, "klog_month") {
         return Some((Format::Other, None, month, number(found, "klog_day")?));
     }
+
     let year = number(found, "short_year")?;
     let month = number(found, "short_month")?;
     Some((
@@ -265,9 +267,10 @@ fn read_zone(found: &Captures<'_>) -> Option<TimeZone> {
     if let Some(name) = found.name("zone") {
         let (_, hours) = ABBREVIATIONS
             .iter()
-            .find(|(it, _)| *it == name.as_bytes())?;
+            .find(|(abbreviation, _)| *abbreviation == name.as_bytes())?;
         return Some(TimeZone::fixed(Offset::constant(*hours)));
     }
+
     let text = found.name("offset")?.as_bytes().trim_ascii_start();
     let digits: Vec<i32> = text
         .iter()
@@ -297,7 +300,9 @@ fn month(found: &Captures<'_>, name: &str) -> Option<i8> {
 
 /// The digits after the point, as nanoseconds.
 fn nanoseconds(found: &Captures<'_>, name: &str) -> i32 {
-    let digits = found.name(name).map_or(&b""[..], |it| it.as_bytes());
+    let digits = found
+        .name(name)
+        .map_or(&b""[..], |capture| capture.as_bytes());
     (0..9).fold(0, |number, place| {
         let digit = digits.get(place).map_or(0, |digit| digit - b'0');
         number * 10 + i32::from(digit)
@@ -307,7 +312,7 @@ fn nanoseconds(found: &Captures<'_>, name: &str) -> i32 {
 // === impl Stamp ===
 
 impl Stamp {
-    /// Whether it names a time zone, or needs none.
+    /// Whether the timestamp names a time zone or needs none.
     pub(super) fn has_zone(&self) -> bool {
         match &self.time {
             Written::Instant(_) => true,
@@ -315,7 +320,7 @@ impl Stamp {
         }
     }
 
-    /// When that was.
+    /// Converts the timestamp to an instant, taking a missing year or time zone from `context`.
     pub(super) fn resolve(&self, context: &Context<'_>) -> Option<Timestamp> {
         let (year, month, day, time, zone) = match &self.time {
             Written::Instant(time) => return Some(*time),
@@ -344,8 +349,8 @@ impl Stamp {
     }
 }
 
-/// When a clock of this zone shows a time. In the night in which summer time ends, an hour comes twice: a
-/// log does not go back, so a time before that of the `previous` line is the second one.
+/// Converts a wall-clock time in `zone` to an instant. When summer time ends, one hour occurs twice. A log does
+/// not go back in time, so the second occurrence is used if the first is before the `previous` line.
 fn instant(clock: DateTime, zone: &TimeZone, previous: Option<Timestamp>) -> Option<Timestamp> {
     let times = zone.to_ambiguous_timestamp(clock);
     let is_repeated = matches!(times.offset(), jiff::tz::AmbiguousOffset::Fold { .. });
