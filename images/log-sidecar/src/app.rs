@@ -28,7 +28,7 @@ use crate::tail::Tail;
 use crate::{IMAGE, metrics, recovery, spare};
 pub(crate) use tailer::{Snapshot, Tailer};
 
-/// Exit code if lines are left that could not be saved.
+/// Exit code if the process ends with unsaved lines.
 const UNSAVED: u8 = 3;
 
 /// Runs the process and returns its exit code.
@@ -39,17 +39,17 @@ pub fn main() -> ExitCode {
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     let (name, matches) = match &loaded.subcommand {
         Subcommand::Other(name, matches) if name == "docs" => {
-            let table = |text: &str| {
-                let ours = metrics::declared();
+            let update_readme = |text: &str| {
+                let declared_metrics = metrics::declared();
                 docs::readme(
                     text,
                     &IMAGE,
                     &config::command(),
                     &[management::RELOAD],
-                    &ours,
+                    &declared_metrics,
                 )
             };
-            return docs::run(matches, table);
+            return docs::run(matches, update_readme);
         }
         Subcommand::Other(name, matches) => (name.as_str(), Some(matches)),
         Subcommand::Check(_) => ("check", None),
@@ -72,9 +72,10 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     shared.pre_drain.get_or_insert(Duration::ZERO);
     let mut builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
     if drain.is_some() {
-        // The ports may be those of the process that saves, whose end is waited for.
+        // The configured ports may belong to the running log-sidecar, whose exit this command waits for.
         builder = builder.any_port_if_taken();
     }
+
     let handle = builder.start()?;
     let runtime = handle.start_runtime("io", None)?;
     info!(
@@ -83,27 +84,30 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     );
     let opening = Arc::new(Opening::default());
     let logs = config.logs.clone();
-    // The store may take its time. A process that is asked to stop meanwhile saves its logs first.
-    let (opened, own) = (Arc::clone(&opening), handle.clone());
+    // Opening the store can be slow, so it has its own thread. A process that is asked to stop meanwhile still
+    // saves its logs first.
+    let thread_opening = Arc::clone(&opening);
+    let thread_handle = handle.clone();
     thread::Builder::new()
         .name("open".to_owned())
         .spawn(move || {
-            let started = open(config, runtime.clone()).and_then(|tailer| {
+            let result = open(config, runtime.clone()).and_then(|tailer| {
                 let tailer = Arc::new(tailer);
-                observe(&own, &tailer, &runtime);
-                tailer.start(&own)?;
-                opened.done(tailer);
+                observe(&thread_handle, &tailer, &runtime);
+                tailer.start(&thread_handle)?;
+                thread_opening.done(tailer);
                 Ok(())
             });
-            match started {
-                Ok(()) => own.set_ready(true),
-                Err(error) => own.fail(format!("{error:#}")),
+            match result {
+                Ok(()) => thread_handle.set_ready(true),
+                Err(error) => thread_handle.fail(format!("{error:#}")),
             }
         })?;
     if drain.is_some() {
         handle.set_drain(Arc::<Opening>::clone(&opening));
         handle.shutdown();
     }
+
     let reason = handle.run(Arc::<Opening>::clone(&opening));
     let unsaved_bytes = match &lock(&opening.0).tailer {
         Some(tailer) => tailer.unsaved(),
@@ -127,7 +131,7 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     Ok(code.into())
 }
 
-/// Opens the journal, and asks the store for what the journal does not know.
+/// Opens the journal and the store, and recovers from the store the logs that the journal does not know.
 fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<Tailer> {
     let store = Remote::new(&config.store, runtime)?;
     let (medium, mut memory): (Box<dyn Medium>, _) = match opened(&config) {
@@ -145,24 +149,26 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<Tailer> {
             "ignoring damaged lines of the journal; the store is asked for what they said"
         );
     }
+
     let disk = Local::new(config.logs.clone());
-    let asked = store.wait(recovery::recover(&store, &disk, &config, &memory));
-    let told = asked.is_ok();
-    let is_silent = matches!(asked, Err(Failure::Silent { .. }));
-    match asked {
-        Ok(found) => memory.take(found),
+    let recovery_result = store.wait(recovery::recover(&store, &disk, &config, &memory));
+    let is_recovered = recovery_result.is_ok();
+    let is_silent = matches!(recovery_result, Err(Failure::Silent { .. }));
+    match recovery_result {
+        Ok(recovered) => memory.take(recovered),
         Err(error) => {
             warn!(%error, "the store does not say what was saved before; nothing is uploaded until it does")
         }
     }
+
     let url = config.store.id();
     // Objects in this store do not continue generations that are in another one.
-    let moved = memory.is_of_another(&url);
-    memory.stores.retain(|it, _| *it == url);
+    let has_new_store = memory.is_of_another(&url);
+    memory.stores.retain(|known_url, _| *known_url == url);
     if let Some(fencing) = memory.stores.get(&url) {
         store.set_fencing(*fencing);
     } else if !is_silent {
-        // A silent store would keep the logs waiting for as long again.
+        // After a timeout the test is postponed, because a second timeout would delay the logs as long again.
         match store.wait(store.fencing()) {
             Ok(fencing) => drop(memory.stores.insert(url, fencing)),
             Err(error) => {
@@ -170,11 +176,12 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<Tailer> {
             }
         }
     }
+
     let journal = Arc::new(Journal::new(medium, memory.entries()));
     let policy = config.policy;
-    Tailer::new(config, store, journal, told, |journal, now| {
+    Tailer::new(config, store, journal, is_recovered, |journal, now| {
         let mut tail = Tail::new(disk, policy, journal, memory, now);
-        if moved {
+        if has_new_store {
             tail.begin_anew(now);
         }
         tail
@@ -182,21 +189,22 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<Tailer> {
     .context("starting")
 }
 
-/// Waits for the folder while another process has it, as when a sidecar is replaced.
+/// Opens the state folder. Waits while another process has locked it, as when a sidecar is replaced.
 fn opened(config: &Config) -> io::Result<(Folder, Memory)> {
-    let mut told = false;
+    let mut has_warned = false;
     loop {
         if let Some(opened) = Folder::open(&config.state)? {
             return Ok(opened);
         }
-        if !std::mem::replace(&mut told, true) {
+        if !has_warned {
+            has_warned = true;
             warn!(state = %config.state.display(), "another log-sidecar uses this state folder; waiting until it ends");
         }
         thread::park_timeout(Duration::from_millis(200));
     }
 }
 
-/// A process that can be asked to stop before it has started.
+/// Holds the [`Tailer`] once it exists, and remembers a stop request that arrives before then.
 #[derive(Default)]
 struct Opening(Mutex<Opened>);
 
@@ -219,14 +227,14 @@ impl Opening {
 impl Drain for Opening {
     fn load(&self) -> Load {
         let opened = lock(&self.0);
-        let opening = Load {
+        let load_before_start = Load {
             in_flight: opened.stopping.into(),
             taken: 0,
         };
         opened
             .tailer
             .as_ref()
-            .map_or(opening, |tailer| tailer.load())
+            .map_or(load_before_start, |tailer| tailer.load())
     }
 
     fn stop_accepting(&self) {
@@ -262,18 +270,18 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
         let file = loaded.shared.config.as_deref();
         std::future::ready(tailer_to_reload.reload(file))
     });
-    let measured = Arc::clone(tailer);
-    handle.set_metrics(move |all| {
-        let redaction = &measured.config.redaction;
-        let snapshot = lock(&measured.snapshot);
-        metrics::read(&measured.counters, &snapshot, redaction, all);
+    let metrics_tailer = Arc::clone(tailer);
+    handle.set_metrics(move |families| {
+        let redaction = &metrics_tailer.config.redaction;
+        let snapshot = lock(&metrics_tailer.snapshot);
+        metrics::read(&metrics_tailer.counters, &snapshot, redaction, families);
     });
     handle.set_network(tailer.store.counters());
 
     let second = Duration::from_secs(1);
-    let saving = Arc::clone(tailer);
+    let check_tailer = Arc::clone(tailer);
     handle.check("saving", Critical::Yes, second, second, move || {
-        std::future::ready(keeps_up(&lock(&saving.snapshot), &saving))
+        std::future::ready(keeps_up(&lock(&check_tailer.snapshot), &check_tailer))
     });
     let journal = Arc::clone(&tailer.journal);
     handle.check("journal", Critical::No, second, second, move || {
@@ -281,7 +289,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     });
 }
 
-/// Whether everything that can be read is saved.
+/// The health check `saving`: fails if a file cannot be read, or if uploads are overdue by more than `max_lag`.
 fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let more = snapshot.unread.len() - 1;
@@ -290,16 +298,17 @@ fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
             path.display()
         ));
     }
+
     let overdue = Duration::from_millis(snapshot.lag.overdue_ms);
     if overdue <= tailer.config.spare.max_lag {
         return Ok(());
     }
-    let away = snapshot
+    let cause = snapshot
         .store_error
         .as_deref()
         .unwrap_or("logs grow faster than they are uploaded");
     Err(format!(
-        "lines have waited {} s longer than `cut.age` allows: {away}",
+        "lines have waited {} s longer than `cut.age` allows: {cause}",
         overdue.as_secs()
     ))
 }

@@ -27,7 +27,7 @@ pub const WINDOW_BYTES: u64 = 1024;
     Clone, Copy, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize,
 )]
 pub struct Inode {
-    /// Number of the device. It may change when the file system is mounted again.
+    /// Number of the device, which may change when the file system is mounted again.
     pub device: u64,
     /// Inode number, which is unique among the existing files of the device.
     pub number: u64,
@@ -50,7 +50,7 @@ pub struct Stat {
     pub unclear: bool,
     /// Whether the file is compressed.
     pub is_packed: bool,
-    /// Whether the time of the last write was set by hand, as `touch` and programs that copy do.
+    /// Whether a program has set the modification time explicitly, as `touch` and copy tools do.
     pub is_touched: bool,
     /// Whether the file ends with zeros that the application will replace by lines.
     pub has_room: bool,
@@ -70,7 +70,7 @@ pub trait File: Send + Sync {
     /// The system call fails.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Syncs the file, so that a power failure cannot take what was written to it.
+    /// Syncs the file, so that its content survives a power failure.
     fn sync(&self);
 
     /// Reads the window before `end`. Returns `None` if the file is shorter.
@@ -108,7 +108,7 @@ pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginni
 /// The first bytes of a file.
 #[derive(Clone, Debug)]
 pub struct Beginning {
-    /// `None` if the file is shorter.
+    /// The fingerprint of the bytes; `None` if the file is shorter than requested.
     pub prefix: Option<Prefix>,
     /// Time of the last write to the file before it was read, nanoseconds since the epoch.
     pub modified_ns: u64,
@@ -159,13 +159,13 @@ pub trait Disk {
     /// reason.
     fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>);
 
-    /// Whether the configuration excludes a file, as far as was known when files were found last.
+    /// Whether the configuration excluded a file at the last call of [`Disk::find`].
     fn is_excluded(&self, _path: &Path) -> bool {
         false
     }
 
-    /// The files in the folder of this one, in folders below it, and where a link of this name leads to.
-    /// Rotation may have moved the file there.
+    /// Lists the files to which rotation may have moved `path`: those in and below its folder, and in and below
+    /// the folder of its target if it is a link.
     fn neighbours(&self, path: &Path) -> Vec<Neighbour>;
 
     /// Opens a file to read.
@@ -241,8 +241,8 @@ impl Window {
         let mut bytes = [0; WINDOW_BYTES as usize];
         let from = end.saturating_sub(WINDOW_BYTES);
         let bytes = &mut bytes[..usize::try_from(end - from).unwrap_or_default()];
-        let whole = file.read_at(bytes, from)? == bytes.len();
-        Ok(whole.then(|| Self::over(end, bytes)))
+        let is_complete = file.read_at(bytes, from)? == bytes.len();
+        Ok(is_complete.then(|| Self::over(end, bytes)))
     }
 
     /// Whether a file has the same bytes at this place.
@@ -313,7 +313,7 @@ impl<F: File> File for Source<F> {
 }
 
 impl<F: File> Source<F> {
-    /// Whether the source still has these bytes. What is in memory does not change.
+    /// Whether the source still has the bytes of this window. Bytes in memory never change.
     pub fn still_has(&self, window: &Window) -> bool {
         match self {
             Self::File(file) => window.is_in(file.as_ref()).unwrap_or(false),

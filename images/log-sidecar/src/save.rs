@@ -1,12 +1,13 @@
 //! Uploads a part of a log exactly once, whatever fails on the way.
 //!
-//! 1. Read, redact and compress the lines. Then look again whether the file is still the one that was read.
-//! 2. Sync the log file, so that a power failure cannot take lines from the disk that the store has: others
-//!    would be written in their place.
+//! 1. Read, redact and compress the lines. Then check that the file has not changed during the read.
+//! 2. Sync the log file. Otherwise a power failure could remove lines from the disk that the store has, and
+//!    other lines would be written at their offsets.
 //! 3. Write to the journal what the object will contain (its [`Intent`]), and sync that too.
-//! 4. Create the object, if none has its key, and repeat that until it works. The key is the place at which the
-//!    part begins, so a repeated upload never makes a second object.
-//! 5. If there is an object already, read its label: it is ours if it says the same of the same bytes.
+//! 4. Create the object unless its key exists, and retry until that succeeds. The key is the offset at which
+//!    the part begins, so a retry never makes a second object.
+//! 5. If the key exists, read the object's label. The object is ours if the label has the same range and
+//!    digest.
 
 use bytes::Bytes;
 
@@ -17,13 +18,14 @@ use crate::object::{Content, Label, Packer, Range, Seal};
 use crate::prefix::Prefix;
 use crate::store::{Failure, Store, Stored};
 
-/// Before each upload, what was saved earlier is compared with the file, up to this size. So a small file that
-/// was written anew is noticed at once, even if its new content is longer.
+/// If at most this many bytes are saved, they are compared with the file before each upload. So a small file
+/// that was rewritten is noticed at once, even if its new content is longer.
 const COMPARED_BYTES: u64 = 1024 * 1024;
 
 /// A part of a log that is to be uploaded.
 pub struct Part<F> {
-    /// The log. If its phase is `Ending`, it is sealed; if it is `Sealed`, the store is asked for the seal.
+    /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the store is
+    /// asked for the seal.
     pub generation: Generation,
     /// Where the lines are read.
     pub source: Source<F>,
@@ -34,10 +36,10 @@ pub struct Part<F> {
     /// Whether the last lines are uploaded as well if the container runtime has split one of them, and the rest
     /// of that line is missing.
     pub has_split: bool,
-    /// The end of the file at the last look. It must still be the same.
+    /// The window at the end of the file at the last check. The upload requires it to be unchanged.
     pub edge: Window,
-    /// The first bytes that are not saved, as far as they were kept at the last look. They must still be the
-    /// same too: a file that was written anew may have the same end.
+    /// The first unsaved bytes, as far as the last check kept them. The upload requires them to be unchanged
+    /// too, because a rewritten file may have the same end.
     pub recent: Vec<u8>,
     /// Time of the last write to the file, in nanoseconds since the epoch.
     pub modified_ns: u64,
@@ -46,20 +48,20 @@ pub struct Part<F> {
 /// Result of an upload.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The part is in the store. This is the new state of the log.
+    /// The part is in the store. The value is the new state of the log.
     Saved(Box<Generation>),
     /// There is no whole line yet.
     Nothing,
     /// The file has changed meanwhile, or cannot be read.
     Changed,
-    /// The file does not begin with what was saved of it: it was written anew.
+    /// The file was rewritten: it does not begin with the saved content.
     Rewritten,
     /// The store has an object with this key and other content.
     Conflict,
-    /// An upload that a crash interrupted never arrived, and its lines are not on the disk any more. Or the seal
-    /// of a log is missing.
+    /// Either an upload that a crash interrupted never arrived and its lines are gone from the disk, or the
+    /// seal of a log is missing in the store.
     Lost,
-    /// This process is to end.
+    /// The upload was abandoned because the process is shutting down.
     Stopped,
 }
 
@@ -73,12 +75,12 @@ pub struct Saver<'a, S> {
     pub compression: Compression,
     /// Reads, redacts and compresses lines.
     pub packer: Packer<'a>,
-    /// Called after each failure of the store, with the number of earlier ones. It waits, and returns whether to
-    /// try again.
+    /// Called after each failed request, with the number of earlier failures. The callback waits, and returns
+    /// whether to retry.
     pub wait: &'a dyn Fn(u32, &Failure) -> bool,
 }
 
-/// This process is to end.
+/// The error of a request that was abandoned because the process is shutting down.
 struct Stopped;
 
 /// Lines that were read for an upload.
@@ -90,7 +92,7 @@ struct Lines {
 
 /// An object that is ready to be uploaded.
 struct Upload {
-    /// The log as it is when the object has arrived.
+    /// The state that the log will have once the object has arrived.
     generation: Generation,
     label: Label,
     object: Bytes,
@@ -120,11 +122,11 @@ impl<S: Store> Saver<'_, S> {
             return Ok(Outcome::Conflict);
         }
         if !has_saved_content(part) {
-            // The file may have been emptied just now. The next look at it will tell.
-            return Ok(match part.source.still_has(&part.edge) {
-                true => Outcome::Rewritten,
-                false => Outcome::Changed,
-            });
+            // The file may have been emptied just now. The next check will show that.
+            if !part.source.still_has(&part.edge) {
+                return Ok(Outcome::Changed);
+            }
+            return Ok(Outcome::Rewritten);
         }
 
         let range = Range {
@@ -142,12 +144,12 @@ impl<S: Store> Saver<'_, S> {
         let upload = self.prepare(part, lines, self.compression, now_ms);
 
         part.source.sync();
-        let intended = Generation {
+        let generation_with_intent = Generation {
             intent: upload.generation.intent,
             ..generation.clone()
         };
         self.journal
-            .write_safely(&Entry::Generation(Box::new(intended)));
+            .write_safely(&Entry::Generation(Box::new(generation_with_intent)));
         self.upload(part, upload)
     }
 
@@ -169,9 +171,9 @@ impl<S: Store> Saver<'_, S> {
         if lines.content.end == part.generation.saved {
             return Ok(Outcome::Nothing);
         }
-        if let Some(sent) = part.generation.sent_content() {
+        if let Some(sent_content) = part.generation.sent_content() {
             let original = lines.content.original.as_ref();
-            let has_content = original.is_some_and(|original| original.is_same(&sent));
+            let has_content = original.is_some_and(|original| original.is_same(&sent_content));
             let has_end = lines.windows.is_some_and(|(_, tail)| tail == intent.tail);
             if !has_content || !has_end {
                 // The file was written anew after the upload had begun.
@@ -189,10 +191,10 @@ impl<S: Store> Saver<'_, S> {
         range: Range,
         compression: Compression,
     ) -> Option<Lines> {
-        let before = part.generation.content.clone();
+        let saved_content = part.generation.content.clone();
         let content = self
             .packer
-            .pack(&part.source, range, Some(compression), before)
+            .pack(&part.source, range, Some(compression), saved_content)
             .ok()?;
         let head = window(part, content.end.min(WINDOW_BYTES));
         let tail = window(part, content.end);
@@ -250,7 +252,7 @@ impl<S: Store> Saver<'_, S> {
         }
     }
 
-    /// Creates the object. If there is one with its key, finds out whether it has the same lines.
+    /// Creates the object. If its key exists, checks whether the existing object has the same lines.
     fn upload<F: File>(&mut self, part: &Part<F>, upload: Upload) -> Result<Outcome, Stopped> {
         let Upload {
             mut generation,
@@ -260,41 +262,47 @@ impl<S: Store> Saver<'_, S> {
         let Some(existing) = self.create(&generation.key(), &object)? else {
             return Ok(acknowledged(generation, &label, object.len() as u64));
         };
-        let Some(found) = existing.label else {
+        let Some(existing_label) = existing.label else {
             return Ok(Outcome::Conflict);
         };
-        if found.covers_same(&label) {
-            return Ok(acknowledged(generation, &found, existing.bytes));
+        if existing_label.covers_same(&label) {
+            return Ok(acknowledged(generation, &existing_label, existing.bytes));
         }
-        if let Some(original) = self.read_like(part, &found) {
+        if let Some(original) = self.read_like(part, &existing_label) {
             generation.content = original;
-            return Ok(acknowledged(generation, &found, existing.bytes));
+            return Ok(acknowledged(generation, &existing_label, existing.bytes));
         }
 
-        let interrupted = part.generation.intent;
-        if !interrupted.is_some_and(|intent| intent.is_of(&found)) {
+        let interrupted_intent = part.generation.intent;
+        if !interrupted_intent.is_some_and(|intent| intent.is_of(&existing_label)) {
             return Ok(Outcome::Conflict);
         }
-        // The object has the same lines, redacted by other rules. Earlier versions did not write down which
-        // content they sent. Then the file may have other content by now, which is saved as soon as the file is
-        // compared.
+        // The object has the same lines, redacted by other rules. Earlier versions did not record which content
+        // they sent. In that case the file may have different content by now, which is saved as soon as the
+        // file is compared.
         let is_content_known = part.generation.sent_content().is_some();
-        if !is_content_known && found.redaction == label.redaction {
-            generation.content = Some(Prefix::unlike_any_file(found.end));
+        if !is_content_known && existing_label.redaction == label.redaction {
+            generation.content = Some(Prefix::unlike_any_file(existing_label.end));
             generation.modified_ns = UNCERTAIN_NS;
         }
-        Ok(acknowledged(generation, &found, existing.bytes))
+        Ok(acknowledged(generation, &existing_label, existing.bytes))
     }
 
     /// Reads the lines that an existing object should have, which may end elsewhere than the part. Returns the
     /// digest of the file up to there, or `None` if the object has other lines.
-    fn read_like<F: File>(&mut self, part: &Part<F>, found: &Label) -> Option<Option<Prefix>> {
-        if found.start != part.generation.saved {
+    fn read_like<F: File>(
+        &mut self,
+        part: &Part<F>,
+        existing_label: &Label,
+    ) -> Option<Option<Prefix>> {
+        if existing_label.start != part.generation.saved {
             return None;
         }
-        let before = part.generation.content.clone();
-        let content = self.packer.like(&part.source, found, before)?;
-        (content.sha256 == found.sha256).then_some(content.original)
+        let saved_content = part.generation.content.clone();
+        let content = self
+            .packer
+            .like(&part.source, existing_label, saved_content)?;
+        (content.sha256 == existing_label.sha256).then_some(content.original)
     }
 
     /// Asks the store whether an interrupted upload has arrived, if its lines are not on the disk any more.
@@ -303,35 +311,38 @@ impl<S: Store> Saver<'_, S> {
         if let Some(intent) = generation.intent
             && intent.tail.end > 0
         {
-            // A copy must have the end of what was sent.
+            // A copy of the file must contain the last bytes that were sent.
             generation.tail = intent.tail;
         }
         // If there is a file, it has other content, and is compared next.
         generation.modified_ns = UNCERTAIN_NS;
 
-        let Some(found) = self.insist(|| self.store.find(&generation.key()))? else {
+        let Some(existing) = self.insist(|| self.store.find(&generation.key()))? else {
             return Ok(Outcome::Lost);
         };
         let intent = part.generation.intent;
-        let own_label = found
+        let own_label = existing
             .label
             .filter(|label| intent.is_none_or(|intent| intent.is_of(label)));
         let Some(label) = own_label else {
             return Ok(Outcome::Conflict);
         };
-        let sent = part.generation.sent_content();
-        if let Some(sent) = sent.filter(|sent| sent.end == label.end) {
-            generation.content = Some(sent);
+
+        let sent_content = part.generation.sent_content();
+        if let Some(sent_content) =
+            sent_content.filter(|sent_content| sent_content.end == label.end)
+        {
+            generation.content = Some(sent_content);
         }
-        Ok(acknowledged(generation, &label, found.bytes))
+        Ok(acknowledged(generation, &label, existing.bytes))
     }
 
     /// Asks the store for the seal of a log, before its file is deleted.
     fn find_seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
-        Ok(match self.is_sealed(&part.generation)? {
-            true => Outcome::Saved(Box::new(part.generation.clone())),
-            false => Outcome::Lost,
-        })
+        if !self.is_sealed(&part.generation)? {
+            return Ok(Outcome::Lost);
+        }
+        Ok(Outcome::Saved(Box::new(part.generation.clone())))
     }
 
     fn is_sealed(&self, generation: &Generation) -> Result<bool, Stopped> {
@@ -356,9 +367,9 @@ impl<S: Store> Saver<'_, S> {
         // After a crash, the next process must know that nothing may follow.
         self.journal
             .write_safely(&Entry::Generation(Box::new(generation.clone())));
-        // A seal can always be written as JSON.
+        // Serializing a seal to JSON cannot fail.
         let text = serde_json::to_vec(&seal).unwrap_or_default();
-        // If there is a seal, this process had written it before a crash.
+        // An existing seal is not a conflict: log-sidecar wrote it before a crash.
         self.create(&generation.seal_key(), &text.into())?;
         Ok(Outcome::Saved(Box::new(Generation {
             phase: Phase::Sealed,
@@ -381,10 +392,10 @@ impl<S: Store> Saver<'_, S> {
         })
     }
 
-    /// Repeats a request until the store answers it.
-    fn insist<T>(&self, ask: impl Fn() -> Result<T, Failure>) -> Result<T, Stopped> {
+    /// Retries a request until it succeeds or the process shuts down.
+    fn insist<T>(&self, request: impl Fn() -> Result<T, Failure>) -> Result<T, Stopped> {
         for attempt in 0.. {
-            match ask() {
+            match request() {
                 Ok(answer) => return Ok(answer),
                 Err(failure) if !(self.wait)(attempt, &failure) => return Err(Stopped),
                 Err(_) => {}
@@ -397,16 +408,20 @@ impl<S: Store> Saver<'_, S> {
 /// Whether a file still has the content of the last look.
 fn is_as_seen<F: File>(part: &Part<F>) -> bool {
     let has_recent = part.recent.is_empty() || {
-        let mut found = vec![0; part.recent.len()];
-        let read = part.source.read_at(&mut found, part.generation.saved);
-        read.is_ok() && found == part.recent
+        let mut file_bytes = vec![0; part.recent.len()];
+        let result = part.source.read_at(&mut file_bytes, part.generation.saved);
+        result.is_ok() && file_bytes == part.recent
     };
     has_recent && part.source.still_has(&part.edge)
 }
 
-/// Whether a file still begins with what was saved of it, as far as that is compared each time.
+/// Whether a file still begins with the saved content. Content longer than [`COMPARED_BYTES`] is not compared
+/// here.
 fn has_saved_content<F: File>(part: &Part<F>) -> bool {
-    let (Source::File(file), Some(saved)) = (&part.source, &part.generation.content) else {
+    let Source::File(file) = &part.source else {
+        return true;
+    };
+    let Some(saved) = &part.generation.content else {
         return true;
     };
     if saved.end == 0 || saved.end > COMPARED_BYTES {
@@ -414,8 +429,8 @@ fn has_saved_content<F: File>(part: &Part<F>) -> bool {
     }
     // A file that cannot be read cannot be saved again either. The scan reports it.
     let beginning = disk::beginning_now(file.as_ref(), saved.end);
-    beginning.map_or(true, |it| {
-        it.prefix.is_some_and(|found| found.is_same(saved))
+    beginning.map_or(true, |beginning| {
+        beginning.prefix.is_some_and(|prefix| prefix.is_same(saved))
     })
 }
 
@@ -423,7 +438,7 @@ fn window<F: File>(part: &Part<F>, end: u64) -> Option<Window> {
     part.source.window(end).ok().flatten()
 }
 
-/// The log with one more object in the store.
+/// Returns the outcome of a successful upload: the state of the log with one more object in the store.
 fn acknowledged(generation: Generation, label: &Label, bytes: u64) -> Outcome {
     Outcome::Saved(Box::new(Generation {
         saved: label.end,
@@ -439,7 +454,7 @@ fn acknowledged(generation: Generation, label: &Label, bytes: u64) -> Outcome {
 // === impl Intent ===
 
 impl Intent {
-    /// Whether an object was made with this intent, also by other rules of redaction.
+    /// Whether an object was made from this intent, even if other redaction rules were used.
     fn is_of(&self, label: &Label) -> bool {
         (self.end, self.at_ms) == (label.end, label.saved_ms)
     }
@@ -448,7 +463,7 @@ impl Intent {
 // === impl Label ===
 
 impl Label {
-    /// Whether both are about the same bytes.
+    /// Whether both labels describe the same byte range with the same digest.
     fn covers_same(&self, other: &Self) -> bool {
         (self.start, self.end, self.sha256) == (other.start, other.end, other.sha256)
     }

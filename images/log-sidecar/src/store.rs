@@ -34,52 +34,52 @@ pub struct Stored {
     pub bytes: u64,
 }
 
-/// Why a store did not do what it was asked for.
+/// Why a request to a store failed.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Failure {
-    /// The object was not created, because there is one of this name.
+    /// The object was not created, because an object with this key exists.
     #[error("the object exists")]
     Exists,
     /// The store cannot be reached or is busy. It may have carried out the request.
     #[error("{reason}")]
     Away {
-        /// A sentence for users.
+        /// The error message for users.
         reason: String,
-        /// When the store wants the next request.
+        /// How long the store has asked to wait before a retry.
         after: Option<Duration>,
     },
-    /// The store has not answered for as long as a request may wait. It may have carried out the request.
+    /// The request timed out. The store may have carried it out.
     #[error("{reason}")]
     Silent {
-        /// A sentence for users.
+        /// The error message for users.
         reason: String,
     },
     /// The store refuses such requests until a user changes rights, credentials or the configuration.
     #[error("{reason}")]
     Refused {
-        /// A sentence for users, which says what to change.
+        /// The error message for users, which says what to change.
         reason: String,
     },
-    /// The store does not have the function that was asked for.
+    /// The store does not support the requested operation.
     #[error("{reason}")]
     NotSupported {
-        /// A sentence for users.
+        /// The error message for users.
         reason: String,
     },
 }
 
-/// A place for objects.
+/// An object store to which logs are uploaded.
 pub trait Store: Sync {
-    /// Creates an object, unless there is one of this name.
+    /// Creates an object, unless the key exists.
     ///
     /// # Errors
-    /// [`Failure::Exists`] if there is one. After other errors it is not known.
+    /// [`Failure::Exists`] if the key exists. After other errors, the object may or may not have been created.
     fn create(&self, key: &str, object: &Bytes) -> Result<(), Failure>;
 
-    /// Finds an object; `None` if there is none of this name.
+    /// Looks up an object. Returns `None` if the key does not exist.
     ///
     /// # Errors
-    /// The store does not say whether there is one.
+    /// The request failed, so it is unknown whether the object exists.
     fn find(&self, key: &str) -> Result<Option<Stored>, Failure>;
 }
 
@@ -99,7 +99,7 @@ impl Fencing {
 // === impl Failure ===
 
 impl Failure {
-    /// A failure after which the request can be repeated at any time.
+    /// Creates a temporary failure, after which the request can be retried at any time.
     pub fn away(reason: impl Into<String>) -> Self {
         Self::Away {
             reason: reason.into(),

@@ -1,14 +1,14 @@
 //! Follows logs through rotation, and says what is to be saved next.
 //!
-//! Names say little: files are renamed, copied and emptied, packed and deleted, and their numbers are
-//! given again. So a log is its content, and not the name or the number of a file. Each log (`log.rs`) is in one
-//! state, which looks at its file and searches for files change:
+//! A file name does not identify a log: files are renamed, copied and emptied, compressed and deleted, and
+//! their inode numbers are reused. A log is therefore identified by its content. Each log (`log.rs`) has one
+//! state, which changes when its file is checked or when a scan finds files:
 //!
-//! - [`Tail::look`] looks at known files (`observe`, `log`),
+//! - [`Tail::look`] checks known files for changes (`observe`, `log`),
 //! - [`Tail::scan`] searches for files, and decides which log a new one belongs to (`scan`,
 //!   `strangers`, `identity`),
-//! - [`Tail::next`] gives the part of a log that is to be uploaded next (`schedule`), and
-//!   [`Tail::finished`] takes what came of that.
+//! - [`Tail::next`] returns the part of a log to upload next (`schedule`), and [`Tail::finished`] records the
+//!   outcome of the upload.
 //!
 //! The time is an argument, and nothing here waits, so that a simulation can play any order of events.
 
@@ -44,42 +44,43 @@ use strangers::Stranger;
 const QUIET_MS: u64 = 30_000;
 /// Longest time between two looks at a file that does not change.
 const QUIET_LOOK_MS: u64 = 15_000;
-/// A quiet file is looked at again after this part of the time for which it has been quiet.
+/// A quiet file is checked again after the time for which it has been quiet, divided by this number.
 const QUIET_PART: u64 = 8;
-/// While everything is to be saved at once, a file that has not changed for so long is complete.
+/// During a drain, a file that has not changed for this long counts as complete.
 const STILL_MS: u64 = 1000;
-/// Pause after a file has changed while it was read, or could not be read.
+/// Delay before an upload is retried after its file changed during the read or could not be read.
 const RETRY_MS: u64 = 1000;
-/// Pause after the store had no seal of a log that is to be deleted.
+/// Delay before the store is asked again for the missing seal of a log that is to be deleted.
 const PROOF_MS: u64 = 3_600_000;
-/// A packed copy of a deleted file appears within this time.
+/// Minimum time to wait for a compressed copy of a deleted file to appear.
 const PACKED_MS: u64 = 10_000;
 
-/// When what is saved.
+/// The settings that decide when lines are uploaded, logs are sealed and files are deleted.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
-    /// So many bytes make an object.
+    /// An object is uploaded as soon as a log has this many unsaved bytes.
     pub raw: u64,
-    /// So do lines that are as old as this.
+    /// An object is uploaded as soon as the oldest unsaved line is this old.
     pub age_ms: u64,
-    /// A log that has not grown for so long is sealed.
+    /// A log that has not grown for this long is sealed.
     pub idle_ms: u64,
     /// Whether each day has generations of its own.
     pub daily: bool,
-    /// Files that are saved, and behind others of their stream, are deleted when they are this old.
+    /// Age at which a rotated file is deleted, if all of it is saved.
     pub delete_ms: Option<u64>,
-    /// Most unsaved bytes of deleted files, which the disk keeps for this process.
+    /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
+    /// open.
     pub pinned_max: Option<u64>,
-    /// A line without an end waits for it, as rules of redaction look at whole lines.
+    /// Whether an incomplete last line waits for its line end, because redaction rules need whole lines.
     pub whole_lines: bool,
 }
 
 /// The current time, by two clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
-    /// Since some beginning; only this decides when something is due.
+    /// Monotonic time in milliseconds from an arbitrary start. Uploads and checks are scheduled by this clock.
     pub ms: u64,
-    /// Since the epoch, as far as the clock is right.
+    /// Wall-clock time in milliseconds since the epoch. This clock may be wrong or jump.
     pub wall_ms: u64,
 }
 
@@ -87,42 +88,43 @@ pub struct Now {
 pub struct Job<F> {
     /// Number of the log, for [`Tail::finished`].
     pub slot: usize,
-    /// The part.
+    /// The source and the byte range to upload.
     pub part: Part<F>,
 }
 
-/// How much is not saved yet.
+/// How far the uploads are behind the log files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// Files that are followed.
+    /// Number of files that are followed.
     pub files: usize,
     /// Bytes that the store has not acknowledged.
     pub unsaved_bytes: u64,
-    /// Those of them that belong to a line without an end, which an upload waits for.
+    /// Unsaved bytes of incomplete lines, whose upload waits for the line end.
     pub unfinished_bytes: u64,
-    /// For how long the oldest of them has been due, milliseconds.
+    /// How long the upload of the oldest unsaved bytes has been overdue, in milliseconds.
     pub overdue_ms: u64,
     /// Unsaved bytes of deleted files.
     pub pinned_bytes: u64,
-    /// When a file was seen to have grown last.
+    /// The last time at which any file was seen to have grown.
     pub grown_ms: u64,
-    /// Whether everything is to be saved at once.
+    /// Whether a drain is in progress, during which all lines are saved without delay.
     pub draining: bool,
 }
 
-/// All logs whose files are of interest.
+/// Follows all configured logs and schedules their uploads.
 pub struct Tail<D: Disk> {
     disk: D,
     policy: Policy,
     journal: Arc<Journal>,
-    /// In the order in which they were found. Boxed, as the map leaves half of its places free.
+    /// The logs by slot, in the order in which they were found. Boxed, because the map leaves half of its
+    /// capacity unused.
     logs: BTreeMap<usize, Box<Log<D::File>>>,
     next_slot: usize,
-    /// Which log a file belongs to.
+    /// The slot of the log that each file belongs to.
     owners: BTreeMap<Inode, usize>,
-    /// Files of which it is not known yet which log they belong to.
+    /// Files that are not assigned to a log yet.
     strangers: BTreeMap<Inode, Stranger<D::File>>,
-    /// The last place given in each stream.
+    /// The last sequence number assigned in each stream.
     sequences: BTreeMap<String, u32>,
     stores: BTreeMap<String, crate::store::Fencing>,
     /// Files and folders that cannot be read, with the reason.
@@ -131,24 +133,24 @@ pub struct Tail<D: Disk> {
     conflicts: u64,
     /// See [`Tail::saved_again`].
     saved_again: u64,
-    /// Why saved logs could not be deleted since the last one that was.
+    /// Why deleting saved logs has failed since the last successful deletion.
     removal_failures: LoggedReasons,
     /// Bytes in memory of all logs together.
     memory_bytes: usize,
-    /// Since when everything is to be saved at once.
+    /// When the drain began, if one is in progress.
     draining: Option<u64>,
-    /// Whether something has happened to files that only a search can explain.
+    /// Whether files have changed in a way that only a scan can explain.
     rescan: bool,
-    /// Whether a search has just looked at all files that have changed or vanished.
+    /// Whether a scan has just checked all files that have changed or vanished.
     is_current: bool,
-    /// How often files were searched for.
+    /// Number of scans so far.
     scans: u64,
 }
 
 // === impl Tail ===
 
 impl<D: Disk> Tail<D> {
-    /// Continues with what the journal knows. Files are found by the first [`Tail::scan`].
+    /// Resumes the logs that the journal has recorded. Their files are found by the first [`Tail::scan`].
     #[must_use]
     pub fn new(disk: D, policy: Policy, journal: Arc<Journal>, memory: Memory, now: Now) -> Self {
         let mut tail = Self {
@@ -176,14 +178,15 @@ impl<D: Disk> Tail<D> {
         tail
     }
 
-    /// Takes over another configuration. Logs that are followed already stay so.
+    /// Applies a new configuration. Logs that are already followed keep their state.
     pub fn take_up(&mut self, disk: D, policy: Policy) {
         self.disk = disk;
         self.policy = policy;
         self.rescan = true;
     }
 
-    /// Everything is to be saved at once from now on, also lines without an end that do not change.
+    /// Starts a drain: from now on, all lines are saved without delay, including incomplete lines that have
+    /// stopped changing.
     pub fn drain(&mut self, now: Now) {
         self.draining.get_or_insert(now.ms);
         self.rescan = true;
@@ -194,18 +197,18 @@ impl<D: Disk> Tail<D> {
         self.draining = None;
     }
 
-    /// Where files are.
+    /// The disk that holds the log files.
     pub fn disk(&self) -> &D {
         &self.disk
     }
 
-    /// Whether files should be searched for soon.
+    /// Whether a scan for files should run soon.
     #[must_use]
     pub fn wants_scan(&self) -> bool {
         self.rescan
     }
 
-    /// How much is not saved yet.
+    /// Returns how far the uploads are behind the log files.
     #[must_use]
     pub fn lag(&self, now: Now) -> Lag {
         let mut lag = Lag {
@@ -215,28 +218,30 @@ impl<D: Disk> Tail<D> {
         };
         for log in self.logs.values() {
             let unsaved = log.unsaved();
-            lag.unsaved_bytes += match log.is_unseen() {
-                true => unsaved.max(1),
-                false => unsaved,
+            lag.unsaved_bytes += if log.is_unseen() {
+                unsaved.max(1)
+            } else {
+                unsaved
             };
             lag.pinned_bytes += log.pinned();
             lag.grown_ms = lag.grown_ms.max(log.grown_ms);
             if self.lacks_line_end(log, now) {
                 lag.unfinished_bytes += unsaved;
             }
-            // The end of a line cannot be late before it is written.
+            // An incomplete line is not overdue while its end has not been written.
             let is_waiting = unsaved > 0 && log.upload.unfinished != log.end();
             let since_ms = log.due_since.filter(|_| is_waiting).unwrap_or(now.ms);
             let overdue_ms = now.ms.saturating_sub(since_ms + self.policy.age_ms);
             lag.overdue_ms = lag.overdue_ms.max(overdue_ms);
         }
+
         for stranger in self.strangers.values() {
             lag.unsaved_bytes += stranger.unsaved();
         }
         lag
     }
 
-    /// Whether there are files of which it is not known yet what they hold.
+    /// Whether the content of any file is still unknown.
     #[must_use]
     pub fn is_unclear(&self) -> bool {
         let has_unseen = self.logs.values().any(|log| log.is_unseen());
@@ -262,13 +267,13 @@ impl<D: Disk> Tail<D> {
         &self.unread
     }
 
-    /// Bytes known to be lost, by what took them.
+    /// Number of bytes known to be lost for this cause.
     #[must_use]
     pub fn lost(&self, cause: Cause) -> u64 {
         self.lost.get(&cause).copied().unwrap_or_default()
     }
 
-    /// How often another process had saved something by a name of ours.
+    /// How often another process had already saved an object under a key that this process needed.
     #[must_use]
     pub fn conflicts(&self) -> u64 {
         self.conflicts
@@ -280,19 +285,20 @@ impl<D: Disk> Tail<D> {
         self.saved_again
     }
 
-    /// Looks at files that may have changed: each time at those that did of late, and less often at
-    /// others. Returns when there will be another to look at.
+    /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
+    /// next check is due.
     pub fn look(&mut self, now: Now) -> u64 {
         let mut next_ms = u64::MAX;
-        let mut due = Vec::new();
+        let mut due_slots = Vec::new();
         for (slot, log) in &self.logs {
             let look_ms = self.next_look(log, now);
             next_ms = next_ms.min(look_ms);
             if look_ms <= now.ms {
-                due.push(*slot);
+                due_slots.push(*slot);
             }
         }
-        for slot in due {
+
+        for slot in due_slots {
             self.look_at(slot, now);
             self.settle(slot, now);
         }
@@ -304,44 +310,48 @@ impl<D: Disk> Tail<D> {
 
     fn next_look(&self, log: &Log<D::File>, now: Now) -> u64 {
         let is_waiting = log.unsaved() > 0 || log.is_unseen() || log.state.is_searched();
-        let looked_ms = log.state.followed().map_or(0, |it| it.looked_ms);
-        match is_waiting || self.draining.is_some() {
-            true => 0,
-            false => next_look(log.grown_ms, looked_ms, now),
+        let looked_ms = log
+            .state
+            .followed()
+            .map_or(0, |followed| followed.looked_ms);
+        if is_waiting || self.draining.is_some() {
+            0
+        } else {
+            next_look(log.grown_ms, looked_ms, now)
         }
     }
 
-    /// Looks at files that were found just now.
+    /// Checks the files that were just found or are still being compared.
     fn look_at_unseen(&mut self, now: Now) {
-        let unseen = self.logs.iter().filter(|(_, log)| log.is_unseen());
-        let unseen: Vec<usize> = unseen.map(|(slot, _)| *slot).collect();
-        for slot in unseen {
+        let unseen_logs = self.logs.iter().filter(|(_, log)| log.is_unseen());
+        let slots: Vec<usize> = unseen_logs.map(|(slot, _)| *slot).collect();
+        for slot in slots {
             self.look_at(slot, now);
             self.settle(slot, now);
         }
     }
 
-    /// Gives up the oldest deleted files while all of them take more room than they may. An upload that is
-    /// running is finished.
+    /// Closes the oldest deleted files until their unsaved bytes fit `pinned_max`. A running upload is not
+    /// interrupted.
     fn give_up_pinned(&mut self, now: Now) {
         let Some(pinned_max) = self.policy.pinned_max else {
             return;
         };
-        let mut pinned: u64 = self.logs.values().map(|log| log.pinned()).sum();
+        let mut pinned_bytes: u64 = self.logs.values().map(|log| log.pinned()).sum();
         let scans = self.scans;
         for log in self.logs.values_mut().filter(|log| !log.is_uploading()) {
-            if pinned <= pinned_max {
+            if pinned_bytes <= pinned_max {
                 return;
             }
             if log.pinned() > 0 {
-                pinned -= log.pinned();
+                pinned_bytes -= log.pinned();
                 log.generation.seen = log.generation.seen.max(log.end());
                 log.apply(Event::GivenUp, now.ms, scans);
             }
         }
     }
 
-    /// Looks at the file of a log.
+    /// Checks the file of a log for changes and updates the log's state.
     fn look_at(&mut self, slot: usize, now: Now) {
         let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
@@ -350,6 +360,7 @@ impl<D: Disk> Tail<D> {
         let Some(followed) = log.state.followed_mut() else {
             return;
         };
+
         let looked_ms = std::mem::replace(&mut followed.looked_ms, now.ms);
         let Ok(stat) = followed.file.stat() else {
             return;
@@ -360,6 +371,7 @@ impl<D: Disk> Tail<D> {
         if stat.links == 0 {
             log.apply(Event::Unlinked, now.ms, scans);
         }
+
         let Some(followed) = log.state.followed() else {
             return;
         };
@@ -389,7 +401,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// The file has what was known of it, and perhaps more.
+    /// Records a check that found the known content in the file, and perhaps new lines after it.
     fn take_look(&mut self, slot: usize, mut stat: Stat, seen: Seen, looked_ms: u64, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -397,9 +409,11 @@ impl<D: Disk> Tail<D> {
         let Some(followed) = log.state.followed_mut() else {
             return;
         };
-        let last_size = followed.stat.size;
-        let is_first = followed.trust == Trust::Unseen;
-        let is_complete = log.generation.phase != Phase::Open || last_size < log.generation.saved;
+
+        let previous_size = followed.stat.size;
+        let is_first_look = followed.trust == Trust::Unseen;
+        let is_complete =
+            log.generation.phase != Phase::Open || previous_size < log.generation.saved;
         followed.trust = Trust::Known;
         let is_compared = seen.compared.is_some();
         followed.has_vague_time = stat.has_room || seen.has_changed;
@@ -409,25 +423,26 @@ impl<D: Disk> Tail<D> {
             // Bytes that were written while the file was read are compared next time.
             followed.has_vague_time |= modified_ns != stat.modified_ns;
             stat.modified_ns = modified_ns;
-        } else if is_first {
+        } else if is_first_look {
             log.generation.resume_content(followed.file.as_ref());
         }
-        if stat.size > last_size && is_complete {
-            // The new lines belong to a new log, which looks for itself.
+        if stat.size > previous_size && is_complete {
+            // The new lines belong to a new log, which checks the file itself.
             followed.trust = Trust::Unseen;
             return self.succeed(slot, now);
         }
 
         followed.stat = stat;
         followed.edge = seen.edge;
-        if stat.size > last_size {
+        if stat.size > previous_size {
             log.grown_ms = now.ms;
-            // The file may have grown just after the last look.
+            // The file may have grown just after the previous check, so the age of the new lines counts from
+            // then.
             log.due_since.get_or_insert(looked_ms);
         }
         log.generation.seen = log.generation.seen.max(stat.size);
         self.memory_bytes -= log.memory_bytes();
-        log.remember(last_size, seen.added);
+        log.remember(previous_size, seen.added);
         self.memory_bytes += log.memory_bytes();
         // After a restart, the file is found again by its beginning.
         let has_longer_head = log.generation.head.end < seen.head.end;
@@ -439,8 +454,8 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// The file has other content, which belongs to a new log. The rest of the old one is in memory, or in
-    /// a copy.
+    /// Begins a new log in a file whose content was replaced. The unsaved rest of the old log may be in memory
+    /// or in a copy.
     fn replace(&mut self, slot: usize, stat: Stat, now: Now) {
         let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
@@ -449,6 +464,7 @@ impl<D: Disk> Tail<D> {
         let Some(followed) = log.state.followed() else {
             return;
         };
+
         let file = Arc::clone(&followed.file);
         let generation = &log.generation;
         // Applications do not write to a rotated log from its beginning, but `shred` does before it deletes one.
@@ -483,7 +499,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Ends logs to which nothing more can come.
+    /// Ends a log that can receive no further lines, and forgets or deletes it once it is sealed.
     fn settle(&mut self, slot: usize, now: Now) {
         let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
@@ -498,6 +514,7 @@ impl<D: Disk> Tail<D> {
             log.wait_for_search(scans);
             return;
         }
+
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -512,21 +529,21 @@ impl<D: Disk> Tail<D> {
             (State::Followed(_), Phase::Sealed) => self.remove(slot, now),
             (State::Missing(ended) | State::Deleted(_, ended) | State::Replaced(ended), phase) => {
                 let is_over = self.is_over(slot, log, now);
-                // When everything is to be saved at once, one search must do.
+                // A drain cannot wait, so one scan for a copy is enough.
                 let is_hurried = self.draining.is_some() && self.scans > ended.scans;
                 let cause = ended.cause;
-                let missing = generation.seen.saturating_sub(generation.saved);
+                let missing_bytes = generation.seen.saturating_sub(generation.saved);
                 if phase == Phase::Sealed && is_over {
                     self.forget(slot);
                 } else if phase == Phase::Open && (is_over || is_hurried) {
-                    self.lose(slot, cause, missing);
+                    self.lose(slot, cause, missing_bytes);
                     self.end(slot);
                 }
             }
         }
     }
 
-    /// Whether no file will be found any more that continues this log.
+    /// Whether the search for a file that continues this log can be given up.
     fn is_over(&self, slot: usize, log: &Log<D::File>, now: Now) -> bool {
         let Some(ended) = log.state.ended() else {
             return false;
@@ -540,14 +557,14 @@ impl<D: Disk> Tail<D> {
             is_copy || stranger.found.stream == generation.stream && stranger.unsaved() > 0
         };
         // The log before this one in the same file is found first.
-        let is_before = |other: &Log<_>| {
+        let is_predecessor = |other: &Log<_>| {
             Some(other.generation.id) == generation.follows
                 && other.generation.stream == generation.stream
         };
         self.scans >= ended.scans + 2
             && self.is_quiet_for_long(log, now)
             && !self.strangers.values().any(may_continue)
-            && (generation.follows.is_none() || !self.logs.values().any(|log| is_before(log)))
+            && (generation.follows.is_none() || !self.logs.values().any(|log| is_predecessor(log)))
     }
 
     /// Whether a log has lost its file long ago, and that file has not grown since.
@@ -556,7 +573,7 @@ impl<D: Disk> Tail<D> {
         log.grown_ms.max(since_ms) + self.policy.age_ms.max(PACKED_MS) <= now.ms
     }
 
-    /// Takes what came of an upload.
+    /// Records the outcome of an upload that [`Tail::next`] returned.
     pub fn finished(&mut self, slot: usize, outcome: Outcome, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -583,9 +600,10 @@ impl<D: Disk> Tail<D> {
                 self.write(slot);
             }
             Outcome::Conflict => {
-                // The object is not the one that was sent, so nothing is on its way any more.
+                // The store has a different object under this key, so the upload can never arrive.
                 log.generation.intent = None;
-                // A file without a time of birth may have the name of one on another machine.
+                // Without a time of birth, a new log may get the same key as a file on another machine. Only a
+                // conflict after the first object is reported.
                 if log.generation.objects > 0 {
                     self.conflicts += 1;
                     let folder = log.generation.folder();
@@ -597,6 +615,7 @@ impl<D: Disk> Tail<D> {
                 self.succeed(slot, now);
             }
         }
+
         // The configuration may have changed during the upload.
         self.leave_if_excluded(slot, now);
         if self.logs.get(&slot).is_some_and(|log| log.is_unwritten) {
@@ -609,7 +628,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// A part of a log is in the store.
+    /// Records that a part of a log is in the store.
     fn saved(&mut self, slot: usize, saved: Generation, begun_ms: u64, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -617,20 +636,25 @@ impl<D: Disk> Tail<D> {
         if log.proof == Proof::Wanted {
             log.proof = Proof::Found;
         }
-        let last_saved = log.generation.saved;
-        let last_content = log.generation.content.take();
+
+        let previous_end = log.generation.saved;
+        let previous_content = log.generation.content.take();
         // The name of the file and other facts may have changed during the upload.
-        let last = &mut log.generation;
+        let current = &mut log.generation;
         let generation = Generation {
-            inode: last.inode,
-            path: std::mem::take(&mut last.path),
-            seen: last.seen.max(saved.seen),
-            gaps: std::mem::take(&mut last.gaps),
+            inode: current.inode,
+            path: std::mem::take(&mut current.path),
+            seen: current.seen.max(saved.seen),
+            gaps: std::mem::take(&mut current.gaps),
             ..saved
         };
         let is_uncertain = generation.modified_ns == UNCERTAIN_NS;
         log.generation = generation;
-        if log.state.followed().is_some_and(|it| it.has_vague_time) {
+        if log
+            .state
+            .followed()
+            .is_some_and(|followed| followed.has_vague_time)
+        {
             log.generation.modified_ns = 0;
         }
 
@@ -639,14 +663,15 @@ impl<D: Disk> Tail<D> {
             // The bytes in memory may belong to other content than the saved one.
             log.recent = None;
             log.doubt();
-        } else if log.generation.saved > last_saved
+        } else if log.generation.saved > previous_end
             && let Some(recent) = &mut log.recent
         {
             if recent.bytes.len() > LOG_BYTES_MAX / 2 {
-                recent.forget_before(last_saved, last_content.as_ref());
+                recent.forget_before(previous_end, previous_content.as_ref());
             }
             recent.saved_ms = now.ms;
         }
+
         // Saved bytes are kept only while there is room for those that are not saved.
         if self.memory_bytes + log.memory_bytes() > ALL_BYTES_MAX / 2 {
             log.forget_saved_now();
@@ -662,39 +687,41 @@ impl<D: Disk> Tail<D> {
     /// the new one takes its place.
     fn succeed(&mut self, slot: usize, now: Now) {
         let scans = self.scans;
-        let Some(old) = self.logs.get_mut(&slot) else {
+        let Some(old_log) = self.logs.get_mut(&slot) else {
             return;
         };
-        let saved = old.generation.saved;
+        let saved_end = old_log.generation.saved;
         // If a copy was shorter than the saved content, everything behind its end is new.
-        let from = match old.state.followed() {
-            Some(followed) => saved.min(followed.stat.size),
-            None => saved,
+        let from = match old_log.state.followed() {
+            Some(followed) => saved_end.min(followed.stat.size),
+            None => saved_end,
         };
-        let mut new = old.generation.successor(from);
-        if from < saved {
-            new.seen = from;
-            new.content = old.content_at(from);
+        let mut new_generation = old_log.generation.successor(from);
+        if from < saved_end {
+            new_generation.seen = from;
+            new_generation.content = old_log.content_at(from);
         }
-        if old.generation.objects == 0 {
-            new.gaps = std::mem::take(&mut old.generation.gaps);
+        if old_log.generation.objects == 0 {
+            new_generation.gaps = std::mem::take(&mut old_log.generation.gaps);
         }
-        let recent = old.recent.take();
-        let due_since = old.due_since;
-        let grown_ms = old.grown_ms;
-        let state = old.state.hand_over();
-        new.id.round = self.next_round(&new);
-        new.day = day(now);
-        new.hour = hour(now);
-        let inode = new.inode;
 
-        let successor = self.add(new, state, now);
+        let recent = old_log.recent.take();
+        let due_since = old_log.due_since;
+        let grown_ms = old_log.grown_ms;
+        let state = old_log.state.hand_over();
+        new_generation.id.round = self.next_round(&new_generation);
+        new_generation.day = day(now);
+        new_generation.hour = hour(now);
+        let inode = new_generation.inode;
+
+        let successor = self.add(new_generation, state, now);
         if let Some(log) = self.logs.get_mut(&successor) {
             log.recent = recent;
             log.due_since = due_since;
             log.grown_ms = grown_ms;
             log.wait_for_search(scans);
         }
+
         // The file may belong to another log already.
         if self.owners.get(&inode) == Some(&slot) {
             self.owners.insert(inode, successor);
@@ -710,7 +737,7 @@ impl<D: Disk> Tail<D> {
         self.end(slot);
     }
 
-    /// Nothing more comes to a log. It is sealed next, if there is anything of it.
+    /// Ends a log. The log is sealed next, or forgotten if it has no objects, gaps or pending upload.
     fn end(&mut self, slot: usize) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -734,7 +761,7 @@ impl<D: Disk> Tail<D> {
         self.journal.write(&Entry::Forgotten(folder));
     }
 
-    /// The file of a log is not its own any more.
+    /// Removes the record that the log owns its file.
     fn disown(&mut self, slot: usize) {
         let Some(log) = self.logs.get(&slot) else {
             return;
@@ -744,8 +771,8 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Writes a log into the journal. During an upload, the journal knows more of it than is known here, so
-    /// that waits for the end of the upload.
+    /// Writes the state of a log to the journal. During an upload, the journal has a newer state than this one,
+    /// so the write is postponed until the upload ends.
     fn write(&mut self, slot: usize) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -765,20 +792,20 @@ impl<D: Disk> Tail<D> {
         slot
     }
 
-    /// The first round of a file that no log has.
+    /// Returns a round number above those of all known logs in the same file and stream.
     fn next_round(&self, new: &Generation) -> u32 {
-        let mut next = 0;
+        let mut round = 0;
         for log in self.logs.values() {
             let id = log.generation.id;
             let has_same_file = (id.file, id.born_ns) == (new.id.file, new.id.born_ns);
             if has_same_file && log.generation.stream == new.stream {
-                next = next.max(id.round + 1);
+                round = round.max(id.round + 1);
             }
         }
-        next
+        round
     }
 
-    /// Notes that bytes cannot be saved any more.
+    /// Records that some bytes of a log are lost and can never be saved.
     fn lose(&mut self, slot: usize, cause: Cause, bytes: u64) {
         if bytes == 0 {
             return;
@@ -786,12 +813,13 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        let lost = self.lost.entry(cause).or_default();
-        *lost += bytes;
-        let bytes_in_all = *lost;
+
+        let lost_bytes = self.lost.entry(cause).or_default();
+        *lost_bytes += bytes;
+        let total_bytes = *lost_bytes;
         self.journal.write(&Entry::Lost {
             cause,
-            bytes: bytes_in_all,
+            bytes: total_bytes,
         });
         log.generation.gaps.push(Gap { cause, bytes });
         let path = log.generation.path.display();
@@ -800,7 +828,7 @@ impl<D: Disk> Tail<D> {
         self.write(slot);
     }
 
-    /// For how long a file must not change before it is taken for complete.
+    /// How long a file must stay unchanged before it counts as complete.
     fn patience(&self) -> u64 {
         match self.draining {
             Some(_) => self.policy.age_ms.min(STILL_MS),
@@ -812,7 +840,7 @@ impl<D: Disk> Tail<D> {
 // === impl Log ===
 
 impl<F: File> Log<F> {
-    /// Keeps in memory what was added to the file after `from`.
+    /// Keeps in memory the bytes that were appended to the file at offset `from`.
     fn remember(&mut self, from: u64, added: Option<Vec<u8>>) {
         let Some(added) = added else {
             self.recent = None;
@@ -830,8 +858,9 @@ impl<F: File> Log<F> {
 
     /// Drops saved bytes that were kept long enough.
     fn forget_saved(&mut self, now: Now) {
-        let is_old = |recent: &Recent| recent.saved_ms + SAVED_MS <= now.ms;
-        if self.recent.as_ref().is_some_and(|recent| is_old(recent)) {
+        if let Some(recent) = &self.recent
+            && recent.saved_ms + SAVED_MS <= now.ms
+        {
             self.forget_saved_now();
         }
     }
@@ -853,9 +882,14 @@ impl<F: File> Log<F> {
 }
 
 impl Generation {
-    /// Reads again what the journal does not keep of the saved content, so that more can be added to it.
+    /// Rereads the last bytes of the saved content, which the journal does not keep, so that the digest can be
+    /// extended.
     fn resume_content(&mut self, file: &impl File) {
-        let Some(content) = self.content.as_mut().filter(|it| !it.is_resumed()) else {
+        let Some(content) = self
+            .content
+            .as_mut()
+            .filter(|content| !content.is_resumed())
+        else {
             return;
         };
         let length = usize::try_from(content.end - content.resumes_at()).unwrap_or_default();
@@ -866,27 +900,28 @@ impl Generation {
     }
 }
 
-/// Whether a file begins with bytes that are no text in any encoding.
+/// Whether a file begins with random bytes rather than text in any encoding.
 fn is_random(file: &impl File) -> bool {
-    let mut first = [0; 512];
-    let Ok(length) = file.read_at(&mut first, 0) else {
+    let mut head = [0; 512];
+    let Ok(length) = file.read_at(&mut head, 0) else {
         return false;
     };
-    let first = &first[..length];
+    let head = &head[..length];
     let is_control = |byte: &&u8| **byte < b'\t' || (0x0e..0x20).contains(*byte);
-    let zeros = first.iter().filter(|byte| **byte == 0).count();
-    let controls = first.iter().filter(is_control).count() - zeros;
+    let zeros = head.iter().filter(|byte| **byte == 0).count();
+    let controls = head.iter().filter(is_control).count() - zeros;
     // One byte of ten in random data is a control character; text in UTF-16 has zeros instead.
-    controls * 20 > length && std::str::from_utf8(first).is_err()
+    controls * 20 > length && std::str::from_utf8(head).is_err()
 }
 
-/// When a file that last changed at `since_ms` is to be looked at again. The longer it is quiet, the less
-/// likely it is that it is written to and emptied between two looks.
+/// Returns when to check a file that last changed at `since_ms`. The longer a file is quiet, the less likely it
+/// is to be written to and emptied between two checks.
 fn next_look(since_ms: u64, looked_ms: u64, now: Now) -> u64 {
     let quiet_ms = now.ms.saturating_sub(since_ms);
-    match quiet_ms < QUIET_MS {
-        true => 0,
-        false => looked_ms + QUIET_LOOK_MS.min(quiet_ms / QUIET_PART),
+    if quiet_ms < QUIET_MS {
+        0
+    } else {
+        looked_ms + QUIET_LOOK_MS.min(quiet_ms / QUIET_PART)
     }
 }
 
@@ -902,7 +937,7 @@ fn day(now: Now) -> u32 {
     u32::try_from(now.wall_ms / 86_400_000).unwrap_or(u32::MAX)
 }
 
-/// Hours of this day, in UTC.
+/// The hour of the day, in UTC.
 fn hour(now: Now) -> u8 {
     u8::try_from(now.wall_ms / 3_600_000 % 24).unwrap_or_default()
 }

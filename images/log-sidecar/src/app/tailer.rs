@@ -35,10 +35,10 @@ pub(crate) struct Tailer {
     pub(super) changed: Condvar,
     /// A copy of the state for metrics and health checks, which cannot wait for `tail`.
     pub(crate) snapshot: Mutex<Snapshot>,
-    /// Why uploads have failed since the last one that worked.
+    /// Why uploads have failed since the last successful one.
     pub(super) upload_failures: Mutex<LoggedReasons>,
     pub(crate) counters: Counters,
-    /// Whether the store has said what it has of logs that the journal does not know.
+    /// Whether the logs that the journal does not know have been recovered from the store.
     pub(super) is_recovered: Mutex<bool>,
     pub(super) pace: Pace,
     started: Instant,
@@ -51,7 +51,7 @@ pub(crate) struct Tailer {
     pub(super) upload_group: AtomicU64,
 }
 
-/// Uploads of this process.
+/// Totals of the uploads of this process.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) objects: AtomicU64,
@@ -74,7 +74,7 @@ pub(crate) struct Snapshot {
     pub(crate) saved_again: u64,
     /// Why uploads fail.
     pub(crate) store_error: Option<String>,
-    /// Whether files have been searched for. Before that, the numbers say nothing.
+    /// Whether the first scan has run. Before that, the other fields are meaningless.
     pub(crate) has_searched: bool,
 }
 
@@ -139,7 +139,7 @@ impl Tailer {
 
     /// Wakes the thread that looks at files.
     pub(super) fn wake(&self) {
-        // The write fails if the counter is full. Then the thread is woken already.
+        // The write fails only if the counter is full, in which case the thread wakes up anyway.
         let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
     }
 
@@ -158,16 +158,16 @@ impl Tailer {
     pub(super) fn reload(&self, file: Option<&Path>) -> Result<Reloaded, String> {
         let new = Config::load(file).map_err(|error| error.to_string())?;
         let old = &self.config;
-        let redaction = [old.redaction.fingerprint(), new.redaction.fingerprint()];
-        let fixed = [
+        let has_new_redaction = old.redaction.fingerprint() != new.redaction.fingerprint();
+        let fixed_settings = [
             ("cut.raw", differ(&old.policy.raw, &new.policy.raw)),
             ("store", differ(&old.store, &new.store)),
             ("state", differ(&old.state, &new.state)),
             ("compression", differ(&old.compression, &new.compression)),
-            ("redact", redaction[0] != redaction[1]),
+            ("redact", has_new_redaction),
             ("spare", differ(&old.spare, &new.spare)),
         ];
-        let needs_restart = fixed
+        let needs_restart = fixed_settings
             .into_iter()
             .filter(|(_, has_changed)| *has_changed)
             .map(|(name, _)| name.to_owned())
@@ -194,22 +194,23 @@ impl Tailer {
     pub(crate) fn unsaved(&self) -> u64 {
         // If something is unsaved, its exact size does not matter, and looking at thousands of files again could
         // take longer than the process has.
-        let last_known = lock(&self.snapshot).lag.unsaved_bytes;
-        if last_known == 0 {
+        let last_unsaved_bytes = lock(&self.snapshot).lag.unsaved_bytes;
+        if last_unsaved_bytes == 0 {
             let mut tail = self.lock();
             tail.look(self.now());
             self.take_snapshot(&tail);
         }
+
         let snapshot = lock(&self.snapshot);
-        let mut unsaved = snapshot.lag.unsaved_bytes;
+        let mut unsaved_bytes = snapshot.lag.unsaved_bytes;
         for path in snapshot.unread.keys() {
             if let Ok(metadata) = path.metadata()
                 && metadata.is_file()
             {
-                unsaved += metadata.len();
+                unsaved_bytes += metadata.len();
             }
         }
-        unsaved
+        unsaved_bytes
     }
 }
 
@@ -255,7 +256,7 @@ fn differ(old: &impl Debug, new: &impl Debug) -> bool {
 
 fn now(started: Instant) -> Now {
     Now {
-        // Begins with a day, so that there are times before the start of the process.
+        // The clock starts at one day, so that it can express times before the start of the process.
         ms: millis(started.elapsed()) + 86_400_000,
         wall_ms: wall_ms(),
     }

@@ -17,15 +17,15 @@ use crate::save::{Outcome, Saver};
 use crate::spare;
 use crate::store::Failure;
 
-/// Longest pause before a failed request is repeated.
+/// Longest delay before a failed request is retried.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
 impl Tailer {
     /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
     ///
-    /// Upload threads are idle: they run when the application needs no processor. A thread cannot give up idle
-    /// priority without privileges, so a group of other threads takes its place. Groups with odd numbers have
-    /// normal priority.
+    /// Upload threads normally have idle priority: they run when the application needs no CPU. A thread cannot
+    /// leave idle priority without privileges, so a new group of threads replaces the current one. Groups with
+    /// odd numbers have normal priority.
     pub(super) fn adjust_priority(self: &Arc<Self>) {
         let lag = lock(&self.snapshot).lag;
         let is_stopping = self.is_draining() && lag.unsaved_bytes > 0;
@@ -61,7 +61,7 @@ impl Tailer {
         Ok(())
     }
 
-    /// Uploads what is due, until the process ends or another group takes over.
+    /// Uploads the parts that are due, until the process ends or another group of threads takes over.
     fn upload(&self, group: u64) {
         let is_current = || group == self.upload_group.load(Ordering::Relaxed);
         let pace = |bytes| {
@@ -81,8 +81,8 @@ impl Tailer {
         let mut tail = self.lock();
         while !self.is_ending() && is_current() {
             let Some(job) = tail.next(self.now()) else {
-                let woken = self.changed.wait(tail);
-                tail = woken.unwrap_or_else(PoisonError::into_inner);
+                let wait_result = self.changed.wait(tail);
+                tail = wait_result.unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
             drop(tail);
@@ -105,8 +105,8 @@ impl Tailer {
         }
     }
 
-    /// Asks the store what it has of logs that the journal does not know, if it did not answer at the start.
-    /// Nothing is uploaded before that, because a copy would be taken for a new log.
+    /// Recovers from the store the logs that the journal does not know, if the store did not answer at startup.
+    /// Nothing is uploaded before that, because a copy would be mistaken for a new log.
     fn recover(&self) {
         let mut is_recovered = lock(&self.is_recovered);
         let disk = Local::new(self.config.logs.clone());
@@ -115,10 +115,10 @@ impl Tailer {
             if *is_recovered || self.is_ending() {
                 return;
             }
-            let found = recovery::recover(&self.store, &disk, &self.config, &known);
-            match self.store.wait(found) {
-                Ok(found) => {
-                    self.lock().learn(found, self.now());
+            let request = recovery::recover(&self.store, &disk, &self.config, &known);
+            match self.store.wait(request) {
+                Ok(recovered) => {
+                    self.lock().learn(recovered, self.now());
                     self.store_has_answered();
                     self.wake();
                     *is_recovered = true;
@@ -136,7 +136,7 @@ impl Tailer {
         }
     }
 
-    /// Waits before a request is repeated, longer each time. Returns `false` when the process ends.
+    /// Waits before a retry, with exponential backoff. Returns `false` when the process ends.
     fn wait_for_store(&self, attempt: u32, failure: &Failure) -> bool {
         let pause = match failure {
             Failure::Away {
@@ -144,22 +144,24 @@ impl Tailer {
             } => *after,
             _ => Duration::from_millis(100) * 2_u32.pow(attempt.min(9)),
         };
-        // Sidecars should not all ask at the same moment. The last digits of the clock are random enough.
-        let spread = f64::from(self.now().wall_ms as u32 % 100) / 200.0;
-        let until = Instant::now() + pause.min(RETRY_MAX).mul_f64(0.75 + spread);
+        // Jitter keeps sidecars from retrying at the same moment. The last digits of the clock are random
+        // enough.
+        let jitter = f64::from(self.now().wall_ms as u32 % 100) / 200.0;
+        let deadline = Instant::now() + pause.min(RETRY_MAX).mul_f64(0.75 + jitter);
 
         let reason = failure.to_string();
         lock(&self.snapshot).store_error = Some(reason.clone());
         if lock(&self.upload_failures).is_new(&reason) {
             warn!(reason = %failure, "uploading to the store failed; trying again. No line is lost while its log file exists");
         }
+
         let mut tail = self.lock();
         while !self.is_ending() {
-            let Some(left) = until.checked_duration_since(Instant::now()) else {
+            let Some(remaining) = deadline.checked_duration_since(Instant::now()) else {
                 return true;
             };
-            let woken = self.changed.wait_timeout(tail, left);
-            tail = woken.unwrap_or_else(PoisonError::into_inner).0;
+            let wait_result = self.changed.wait_timeout(tail, remaining);
+            tail = wait_result.unwrap_or_else(PoisonError::into_inner).0;
         }
         false
     }

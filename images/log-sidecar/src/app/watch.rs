@@ -15,12 +15,12 @@ use crate::tail::Tail;
 
 /// Time between two looks at files that change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The same after a request to stop.
+/// Time between two looks at files after a request to stop.
 const LAST_LOOKS_EVERY: Duration = Duration::from_millis(200);
 /// Longest time between two searches for files. Some file systems report no new files.
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
-/// After a search, the next one waits for this many times as long as the search took, so that searching takes
-/// a tenth of a processor at most.
+/// The pause after a search is this multiple of the search's duration, so that searching takes at most a tenth
+/// of a CPU.
 const PAUSE_AFTER_SEARCH: u32 = 10;
 
 impl Tailer {
@@ -32,7 +32,8 @@ impl Tailer {
         let mut next_look_ms = 0;
         while !self.is_ending() {
             heartbeat.beat();
-            let is_search_due = last_search.is_none_or(|at| at.elapsed() >= SEARCH_EVERY);
+            let is_search_due =
+                last_search.is_none_or(|searched_at| searched_at.elapsed() >= SEARCH_EVERY);
             if !has_event && !is_search_due && self.now().ms < next_look_ms {
                 has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, LOOK_EVERY);
                 continue;
@@ -41,9 +42,10 @@ impl Tailer {
             let is_draining = self.is_draining();
             let mut pause = Duration::ZERO;
             let mut tail = self.lock();
-            match is_draining {
-                true => tail.drain(self.now()),
-                false => tail.undrain(),
+            if is_draining {
+                tail.drain(self.now());
+            } else {
+                tail.undrain();
             }
             next_look_ms = 0;
             let mut wants_search = has_event || is_search_due || tail.wants_scan();
@@ -53,9 +55,9 @@ impl Tailer {
                 wants_search = tail.wants_scan();
             }
             if wants_search {
-                let begun = Instant::now();
+                let search_started = Instant::now();
                 tail.scan(self.now());
-                pause = begun.elapsed() * PAUSE_AFTER_SEARCH;
+                pause = search_started.elapsed() * PAUSE_AFTER_SEARCH;
                 if last_search.replace(Instant::now()).is_none() {
                     let files = tail.lag(self.now()).files;
                     info!(files, unread = tail.unread().len(), "following logs");
@@ -71,16 +73,17 @@ impl Tailer {
             drop(tail);
 
             self.adjust_priority();
-            let interval = match is_draining {
-                true => LAST_LOOKS_EVERY,
-                false => LOOK_EVERY,
+            let interval = if is_draining {
+                LAST_LOOKS_EVERY
+            } else {
+                LOOK_EVERY
             };
             has_event = self.wait_for_events(events.as_ref(), pause.min(interval), interval);
         }
     }
 
-    /// Waits for a change in a folder, for `interval` at most. During the `pause` at its beginning, only requests
-    /// to this process are noticed. Returns whether something has happened.
+    /// Waits up to `interval` for a change in a folder. During the initial `pause`, only [`Tailer::wake`] ends
+    /// the wait. Returns whether an event has arrived.
     fn wait_for_events(
         &self,
         events: Option<&OwnedFd>,
@@ -93,7 +96,7 @@ impl Tailer {
             sources.extend(events.map(|events| PollFd::new(events, PollFlags::IN)));
             has_event = wait(&mut sources, interval - pause);
         }
-        // The events only wake this thread. The next search shows what has happened.
+        // The events only wake this thread, so their content is discarded. The next search finds the changes.
         discard(&self.wake);
         if let Some(events) = events {
             discard(events);
@@ -121,15 +124,15 @@ fn watch_folders(events: &OwnedFd, tail: &Tail<Local>) {
 }
 
 /// Whether one of the sources becomes readable within this time.
-fn wait(sources: &mut [PollFd<'_>], time: Duration) -> bool {
-    let time = Timespec {
-        tv_sec: time.as_secs().cast_signed(),
-        tv_nsec: time.subsec_nanos().into(),
+fn wait(sources: &mut [PollFd<'_>], timeout: Duration) -> bool {
+    let timeout = Timespec {
+        tv_sec: timeout.as_secs().cast_signed(),
+        tv_nsec: timeout.subsec_nanos().into(),
     };
-    poll(sources, Some(&time)).is_ok_and(|count| count > 0)
+    poll(sources, Some(&timeout)).is_ok_and(|count| count > 0)
 }
 
-/// Reads everything that is there.
+/// Reads and discards all pending events of a file descriptor.
 fn discard(source: &OwnedFd) {
     let mut buffer = [0; 16 * 1024];
     while rustix::io::read(source, &mut buffer).is_ok_and(|length| length == buffer.len()) {}

@@ -31,7 +31,7 @@ impl Format {
         }
     }
 
-    /// Reads what was packed, also if it was packed several times.
+    /// Returns a reader of the uncompressed content, even if the file was compressed several times.
     ///
     /// # Errors
     /// The file cannot be read, or is a zip archive of several files.
@@ -41,10 +41,10 @@ impl Format {
             _ => self.unpack(At(Arc::clone(file), 0))?,
         };
         for _ in 0..PACKED_MAX {
-            let mut first = Vec::new();
-            reader.by_ref().take(4).read_to_end(&mut first)?;
-            let format = first.first_chunk().and_then(|magic| Self::of(*magic));
-            let whole = io::Cursor::new(first).chain(reader);
+            let mut first_bytes = Vec::new();
+            reader.by_ref().take(4).read_to_end(&mut first_bytes)?;
+            let format = first_bytes.first_chunk().and_then(|magic| Self::of(*magic));
+            let whole = io::Cursor::new(first_bytes).chain(reader);
             reader = match format {
                 Some(format) if format != Self::Zip => format.unpack(whole)?,
                 _ => return Ok(Box::new(whole)),
@@ -73,35 +73,36 @@ impl Format {
     }
 }
 
-/// Rotation that is set up wrongly packs a log again each time.
+/// Maximum number of nested compressions to undo. Misconfigured rotation compresses a log again each time.
 const PACKED_MAX: usize = 8;
 
 /// Length of the last record of a zip archive without a comment.
 const END_BYTES: u64 = 22;
 /// Length of an entry in the directory of an archive, without the name.
 const ENTRY_BYTES: usize = 46;
-/// Length of what stands before a packed file, without the name.
+/// Length of the local header before a file in a zip archive, without the name.
 const HEADER_BYTES: usize = 30;
 
 /// Reads the only file of a zip archive, as log4j2 and logback write them.
 fn zip_reader(file: &Arc<fs::File>) -> io::Result<Box<dyn Read + Send>> {
     let size = file.metadata()?.len();
-    let mut end = [0; END_BYTES as usize];
-    file.read_exact_at(&mut end, size.saturating_sub(END_BYTES))?;
-    let files = number(&end, 10, 2);
-    if !end.starts_with(b"PK\x05\x06") || files != 1 {
+    let mut end_record = [0; END_BYTES as usize];
+    file.read_exact_at(&mut end_record, size.saturating_sub(END_BYTES))?;
+    let file_count = number(&end_record, 10, 2);
+    if !end_record.starts_with(b"PK\x05\x06") || file_count != 1 {
         return Err(io::ErrorKind::InvalidData.into());
     }
+
     let mut entry = [0; ENTRY_BYTES];
-    file.read_exact_at(&mut entry, number(&end, 16, 4))?;
+    file.read_exact_at(&mut entry, number(&end_record, 16, 4))?;
     let method = number(&entry, 10, 2);
     let packed_bytes = number(&entry, 20, 4);
     let header_at = number(&entry, 42, 4);
     let mut header = [0; HEADER_BYTES];
     file.read_exact_at(&mut header, header_at)?;
     let names_bytes = number(&header, 26, 2) + number(&header, 28, 2);
-    let from = header_at + HEADER_BYTES as u64 + names_bytes;
-    let packed = At(Arc::clone(file), from).take(packed_bytes);
+    let data_start = header_at + HEADER_BYTES as u64 + names_bytes;
+    let packed = At(Arc::clone(file), data_start).take(packed_bytes);
     match method {
         0 => Ok(Box::new(packed)),
         8 => Ok(Box::new(flate2::read::DeflateDecoder::new(packed))),
@@ -109,7 +110,7 @@ fn zip_reader(file: &Arc<fs::File>) -> io::Result<Box<dyn Read + Send>> {
     }
 }
 
-/// A number in a record of an archive, lowest byte first.
+/// Reads a little-endian number from a record of a zip archive.
 fn number(record: &[u8], from: usize, length: usize) -> u64 {
     let bytes = record[from..from + length].iter().rev();
     bytes.fold(0, |number, byte| number << 8 | u64::from(*byte))

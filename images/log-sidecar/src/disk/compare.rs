@@ -15,11 +15,11 @@ use crate::spare;
 /// Results that were not requested for this long are discarded.
 const KEPT: Duration = Duration::from_mins(10);
 
-/// When a comparison has taken so long, a thread that does not yield helps: nothing is saved of the file
-/// until then.
+/// After a comparison has taken this long, a thread with normal priority helps, because nothing of the file is
+/// saved until the comparison ends.
 const LATE: Duration = Duration::from_mins(1);
 
-/// The comparisons that were asked for.
+/// The requested comparisons and their results.
 #[derive(Default)]
 pub(super) struct Comparisons(Mutex<State>);
 
@@ -27,9 +27,9 @@ pub(super) struct Comparisons(Mutex<State>);
 struct State {
     answers: BTreeMap<Key, Answer>,
     waiting: VecDeque<Task>,
-    /// Whether the thread runs that yields to others.
+    /// Whether the thread with idle priority is running.
     is_running: bool,
-    /// Whether another one helps that does not.
+    /// Whether the helper thread with normal priority is running.
     is_hurrying: bool,
 }
 
@@ -39,16 +39,16 @@ type Key = (Inode, u64);
 struct Answer {
     /// `None` while the file is being read.
     beginning: Option<io::Result<Beginning>>,
-    /// When it was asked for last, or begun.
+    /// When the entry was created, completed, last returned or last found to be late.
     at: Instant,
 }
 
 /// A file that is to be read.
 pub(super) struct Task {
     pub(super) inode: Inode,
-    /// Time of the last write to it, asked before it is read.
+    /// The file's modification time from before the read.
     pub(super) modified_ns: u64,
-    /// So many bytes are read.
+    /// Number of bytes to read from the beginning of the file.
     pub(super) end: u64,
     /// All bytes of the file, unpacked if it is packed.
     pub(super) content: Box<dyn Read + Send>,
@@ -57,8 +57,8 @@ pub(super) struct Task {
 // === impl Comparisons ===
 
 impl Comparisons {
-    /// Gives the answer if it is there, or begins to read. `modified_ns` is the time of the last write to
-    /// the file.
+    /// Returns the result if it is ready, and otherwise starts reading in the background. `modified_ns` is the
+    /// file's current modification time.
     pub(super) fn ask(
         self: &Arc<Self>,
         inode: Inode,
@@ -83,8 +83,8 @@ impl Comparisons {
                     answer.at = Instant::now();
                     return Ok(Some(beginning.clone()));
                 }
-                // The file was written to since. The answer is still given once: a file that is written to
-                // all the time would get none.
+                // The file was written to after the read began. The result is still returned once; otherwise a
+                // file that is written to all the time would never get one.
                 Some(_) => {
                     let answer = state.answers.remove(&key);
                     return answer.and_then(|answer| answer.beginning).transpose();
@@ -121,9 +121,10 @@ impl Comparisons {
         loop {
             let mut state = lock(&self.0);
             let Some(task) = state.waiting.pop_front() else {
-                match yields {
-                    true => state.is_running = false,
-                    false => state.is_hurrying = false,
+                if yields {
+                    state.is_running = false;
+                } else {
+                    state.is_hurrying = false;
                 }
                 return;
             };

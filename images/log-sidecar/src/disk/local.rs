@@ -20,21 +20,21 @@ use super::{Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, beginn
 use crate::config::Logs;
 use crate::pattern::Entry;
 
-/// So many bytes are read at once. For more, the caller does not wait.
+/// Longest prefix that is compared in the calling thread. Longer ones are read in the background.
 const READ_AT_ONCE_BYTES: u64 = 256 * 1024;
 /// The times of files advance in steps of this length.
 const TICK_NS: u64 = 4_000_000;
-/// Most files among which a log is searched for that rotation has moved.
+/// Maximum number of files to search for a log that rotation has moved.
 const NEIGHBOURS_MAX: usize = 10_000;
 
 /// The files of this machine that the configuration names.
 pub struct Local {
     logs: Vec<Logs>,
-    /// The only stream that is of interest.
+    /// If set, only the files of this stream are found.
     stream: Option<String>,
-    /// Those that were looked into last.
+    /// The folders that the last scan visited.
     folders: Mutex<Vec<PathBuf>>,
-    /// Files and folders that match and are left out.
+    /// Files and folders that match a pattern but are excluded.
     excluded: Mutex<Vec<PathBuf>>,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
@@ -43,7 +43,7 @@ pub struct Local {
 /// An open file, packed or not.
 pub struct LocalFile {
     file: Arc<fs::File>,
-    /// Known as soon as there is something in it.
+    /// The decompressor if the file is compressed. Set once the file is long enough to show its format.
     packed: OnceLock<Option<Box<Packed>>>,
     text_end: Mutex<TextEnd>,
     contents: Arc<Contents>,
@@ -53,7 +53,7 @@ pub struct LocalFile {
 // === impl Local ===
 
 impl Local {
-    /// A file that several of these patterns match belongs to the first one.
+    /// Creates a disk for these patterns. A file that matches several patterns belongs to the first one.
     #[must_use]
     pub fn new(logs: Vec<Logs>) -> Self {
         Self {
@@ -87,30 +87,34 @@ impl Local {
         lock(&self.excluded).clone()
     }
 
-    /// A link may lead anywhere, also to what only this process may read. So what was opened must be
-    /// in the folder that the pattern names, unless links are followed.
+    /// Checks that an opened file is inside the folder of its pattern, unless `follow-links` is set. A link may
+    /// lead anywhere, including files that only this process may read.
     fn stays_within(&self, path: &Path, file: &fs::File) -> io::Result<()> {
-        let real = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+        let real_path = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
         let is_named = |base: &Path| path.starts_with(base);
         let is_named_by_any = self.logs.iter().any(|logs| is_named(logs.path.base()));
-        let allowed = self.logs.iter().any(|logs| {
+        let is_allowed = self.logs.iter().any(|logs| {
             let base = logs.path.base();
-            let inside = || fs::canonicalize(base).is_ok_and(|base| real.starts_with(base));
+
             // Beside the target of a link, rotation may have left the log that the link led to.
-            let beside_target = !is_named_by_any && logs.follow_links;
-            beside_target || is_named(base) && (logs.follow_links || inside())
+            let is_beside_target = !is_named_by_any && logs.follow_links;
+            if is_beside_target {
+                return true;
+            }
+            if !is_named(base) {
+                return false;
+            }
+            logs.follow_links
+                || fs::canonicalize(base).is_ok_and(|base| real_path.starts_with(base))
         });
-        let refused = || {
-            format!(
-                "a link to {}, outside of the folder of the pattern; set `follow-links: true` to follow it",
-                real.display()
-            )
-        };
-        if allowed {
-            Ok(())
-        } else {
-            Err(io::Error::other(refused()))
+        if is_allowed {
+            return Ok(());
         }
+
+        Err(io::Error::other(format!(
+            "a link to {}, outside of the folder of the pattern; set `follow-links: true` to follow it",
+            real_path.display()
+        )))
     }
 }
 
@@ -165,10 +169,10 @@ impl Disk for Local {
         let folders = [Some(path), target.as_deref()].into_iter().flatten();
         let folders = folders.map(|path| path.parent().unwrap_or(Path::new(".")).to_owned());
         let mut folders: VecDeque<PathBuf> = folders.collect();
-        let mut seen = BTreeSet::new();
+        let mut visited_folders = BTreeSet::new();
         let mut neighbours = Vec::new();
         while let Some(folder) = folders.pop_front() {
-            if !seen.insert(folder.clone()) {
+            if !visited_folders.insert(folder.clone()) {
                 continue;
             }
             let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -191,7 +195,7 @@ impl Disk for Local {
     }
 
     fn open(&self, path: &Path) -> io::Result<LocalFile> {
-        // Nothing that may be there is waited for, such as a pipe.
+        // The open must not block, even if the path is a pipe.
         let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
         let opened = fs::File::options()
             .read(true)
@@ -210,6 +214,7 @@ impl Disk for Local {
                 "{what}: it has no content that could be saved"
             )));
         }
+
         self.stays_within(path, &file)?;
         let contents = Arc::clone(&self.contents);
         Ok(LocalFile {
@@ -222,8 +227,8 @@ impl Disk for Local {
     }
 
     fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool> {
-        let same = stat(path)?.inode == inode;
-        if same {
+        let is_same_file = stat(path)?.inode == inode;
+        if is_same_file {
             fs::remove_file(path).map(|()| true)
         } else {
             Ok(false)
@@ -231,23 +236,22 @@ impl Disk for Local {
     }
 }
 
-/// Says who may read a file that we may not.
+/// Adds the file's mode and owner, and this process's user and group, to a "permission denied" error.
 fn explained(path: &Path, error: io::Error) -> io::Error {
-    let Ok(found) = fs::metadata(path) else {
+    let Ok(metadata) = fs::metadata(path) else {
         return error;
     };
     if error.kind() != io::ErrorKind::PermissionDenied {
         return error;
     }
-    let (mode, user, group) = (found.mode() & 0o777, found.uid(), found.gid());
-    let our = (
-        rustix::process::geteuid().as_raw(),
-        rustix::process::getegid().as_raw(),
-    );
+    let mode = metadata.mode() & 0o777;
+    let user = metadata.uid();
+    let group = metadata.gid();
+    let process_user = rustix::process::geteuid().as_raw();
+    let process_group = rustix::process::getegid().as_raw();
     io::Error::other(format!(
-        "permission denied: mode {mode:04o}, user {user}, group {group}; this process is user {}, \
-         group {}",
-        our.0, our.1
+        "permission denied: mode {mode:04o}, user {user}, group {group}; this process is user {process_user}, \
+         group {process_group}"
     ))
 }
 
@@ -259,28 +263,32 @@ fn wanted() -> StatxFlags {
     StatxFlags::BASIC_STATS | StatxFlags::BTIME
 }
 
-fn stated(found: &Statx) -> Stat {
-    let ns = |time: &StatxTimestamp| {
+fn stated(raw: &Statx) -> Stat {
+    let nanoseconds = |time: &StatxTimestamp| {
         u64::try_from(time.tv_sec).unwrap_or_default() * 1_000_000_000 + u64::from(time.tv_nsec)
     };
-    let known = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::BTIME);
+    let has_birth_time = StatxFlags::from_bits_retain(raw.stx_mask).contains(StatxFlags::BTIME);
     let is_touched = is_touched(
-        ns(&found.stx_atime),
-        ns(&found.stx_mtime),
-        ns(&found.stx_ctime),
+        nanoseconds(&raw.stx_atime),
+        nanoseconds(&raw.stx_mtime),
+        nanoseconds(&raw.stx_ctime),
     );
     let inode = Inode {
-        device: u64::from(found.stx_dev_major) << 32 | u64::from(found.stx_dev_minor),
-        number: found.stx_ino,
-        born_ns: if known { ns(&found.stx_btime) } else { 0 },
+        device: u64::from(raw.stx_dev_major) << 32 | u64::from(raw.stx_dev_minor),
+        number: raw.stx_ino,
+        born_ns: if has_birth_time {
+            nanoseconds(&raw.stx_btime)
+        } else {
+            0
+        },
     };
-    let modified_ns = ns(&found.stx_mtime);
-    let size = found.stx_size;
+    let modified_ns = nanoseconds(&raw.stx_mtime);
+    let size = raw.stx_size;
     Stat {
         inode,
         size,
         modified_ns,
-        links: found.stx_nlink,
+        links: raw.stx_nlink,
         unclear: false,
         is_packed: false,
         is_touched,
@@ -303,7 +311,7 @@ impl LocalFile {
     /// Opens any file.
     ///
     /// # Errors
-    /// Those of the system.
+    /// The file cannot be opened.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = Arc::new(fs::File::open(path)?);
         Ok(Self {
@@ -333,32 +341,36 @@ impl LocalFile {
         if self.file.read_at(&mut magic, 0).ok()? < magic.len() {
             return None;
         }
-        let packed = || Packed::new(magic, &self.file, &self.contents).map(Box::new);
-        self.packed.get_or_init(packed).as_deref()
+        self.packed
+            .get_or_init(|| Packed::new(magic, &self.file, &self.contents).map(Box::new))
+            .as_deref()
     }
 }
 
 impl File for LocalFile {
     fn stat(&self) -> io::Result<Stat> {
-        let found = self.raw_stat()?;
+        let raw_stat = self.raw_stat()?;
         if let Some(packed) = self.packed() {
-            return packed.stat(found);
+            return packed.stat(raw_stat);
         }
         let mut text_end = lock(&self.text_end);
-        let size = text_end.find(self.file.as_ref(), found.size, found.modified_ns)?;
+        let size = text_end.find(self.file.as_ref(), raw_stat.size, raw_stat.modified_ns)?;
         Ok(Stat {
             size,
-            has_room: size < found.size,
-            ..found
+            has_room: size < raw_stat.size,
+            ..raw_stat
         })
     }
 
     fn window(&self, end: u64) -> io::Result<Option<Window>> {
-        let known = match self.packed() {
+        let cached_window = match self.packed() {
             Some(packed) => packed.window(&self.raw_stat()?, end),
             None => None,
         };
-        known.map_or_else(|| Window::read(self, end), |window| Ok(Some(window)))
+        match cached_window {
+            Some(window) => Ok(Some(window)),
+            None => Window::read(self, end),
+        }
     }
 
     fn beginning(&self, end: u64) -> io::Result<Option<Beginning>> {
@@ -398,7 +410,7 @@ impl File for LocalFile {
                 .read_at(&mut buffer[length..], offset + length as u64)
             {
                 Ok(0) => break,
-                Ok(read) => length += read,
+                Ok(read_bytes) => length += read_bytes,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }

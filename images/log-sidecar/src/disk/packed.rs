@@ -61,8 +61,8 @@ struct Content {
     is_damaged: bool,
 }
 
-/// A reader of compressed content, which can only go forward. It keeps the last bytes, because those who read
-/// lines go back to the beginning of a line.
+/// A reader of compressed content, which can only go forward. It keeps the last bytes, because callers that
+/// read lines go back to the beginning of a line.
 struct Reading {
     reader: Box<dyn Read + Send>,
     recent: Vec<u8>,
@@ -90,7 +90,8 @@ impl Packed {
         })
     }
 
-    /// Replaces the compressed size by the uncompressed one. It is unclear until the file is complete and was read.
+    /// Replaces the compressed size by the uncompressed one. The result is `unclear` until the file is complete
+    /// and was read.
     ///
     /// # Errors
     /// `InvalidData` for a damaged file.
@@ -141,9 +142,9 @@ impl Packed {
         while reading.end < end && reading.advance()? > 0 {}
 
         let from = usize::try_from(offset - reading.start()).unwrap_or(usize::MAX);
-        let found = reading.recent.get(from..).unwrap_or_default();
-        let length = found.len().min(buffer.len());
-        buffer[..length].copy_from_slice(&found[..length]);
+        let available = reading.recent.get(from..).unwrap_or_default();
+        let length = available.len().min(buffer.len());
+        buffer[..length].copy_from_slice(&available[..length]);
 
         // A reader at the end of the file is of no use for the next call.
         if reading.end >= end {
@@ -156,7 +157,7 @@ impl Packed {
 // === impl Contents ===
 
 impl Contents {
-    /// Returns what is known of a file. If it was not read yet, that begins now.
+    /// Returns the facts about a file's content. If the file was not read yet, queues it and returns `None`.
     fn find(
         self: &Arc<Self>,
         version: Version,

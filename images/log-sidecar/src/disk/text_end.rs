@@ -13,12 +13,12 @@ use rustix::io::Errno;
 
 /// Bytes that are read at a time.
 const PIECE_BYTES: u64 = 64 * 1024;
-/// A line in UTF-16 or UTF-32 ends with so many zeros at most.
+/// Maximum number of zero bytes at the end of a line in UTF-16 or UTF-32.
 const WIDE_ZEROS: u64 = 3;
 
-/// The bytes of a file, zeros included; played by the simulation.
+/// Raw access to a file, including its trailing zeros. The simulation has its own implementation.
 pub(crate) trait Bytes {
-    /// Reads at an offset, fewer bytes only at the end.
+    /// Reads bytes at an offset. Returns fewer than requested only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
     /// The parts of a file of this size that are written, as far as the file system knows: 41 GB of a sparse
@@ -26,7 +26,7 @@ pub(crate) trait Bytes {
     fn written_parts(&self, size: u64) -> io::Result<Vec<(u64, u64)>>;
 }
 
-/// The end of the text, as it was found last.
+/// Caches the offset at which the text of a file ends.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TextEnd {
     /// Size of the file, and time of its last write.
@@ -50,9 +50,10 @@ impl TextEnd {
         if is_as_written && (self.end == size || is_zero_at(file, self.end)?) {
             return Ok(self.end);
         }
-        self.end = match size > 0 && is_zero_at(file, size - 1)? {
-            true => find_last_byte(file, size)?,
-            false => size,
+        self.end = if size > 0 && is_zero_at(file, size - 1)? {
+            find_last_byte(file, size)?
+        } else {
+            size
         };
         self.written = (size, modified_ns);
         Ok(self.end)
@@ -88,12 +89,13 @@ fn is_zero_at(file: &impl Bytes, offset: u64) -> io::Result<bool> {
     Ok(byte == [0])
 }
 
-/// Where the last byte ends that is not zero, or the file, if its text is in UTF-16 or UTF-32.
+/// Returns the offset after the last non-zero byte, or the file size if the trailing zeros belong to a
+/// character in UTF-16 or UTF-32.
 fn find_last_byte(file: &impl Bytes, size: u64) -> io::Result<u64> {
     let mut end = 0;
     for (from, to) in file.written_parts(size)?.into_iter().rev() {
-        if let Some(found) = last_byte_in(file, from, to)? {
-            end = found;
+        if let Some(text_end) = last_byte_in(file, from, to)? {
+            end = text_end;
             break;
         }
     }
@@ -107,10 +109,10 @@ fn last_byte_in(file: &impl Bytes, from: u64, to: u64) -> io::Result<Option<u64>
     while end > from {
         let start = end.saturating_sub(PIECE_BYTES).max(from);
         let length = usize::try_from(end - start).unwrap_or_default();
-        let read = file.read_at(&mut piece[..length], start)?;
-        let last = piece[..read].iter().rposition(|byte| *byte != 0);
-        if let Some(last) = last {
-            return Ok(Some(start + last as u64 + 1));
+        let read_bytes = file.read_at(&mut piece[..length], start)?;
+        let last_non_zero = piece[..read_bytes].iter().rposition(|byte| *byte != 0);
+        if let Some(last_non_zero) = last_non_zero {
+            return Ok(Some(start + last_non_zero as u64 + 1));
         }
         end = start;
     }
@@ -119,12 +121,12 @@ fn last_byte_in(file: &impl Bytes, from: u64, to: u64) -> io::Result<Option<u64>
 
 /// Whether the text before `end` is in UTF-16 or UTF-32, in which line feeds have zeros beside them.
 fn is_wide(file: &impl Bytes, end: u64) -> io::Result<bool> {
-    let mut mark = [0; 2];
-    file.read_at(&mut mark, 0)?;
+    let mut byte_order_mark = [0; 2];
+    file.read_at(&mut byte_order_mark, 0)?;
     let start = end.saturating_sub(8);
-    let mut last = vec![1; usize::try_from(end - start).unwrap_or_default()];
-    file.read_at(&mut last, start)?;
-    Ok(mark == [0xff, 0xfe] || last.contains(&0))
+    let mut last_bytes = vec![1; usize::try_from(end - start).unwrap_or_default()];
+    file.read_at(&mut last_bytes, start)?;
+    Ok(byte_order_mark == [0xff, 0xfe] || last_bytes.contains(&0))
 }
 
 #[cfg(test)]

@@ -8,11 +8,12 @@ use super::remote::Remote;
 use super::{Failure, Fencing};
 use crate::tail::wall_ms;
 
-/// Requests that create the same object at the same time, to test whether only one succeeds.
+/// Number of concurrent requests that create the same object, to test whether only one succeeds.
 const RACERS: usize = 8;
 
 impl Remote {
-    /// Tests the store with an empty object. The object remains where the credentials may not delete.
+    /// Tests the store with an empty object. The object stays in the store if the credentials do not allow
+    /// deleting it.
     ///
     /// # Errors
     /// The store does not answer, or refuses objects.
@@ -22,7 +23,7 @@ impl Remote {
         let key = name.trim_start_matches('/');
         let fencing = self.race(key).await;
         if !matches!(fencing, Err(Failure::Silent { .. })) {
-            // The test has its result, also if the object remains.
+            // The result is valid even if deleting the test object fails.
             let _ = self.delete(key).await;
         }
         fencing
@@ -34,8 +35,8 @@ impl Remote {
         let racers = (0..RACERS).map(|_| self.put(key, &empty, PutMode::Create));
         let results = join_all(racers).await;
 
-        let created = results.iter().filter(|result| result.is_ok()).count();
-        if created > 1 {
+        let created_count = results.iter().filter(|result| result.is_ok()).count();
+        if created_count > 1 {
             return Ok(Fencing::None);
         }
         if results.iter().all(|result| *result == Err(Failure::Exists)) {
@@ -43,6 +44,7 @@ impl Remote {
                 "the store refused every test object, as if they existed already",
             ));
         }
+
         let is_silent =
             |result: &Result<(), Failure>| matches!(result, Err(Failure::Silent { .. }));
         if let Some(Err(failure)) = results.into_iter().find(is_silent) {
@@ -50,17 +52,20 @@ impl Remote {
         }
 
         // Busy stores answer some of the racers with errors. So the object is created now, if it is missing.
-        if created == 0 {
+        if created_count == 0 {
             match self.put_again(key, &empty, PutMode::Create).await {
                 Ok(()) | Err(Failure::Exists) => {}
                 Err(failure @ (Failure::NotSupported { .. } | Failure::Refused { .. })) => {
-                    // The store may refuse nothing but the condition.
-                    let written = self.put_again(key, &empty, PutMode::Overwrite).await;
-                    return written.map(|()| Fencing::None).map_err(|_| failure);
+                    // The store may refuse only conditional writes, so an unconditional one is tried.
+                    let overwrite_result = self.put_again(key, &empty, PutMode::Overwrite).await;
+                    return overwrite_result
+                        .map(|()| Fencing::None)
+                        .map_err(|_| failure);
                 }
                 Err(failure) => return Err(failure),
             }
         }
+
         match self.put_again(key, &empty, PutMode::Create).await {
             Err(Failure::Exists) => Ok(Fencing::Atomic),
             Ok(()) | Err(Failure::NotSupported { .. }) => Ok(Fencing::None),

@@ -1,7 +1,7 @@
 //! Object stores and folders, by the crate `object-storage`.
 //!
-//! Objects are created with a single request. Only the code that saves logs knows what a lost answer
-//! means, so it repeats these requests itself. Requests that read or delete are repeated here.
+//! Objects are created with a single request. Only the code that saves logs knows what a lost response means,
+//! so that code retries these requests itself. Requests that read or delete are retried here.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -21,9 +21,9 @@ use tracing::info;
 use super::{Failure, Fencing, Store, Stored};
 use crate::object::{LABEL_BYTES_MAX, Label};
 
-/// Pauses before a request is repeated. Google takes one write a second for the same object.
+/// Delays before each retry of a request. Google Cloud Storage accepts one write per second to the same object.
 const PAUSES_MS: [u64; 4] = [200, 400, 800, 1600];
-/// Longest pause before a request is repeated, if a busy store asks for one.
+/// Longest delay before a retry, even if a busy store asks for more.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Objects are sent in pieces of this size, so that a slow upload can be told from a silent store.
@@ -39,7 +39,7 @@ pub struct Remote {
     /// Folder in the store that has the objects of all writers.
     root: String,
     counters: Arc<Counters>,
-    /// Folder that has the objects, if the store is one.
+    /// The local folder, if the store is a `file` store.
     folder: Option<Folder>,
     rights: Rights,
 }
@@ -47,14 +47,14 @@ pub struct Remote {
 /// A folder that serves as store.
 struct Folder {
     path: PathBuf,
-    /// What tells the folder from another one with the same path.
+    /// Device and inode of the folder, which distinguish it from a later folder with the same path.
     identity: Option<FileId>,
 }
 
 /// Device and inode of a file.
 type FileId = (u64, u64);
 
-/// Rights that requests need, in the words of the cloud's own settings.
+/// The permissions that each kind of request needs, named as the cloud provider names them.
 struct Rights {
     list: &'static str,
     read: &'static str,
@@ -103,7 +103,7 @@ impl Remote {
         &self.root
     }
 
-    /// Takes over what an earlier test of this store has found.
+    /// Sets the result of an earlier test of this store, so that the test is not repeated.
     pub fn set_fencing(&self, fencing: Fencing) {
         *lock(&self.fencing) = Some(fencing);
     }
@@ -114,8 +114,8 @@ impl Remote {
     /// # Errors
     /// The store does not answer, or refuses objects.
     pub async fn fencing(&self) -> Result<Fencing, Failure> {
-        let known = *lock(&self.fencing);
-        if let Some(fencing) = known {
+        let cached_fencing = *lock(&self.fencing);
+        if let Some(fencing) = cached_fencing {
             return Ok(fencing);
         }
         let fencing = self.probe().await?;
@@ -124,13 +124,13 @@ impl Remote {
         Ok(fencing)
     }
 
-    /// Requests to the store and their bytes.
+    /// Counters of the requests to the store and of their bytes.
     #[must_use]
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
 
-    /// Runs a future to its end, in a thread that belongs to no runtime.
+    /// Blocks until a future completes. The calling thread must not belong to an async runtime.
     pub fn wait<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }
@@ -142,20 +142,20 @@ impl Remote {
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
         let folder = Path::parse(folder).map_err(|error| Failure::away(error.to_string()))?;
         let list = async || {
-            let listed = self.inner.list(Some(&folder)).map_ok(|meta| Listed {
+            let objects = self.inner.list(Some(&folder)).map_ok(|meta| Listed {
                 key: meta.location.to_string(),
                 bytes: meta.size,
                 stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
             });
-            let listed = listed.try_collect::<Vec<_>>().await;
-            listed.map_err(|error| failure(&error, self.rights.list))
+            let objects = objects.try_collect::<Vec<_>>().await;
+            objects.map_err(|error| failure(&error, self.rights.list))
         };
-        let mut listed = again(list).await?;
-        listed.sort();
-        Ok(listed)
+        let mut objects = again(list).await?;
+        objects.sort();
+        Ok(objects)
     }
 
-    /// Reads an object; `None` if there is none of this name.
+    /// Reads an object. Returns `None` if the key does not exist.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
@@ -202,11 +202,11 @@ impl Remote {
             ..PutOptions::default()
         };
         let put = async { self.inner.put_opts(&path(key)?, payload, options).await };
-        let written = put.await.map(drop);
-        written.map_err(|error| failure(&error, &self.rights.write))
+        let result = put.await.map(drop);
+        result.map_err(|error| failure(&error, &self.rights.write))
     }
 
-    /// Writes an object as [`Remote::put`] does, and repeats the request while the store is busy.
+    /// Writes an object as [`Remote::put`] does, and retries while the store is busy.
     ///
     /// # Errors
     /// The store does not answer, or refuses. [`Failure::Exists`] may mean that an earlier request of
@@ -215,17 +215,17 @@ impl Remote {
         again(async || self.put(key, object, mode.clone()).await).await
     }
 
-    /// Deletes an object, if there is one of this name.
+    /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
     pub async fn delete(&self, key: &str) -> Result<(), Failure> {
         let delete = async || self.inner.delete(&path(key)?).await;
-        let deleted = again(async || found(delete().await, self.rights.delete)).await;
-        deleted.map(drop)
+        let result = again(async || found(delete().await, self.rights.delete)).await;
+        result.map(drop)
     }
 
-    /// The length of an object; `None` if there is none of this name.
+    /// Returns the length of an object, or `None` if the key does not exist.
     async fn length(&self, key: &str) -> Result<Option<u64>, Failure> {
         let head = async { self.inner.head(&path(key)?).await };
         let meta = found(head.await, self.rights.read)?;
@@ -268,26 +268,26 @@ impl Store for Remote {
     }
 }
 
-/// Repeats a request while the store is busy or cannot be reached, a few times.
-async fn again<T>(ask: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+/// Retries a request a few times while the store is busy or unreachable.
+async fn again<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     for pause in PAUSES_MS {
-        match ask().await {
+        match request().await {
             Err(Failure::Away { after, .. }) => {
                 let pause = after.unwrap_or(Duration::from_millis(pause));
                 tokio::time::sleep(pause.min(PAUSE_MAX)).await;
             }
-            // A refusal stays the same, and a silent store was waited for long enough.
-            answer => return answer,
+            // A refusal would be repeated, and a request that timed out has waited long enough.
+            result => return result,
         }
     }
-    ask().await
+    request().await
 }
 
 fn path(key: &str) -> object_store::Result<Path> {
     Ok(Path::parse(key)?)
 }
 
-/// The answer of a store; `None` if there is no object of this name.
+/// Converts the response of a store: "not found" becomes `None`, and other errors become a [`Failure`].
 fn found<T>(answer: object_store::Result<T>, right: &str) -> Result<Option<T>, Failure> {
     match answer {
         Err(object_store::Error::NotFound { .. }) => Ok(None),
@@ -295,7 +295,8 @@ fn found<T>(answer: object_store::Result<T>, right: &str) -> Result<Option<T>, F
     }
 }
 
-/// Explains an error of a request that needs this right.
+/// Converts an error to a [`Failure`]. If access was denied, the message names `right`, the permission that the
+/// request needs.
 fn failure(error: &object_store::Error, right: &str) -> Failure {
     let Problem {
         kind,

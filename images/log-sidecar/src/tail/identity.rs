@@ -23,7 +23,8 @@ use crate::disk::{File, Stat, Window};
 use crate::generation::{Generation, unescaped};
 use crate::prefix::Prefix;
 
-/// Far from the log's folder, fewer equal bytes prove nothing: many logs begin with the same lines.
+/// Minimum number of equal bytes that identifies a copy far from the log's folder. Fewer prove nothing, because
+/// many logs begin with the same lines.
 const PROOF_BYTES: u64 = 1024;
 /// Archives and some file systems keep times to the second, or to two.
 const COARSE_NS: u64 = 2_000_000_000;
@@ -31,7 +32,7 @@ const COARSE_NS: u64 = 2_000_000_000;
 /// The beginning of a log, as far as it is remembered.
 struct Known {
     content: Prefix,
-    /// Proves the last bytes of `content`, which its digest may lack.
+    /// A window over the last bytes of `content`, which its digest may not cover.
     tail: Option<Window>,
 }
 
@@ -40,9 +41,9 @@ struct Known {
 pub(super) enum Answer {
     Yes,
     No,
-    /// The two are still being compared.
+    /// The file and the log are still being compared.
     Later,
-    /// Yes, as soon as the lines are saved that this file may lack.
+    /// The file continues the log once the lines that the file may lack are saved.
     AfterUpload,
 }
 
@@ -58,24 +59,27 @@ impl<F: File> Log<F> {
         if head.end > 0 && head.end <= stat.size && !head.is_in(file).unwrap_or(false) {
             return Answer::No;
         }
+
         let Some(known) = self.longest_known(stat.size) else {
             return self.continues_without_digest(path, file, stat);
         };
         if known.content.end < PROOF_BYTES && !is_same_file && !self.is_near(path) {
             return Answer::No;
         }
-        // The log has lost its last lines, and a file that has more than it cannot be its copy. Many logs begin
-        // with the same lines.
+
+        // Only a prefix of the saved content could be compared, and the file is longer than that prefix. Many
+        // logs begin with the same lines, so the prefix does not prove a copy.
         let known_end = known.content.end;
         if !is_same_file && known_end < self.generation.saved && known_end < stat.size {
             return Answer::No;
         }
+
         let beginning = match file.beginning(known_end) {
             Ok(Some(beginning)) => beginning.prefix,
             Ok(None) => return Answer::Later,
             Err(_) => return Answer::No,
         };
-        let is_same = beginning.is_some_and(|it| it.is_same(&known.content));
+        let is_same = beginning.is_some_and(|prefix| prefix.is_same(&known.content));
         // After a restart, the last bytes of the saved content are known by the window alone.
         let has_tail = known
             .tail
@@ -85,19 +89,21 @@ impl<F: File> Log<F> {
         }
 
         let compared_all = known.content.end == stat.size.min(self.end());
-        match compared_all || self.unsaved() == 0 {
-            true => self.continues_in_copy(stat.size),
-            false => Answer::Later,
+        if compared_all || self.unsaved() == 0 {
+            self.continues_in_copy(stat.size)
+        } else {
+            Answer::Later
         }
     }
 
-    /// Whether this log continues in a file that is known to be a copy. What only the old file or the memory
-    /// has is saved first.
+    /// Whether this log continues in a file that is known to be a copy. Lines that exist only in the old file
+    /// or in memory are saved first.
     pub(super) fn continues_in_copy(&self, size: u64) -> Answer {
         let is_settled = !self.is_uploading() && self.generation.intent.is_none();
-        match is_settled && (self.unsaved() == 0 || size >= self.end()) {
-            true => Answer::Yes,
-            false => Answer::AfterUpload,
+        if is_settled && (self.unsaved() == 0 || size >= self.end()) {
+            Answer::Yes
+        } else {
+            Answer::AfterUpload
         }
     }
 
@@ -124,20 +130,20 @@ impl<F: File> Log<F> {
             tail: Some(*tail).filter(|tail| tail.end == content.end),
             content,
         });
-        // An object that is on its way may arrive.
+        // An upload in progress may still arrive, so its content counts as well.
         let sent = self.generation.sent_content().map(|content| Known {
             tail: intent
-                .map(|it| it.tail)
+                .map(|intent| intent.tail)
                 .filter(|tail| tail.end == content.end),
             content,
         });
-        let all = [seen, saved, sent].into_iter().flatten();
-        let fitting = all.filter(|known| (1..=size).contains(&known.content.end));
+        let candidates = [seen, saved, sent].into_iter().flatten();
+        let fitting = candidates.filter(|known| (1..=size).contains(&known.content.end));
         fitting.max_by_key(|known| known.content.end)
     }
 
-    /// Compares the windows at both ends, where no digest tells. Earlier versions wrote none down, and of
-    /// a log of which nothing is saved yet, only its beginning is known.
+    /// Decides by the windows at both ends when no digest is available. Earlier versions recorded no digest,
+    /// and only the beginning is known of a log with nothing saved.
     fn continues_without_digest(&self, path: &Path, file: &F, stat: &Stat) -> Answer {
         let Generation {
             head,
@@ -155,17 +161,21 @@ impl<F: File> Log<F> {
             return Answer::Later;
         }
         if *saved == 0 {
-            // Where nothing is saved, a wrong answer costs nothing but a few lines that are saved again.
-            return match head.end > 0 && has_window(head) {
-                true if self.unsaved() > 0 => Answer::Later,
-                true => Answer::Yes,
-                false => Answer::No,
-            };
+            // If nothing is saved yet, a wrong answer only causes a few lines to be saved again.
+            if head.end == 0 || !has_window(head) {
+                return Answer::No;
+            }
+            if self.unsaved() > 0 {
+                return Answer::Later;
+            }
+            return Answer::Yes;
         }
+
         let has_both = stat.size >= *saved && has_window(head) && has_window(tail);
-        match content.is_none() && has_both {
-            true => Answer::Yes,
-            false => Answer::No,
+        if content.is_none() && has_both {
+            Answer::Yes
+        } else {
+            Answer::No
         }
     }
 
@@ -176,9 +186,11 @@ impl<F: File> Log<F> {
         if stat.links > 0 && self.generation.path.as_os_str() == path.as_os_str() {
             let is_moved =
                 matches!(self.state, State::Missing(_)) && self.was_moved_with_volume(stat);
-            // Nobody packs a log that is still written to, so this is the archive that was there before.
+            // A log is not compressed while it is written to, so a compressed file here is the archive that had
+            // this path before.
             return stat.is_packed || is_moved;
         }
+
         let last_name = file_name(&self.generation.path);
         if may_be_copy(last_name, path, stat) {
             return true;
@@ -188,8 +200,8 @@ impl<F: File> Log<F> {
         first_name.as_bytes() != last_name && may_be_copy(&unescaped(first_name), path, stat)
     }
 
-    /// Whether a file has the time of the last write that the log's file had. Programs that restore or move
-    /// a volume keep that, and a program that writes the file anew does not.
+    /// Whether a file has kept the modification time of the log's file. Programs that restore or move a volume
+    /// keep that time, and a program that rewrites the file does not.
     fn was_moved_with_volume(&self, stat: &Stat) -> bool {
         let Generation {
             modified_ns, saved, ..
@@ -208,10 +220,12 @@ impl<F: File> Log<F> {
 
     /// Whether a file is in the folder of this log, below it or above it.
     fn is_near(&self, path: &Path) -> bool {
-        let own = self.generation.path.parent();
-        let other = path.parent();
-        match (own, other) {
-            (Some(own), Some(other)) => own.starts_with(other) || other.starts_with(own),
+        let log_folder = self.generation.path.parent();
+        let file_folder = path.parent();
+        match (log_folder, file_folder) {
+            (Some(log_folder), Some(file_folder)) => {
+                log_folder.starts_with(file_folder) || file_folder.starts_with(log_folder)
+            }
             _ => true,
         }
     }
@@ -234,7 +248,7 @@ pub(super) fn file_name(path: &Path) -> &[u8] {
     &path[name_start..]
 }
 
-/// Endings that programs give to files that they pack.
+/// File name extensions of compressed files.
 const PACKED_ENDINGS: [&[u8]; 7] = [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
 
 /// Whether rotation may give the name `copy` to a copy of `original`: something is added to it, as in
@@ -246,15 +260,16 @@ pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_packed: bool) -> boo
     if copy.len() <= original.len() {
         return false;
     }
+
     let has_number = original.iter().any(u8::is_ascii_digit);
     if has_number && letters(original) == letters(copy) {
         return false;
     }
-    let common = |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| {
+    let common_length = |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| {
         pairs.take_while(|(one, other)| one == other).count()
     };
-    let same_beginning = common(&mut original.iter().zip(copy));
-    let same_end = common(&mut original.iter().rev().zip(copy.iter().rev()));
+    let same_beginning = common_length(&mut original.iter().zip(copy));
+    let same_end = common_length(&mut original.iter().rev().zip(copy.iter().rev()));
     same_beginning + same_end >= original.len()
 }
 

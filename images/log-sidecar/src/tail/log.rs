@@ -9,19 +9,19 @@ use crate::prefix::Prefix;
 
 /// A log from its first line until it is rotated, emptied or deleted.
 pub(super) struct Log<F> {
-    /// Its record in the journal: which content is saved, and how its file is found again.
+    /// The log's record in the journal: which content is saved, and how the file is found again.
     pub(super) generation: Generation,
     pub(super) state: State<F>,
-    /// The last bytes of its content, if they are in memory.
+    /// The last bytes of the log, if they are in memory.
     pub(super) recent: Option<Box<Recent>>,
     pub(super) upload: Upload,
-    /// When its file was seen to have grown last.
+    /// The last time at which the file was seen to have grown.
     pub(super) grown_ms: u64,
-    /// Since when there has been something to save.
+    /// Since when the oldest unsaved bytes have been waiting.
     pub(super) due_since: Option<u64>,
-    /// Whether the journal lacks something that changed during an upload.
+    /// Whether a change during an upload still has to be written to the journal.
     pub(super) is_unwritten: bool,
-    /// Before the file is deleted, the store is asked whether the log is complete there.
+    /// Progress of the check that the log is complete in the store, which precedes deleting the file.
     pub(super) proof: Proof,
 }
 
@@ -30,30 +30,30 @@ pub(super) struct Log<F> {
 pub(super) enum State<F> {
     /// log-sidecar has not found the file since it started, or has given it up.
     Missing(Ended),
-    /// The file is there, under whatever name, and may grow.
+    /// The file exists, perhaps under a new name, and may grow.
     Followed(Followed<F>),
     /// The file was deleted. Its content can be read for as long as log-sidecar has it open, and rotation
     /// may have left a packed copy.
     Deleted(Followed<F>, Ended),
-    /// The file was emptied or written anew. What was not saved is in memory, or in a copy that rotation
-    /// has made.
+    /// The file was emptied or rewritten. The unsaved lines may be in memory or in a copy that rotation has
+    /// made.
     Replaced(Ended),
     /// The configuration excludes the file by now. If it is included again, saving continues.
     Excluded,
-    /// Another log continues in the file. This one only needs its seal.
+    /// Another log continues in the file. This log only needs its seal.
     Succeeded,
 }
 
 /// A change of a log's file.
 #[derive(Debug)]
 pub(super) enum Event<F> {
-    /// Its content was found in a file: its own after a restart, or a copy.
+    /// The log's content was found in a file: its own after a restart, or a copy.
     Found(Followed<F>),
-    /// A look at the file has shown that its name is gone.
+    /// A check has shown that the file was deleted.
     Unlinked,
-    /// A look at the file has shown other content.
+    /// A check has shown that the file has different content.
     Replaced,
-    /// Too many deleted files wait for the store.
+    /// The deleted file was closed because deleted files hold too many unsaved bytes.
     GivenUp,
     /// The configuration has changed, and excludes the file.
     Excluded,
@@ -63,37 +63,37 @@ pub(super) enum Event<F> {
 #[derive(Debug)]
 pub(super) struct Followed<F> {
     pub(super) file: Arc<F>,
-    /// Result of the last look.
+    /// Size and times of the file at the last check.
     pub(super) stat: Stat,
-    /// The end of the file at the last look.
+    /// The window at the end of the file at the last check.
     pub(super) edge: Window,
     pub(super) looked_ms: u64,
     pub(super) trust: Trust,
-    /// Whether a later time of the last write proves nothing: the file was written to while it was compared, or
-    /// its application gives back the room behind the lines when it ends.
+    /// Whether a later modification time proves nothing: the file was written to while it was compared, or its
+    /// application truncates the preallocated zeros when it exits.
     pub(super) has_vague_time: bool,
 }
 
 /// Whether the file is known to have the content that was saved.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Trust {
-    /// Nobody has looked at the file since it was found.
+    /// The file has not been checked since it was found.
     Unseen,
-    /// All of it is being compared. Nothing is uploaded until then.
+    /// The file is being compared with all saved content. Nothing is uploaded until the comparison ends.
     Comparing,
     /// The file has the saved content, but was written to without getting longer. If it stays like this,
     /// the same lines were written again, which is a new log.
     WrittenAgain {
-        /// When that was noticed.
+        /// When a check first found the file in this state.
         since_ms: u64,
     },
     /// The file is shorter than before, and has the same lines up to its end. On network file systems, the rest
     /// is back a moment later.
     Shorter {
-        /// When that was noticed.
+        /// When a check first found the file in this state.
         since_ms: u64,
     },
-    /// The file has all of it.
+    /// The file has all of the saved content.
     Known,
 }
 
@@ -101,24 +101,24 @@ pub(super) enum Trust {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Ended {
     pub(super) since_ms: u64,
-    /// Searches for files until then, or until the last unsaved byte was saved.
+    /// The number of scans when the file was lost, or when the last unsaved byte was saved.
     pub(super) scans: u64,
     /// The cause of the loss, if unsaved lines are found nowhere.
     pub(super) cause: Cause,
 }
 
-/// Uploads of a log.
+/// The state of a log's current and last upload.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Upload {
-    /// When the one that is running was begun.
+    /// When the running upload began, if there is one.
     pub(super) running: Option<u64>,
-    /// After a failure, the next one does not begin before this time.
+    /// After a failure, the next upload does not begin before this time.
     pub(super) retry_ms: u64,
-    /// Where the part ends that was tried last.
+    /// End offset of the part that was tried last.
     pub(super) tried: u64,
-    /// Whether nothing had been written for a while when it was tried.
+    /// Whether the file had been quiet for a while when the last part was tried.
     pub(super) tried_settled: bool,
-    /// Where a part ended that had no whole line.
+    /// End offset of the last part that contained no whole line.
     pub(super) unfinished: u64,
 }
 
@@ -133,8 +133,8 @@ pub(super) enum Proof {
 // === impl State ===
 
 impl<F> State<F> {
-    /// The state after an event. An event that a state does not know changes nothing: the file of a log
-    /// that was succeeded, for example, is the business of its successor ([`State::hand_over`]).
+    /// Returns the state after an event. An empty cell means that the state does not change: the file of a log
+    /// that was succeeded, for example, belongs to its successor ([`State::hand_over`]).
     ///
     /// | | `Found` | `Unlinked` | `Replaced` | `GivenUp` | `Excluded` |
     /// | --- | --- | --- | --- | --- | --- |
@@ -160,9 +160,9 @@ impl<F> State<F> {
             (Self::Followed(_) | Self::Deleted(..), Event::Replaced) => {
                 Self::Replaced(ended(Cause::Overwritten))
             }
-            (Self::Deleted(_, before), Event::GivenUp) => Self::Missing(Ended {
+            (Self::Deleted(_, deletion), Event::GivenUp) => Self::Missing(Ended {
                 cause: Cause::Pinned,
-                ..before
+                ..deletion
             }),
             (Self::Missing(_) | Self::Followed(_), Event::Excluded) => Self::Excluded,
             (state, _) => state,
@@ -212,7 +212,7 @@ impl<F> State<F> {
 // === impl Followed ===
 
 impl<F> Followed<F> {
-    /// A file in which everything up to `end` is known.
+    /// Follows a file whose content is known up to offset `end`.
     pub(super) fn new(file: Arc<F>, end: u64, edge: Window) -> Self {
         let stat = Stat {
             size: end,
@@ -250,21 +250,24 @@ impl<F> Log<F> {
         self.state = self.state.hand_over().next(event, now_ms, scans);
     }
 
-    /// A log without a file is not given up before further searches, counted from this one.
+    /// Restarts the count of scans that must pass before a log without a file is given up.
     pub(super) fn wait_for_search(&mut self, scans: u64) {
         if let Some(ended) = self.state.ended_mut() {
             ended.scans = scans;
         }
     }
 
-    /// Where its content ends, as far as that is known and can still be read.
+    /// End offset of the log's content, as far as it is known and can still be read.
     pub(super) fn end(&self) -> u64 {
         let saved = self.generation.saved;
         match &self.state {
             State::Followed(followed) | State::Deleted(followed, _) => {
                 followed.stat.size.max(saved)
             }
-            State::Replaced(_) => self.recent.as_ref().map_or(saved, |it| it.end().max(saved)),
+            State::Replaced(_) => self
+                .recent
+                .as_ref()
+                .map_or(saved, |recent| recent.end().max(saved)),
             State::Missing(_) | State::Excluded | State::Succeeded => saved,
         }
     }
@@ -282,10 +285,10 @@ impl<F> Log<F> {
         }
     }
 
-    /// Whether its file may have more than is known, because it was not looked at yet or is being compared.
+    /// Whether the file may have unknown content, because it was not checked yet or is being compared.
     pub(super) fn is_unseen(&self) -> bool {
         let followed = self.state.followed();
-        followed.is_some_and(|it| it.trust != Trust::Known)
+        followed.is_some_and(|followed| followed.trust != Trust::Known)
     }
 
     pub(super) fn is_uploading(&self) -> bool {
@@ -309,22 +312,24 @@ impl<F> Log<F> {
     /// Bytes in memory that are not saved.
     pub(super) fn unsaved_bytes(&self) -> &[u8] {
         let recent = self.recent.as_ref();
-        recent.map_or(&[], |it| it.from(self.generation.saved))
+        recent.map_or(&[], |recent| recent.from(self.generation.saved))
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.recent.as_ref().map_or(0, |it| it.bytes.len())
+        self.recent.as_ref().map_or(0, |recent| recent.bytes.len())
     }
 
-    /// The first `end` bytes of its content, as far as they are remembered.
+    /// The fingerprint of the log's first `end` bytes, if it is known without reading the file.
     pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
-        let saved = self.generation.content.as_ref();
-        let saved = saved.filter(|content| content.end == end);
-        let recent = || self.recent.as_ref()?.content_at(end);
-        saved.cloned().or_else(recent)
+        if let Some(saved) = &self.generation.content
+            && saved.end == end
+        {
+            return Some(saved.clone());
+        }
+        self.recent.as_ref()?.content_at(end)
     }
 
-    /// Nothing more is saved of the file until a look has compared all of it with what was saved.
+    /// Suspends uploads until a check has compared the file with all saved content.
     pub(super) fn doubt(&mut self) {
         if self.generation.saved == 0 || self.generation.content.is_none() {
             return;
@@ -336,13 +341,14 @@ impl<F> Log<F> {
         }
     }
 
-    /// Whether nothing of it is saved or on its way, and at most its first kilobyte is known.
+    /// Whether the file is missing and nothing was saved or sent, so that at most the log's first kilobyte is
+    /// known.
     pub(super) fn is_barely_known(&self) -> bool {
         let is_sent = self.generation.intent.is_some();
         matches!(self.state, State::Missing(_)) && self.generation.saved == 0 && !is_sent
     }
 
-    /// Whether it may still get lines.
+    /// Whether the log may still receive lines.
     pub(super) fn is_open(&self) -> bool {
         self.generation.phase == Phase::Open
     }

@@ -8,20 +8,19 @@ use crate::disk::{File, Stat, WINDOW_BYTES, Window};
 use crate::generation::{Generation, UNCERTAIN_NS};
 use crate::prefix::Prefix;
 
-/// A file that was written to without getting longer is taken for written anew when it stays like this
-/// for so long. An application that is just adding a line changes the time first, and the length a
-/// moment later.
+/// A file that was written to without growing counts as rewritten if it stays unchanged for this long. The
+/// delay is needed because an append changes the time first and the length a moment later.
 const WRITTEN_AGAIN_MS: u64 = 500;
-/// A file that has become shorter may get the same lines back for so long.
+/// How long to wait for a file that has become shorter to get the same lines back.
 const SHORTER_MS: u64 = 3_000;
 
 /// Result of a look at a file.
 pub(super) enum Observation {
-    /// Nothing can be said: the file is being unpacked or changes at this moment, or cannot be read.
+    /// The state is unknown: the file is being decompressed, is changing at this moment, or cannot be read.
     Unclear,
     /// The file is being compared with the saved content, which may take minutes.
     Comparing,
-    /// Nobody has written to it since the last look.
+    /// The file was not written to since the last check.
     Unchanged,
     /// The file has the known content, and perhaps more.
     Known(Box<Seen>),
@@ -33,15 +32,15 @@ pub(super) enum Observation {
     Replaced,
 }
 
-/// A file as it was read.
+/// The data that a check has read from a file.
 pub(super) struct Seen {
-    /// The window at its beginning.
+    /// The window at the beginning of the file.
     pub(super) head: Window,
-    /// The window at its end.
+    /// The window at the end of the file.
     pub(super) edge: Window,
     /// Bytes that were added since the last look, if there is room for them in memory.
     pub(super) added: Option<Vec<u8>>,
-    /// All of the saved content, if it was read again, and the time of the last write before that.
+    /// If the saved content was read again: its fingerprint, and the modification time before the read.
     pub(super) compared: Option<(Prefix, u64)>,
     /// Whether the file was written to while it was read, so that the time of the last write may be older than
     /// the content.
@@ -49,7 +48,8 @@ pub(super) struct Seen {
 }
 
 impl<F: File> Log<F> {
-    /// Looks at the file, whose `stat` was just asked for. New bytes are kept if they fit into `room`.
+    /// Checks the file against its fresh `stat`. New bytes are returned if they fit into `room` bytes of
+    /// memory.
     pub(super) fn observe(
         &self,
         followed: &Followed<F>,
@@ -61,9 +61,10 @@ impl<F: File> Log<F> {
         match followed.trust {
             Trust::Known if is_as_written => return Observation::Unchanged,
             Trust::WrittenAgain { since_ms } if is_as_written => {
-                return match since_ms + WRITTEN_AGAIN_MS <= now_ms {
-                    true => Observation::Replaced,
-                    false => Observation::Unclear,
+                return if since_ms + WRITTEN_AGAIN_MS <= now_ms {
+                    Observation::Replaced
+                } else {
+                    Observation::Unclear
                 };
             }
             _ => {}
@@ -73,9 +74,10 @@ impl<F: File> Log<F> {
                 Trust::Shorter { since_ms } => now_ms < since_ms + SHORTER_MS,
                 _ => true,
             };
-            return match is_waiting && self.begins_with(followed.file.as_ref(), stat.size) {
-                true => Observation::Shorter,
-                false => Observation::Replaced,
+            return if is_waiting && self.begins_with(followed.file.as_ref(), stat.size) {
+                Observation::Shorter
+            } else {
+                Observation::Replaced
             };
         }
 
@@ -83,7 +85,7 @@ impl<F: File> Log<F> {
         let added = self.read_added(followed, stat.size, room);
         let head = file.window(stat.size.min(WINDOW_BYTES));
         let edge = file.window(stat.size);
-        // Checked after reading, so that what was read is known to belong to the same content.
+        // This check comes after the reads, so that their bytes are known to belong to the same content.
         match self.still_has_known(followed) {
             Ok(true) => {}
             Ok(false) => return Observation::Replaced,
@@ -111,9 +113,10 @@ impl<F: File> Log<F> {
         if !edge.is_in(file).unwrap_or(false) {
             return Observation::Unclear;
         }
+
         let has_changed = file
             .stat()
-            .is_ok_and(|later| later.modified_ns != stat.modified_ns);
+            .is_ok_and(|later_stat| later_stat.modified_ns != stat.modified_ns);
         Observation::Known(Box::new(Seen {
             head,
             edge,
@@ -125,24 +128,24 @@ impl<F: File> Log<F> {
 
     /// Whether this log begins with all lines of a shorter file.
     fn begins_with(&self, file: &F, size: u64) -> bool {
-        let known = self.content_at(size).filter(|_| size > 0);
-        let found = file.beginning(size).ok().flatten();
-        let found = found.and_then(|beginning| beginning.prefix);
-        known
-            .zip(found)
-            .is_some_and(|(known, found)| known.is_same(&found))
+        let log_content = self.content_at(size).filter(|_| size > 0);
+        let file_content = file.beginning(size).ok().flatten();
+        let file_content = file_content.and_then(|beginning| beginning.prefix);
+        log_content
+            .zip(file_content)
+            .is_some_and(|(log_content, file_content)| log_content.is_same(&file_content))
     }
 
-    /// Whether the file still has what was seen there last, as far as that is remembered.
+    /// Whether the file still has the remembered windows and unsaved bytes of the last check.
     fn still_has_known(&self, followed: &Followed<F>) -> io::Result<bool> {
         let file = followed.file.as_ref();
         if !self.generation.head.is_in(file)? || !followed.edge.is_in(file)? {
             return Ok(false);
         }
         let unsaved = self.unsaved_bytes();
-        let mut found = vec![0; unsaved.len()];
-        let length = file.read_at(&mut found, self.generation.saved)?;
-        Ok(length == unsaved.len() && found == unsaved)
+        let mut file_bytes = vec![0; unsaved.len()];
+        let length = file.read_at(&mut file_bytes, self.generation.saved)?;
+        Ok(length == unsaved.len() && file_bytes == unsaved)
     }
 
     /// Reads the bytes that were added since the last look. `None` if there is no room for them, or if bytes
@@ -158,8 +161,8 @@ impl<F: File> Log<F> {
             return None;
         }
         let mut added = vec![0; length];
-        let read = followed.file.read_at(&mut added, from).ok()?;
-        (read == length).then_some(added)
+        let read_bytes = followed.file.read_at(&mut added, from).ok()?;
+        (read_bytes == length).then_some(added)
     }
 
     /// Whether the file may have other content between its ends: it was written to without getting longer,
@@ -186,21 +189,23 @@ impl<F: File> Log<F> {
     /// time without writing. File systems that know no time of birth are mostly those of networks, whose
     /// times change by themselves.
     fn is_written_again(&self, followed: &Followed<F>, stat: &Stat) -> bool {
-        let last_ns = match followed.trust {
+        let previous_modified_ns = match followed.trust {
             Trust::Unseen => self.generation.modified_ns,
             _ => followed.stat.modified_ns,
         };
-        let is_known = last_ns > 0 && last_ns != UNCERTAIN_NS && stat.inode.born_ns > 0;
-        is_known
+        let has_reliable_time = previous_modified_ns > 0
+            && previous_modified_ns != UNCERTAIN_NS
+            && stat.inode.born_ns > 0;
+        has_reliable_time
             && self.generation.objects > 0
             && stat.size == followed.stat.size
-            && stat.modified_ns > last_ns
+            && stat.modified_ns > previous_modified_ns
             && !stat.is_touched
             && !stat.has_room
             && !followed.has_vague_time
     }
 
-    /// Compares a file with all that was saved; `None` while that goes on.
+    /// Compares a file with all saved content. Returns `None` while the comparison is running.
     fn compare(&self, file: &F) -> io::Result<Option<Compared>> {
         let Generation { content, tail, .. } = &self.generation;
         let Some(content) = content else {

@@ -3,34 +3,35 @@
 
 use crate::prefix::Prefix;
 
-/// Most bytes of one log.
+/// Maximum number of bytes kept in memory for one log.
 pub(super) const LOG_BYTES_MAX: usize = 512 * 1024;
-/// Most bytes of all logs together.
+/// Maximum number of bytes kept in memory for all logs together.
 pub(super) const ALL_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Saved bytes are kept for this long.
 pub(super) const SAVED_MS: u64 = 60_000;
 
-/// Bytes that follow one another, up to the last one that was seen.
+/// A contiguous range of a log that ends with the last byte seen.
 #[derive(Debug)]
 pub(super) struct Recent {
-    /// Where in the file they begin.
+    /// Offset of the first byte in the file.
     pub(super) start: u64,
     pub(super) bytes: Vec<u8>,
-    /// Everything that stands before them. `None` if an earlier version has saved it.
+    /// Fingerprint of the content before `start`. `None` if an earlier version of log-sidecar saved that
+    /// content.
     before: Option<Prefix>,
-    /// When a part of them was saved last.
+    /// The last time at which some of these bytes were saved.
     pub(super) saved_ms: u64,
 }
 
 // === impl Recent ===
 
 impl Recent {
-    /// No bytes yet, from `start` on.
+    /// Creates an empty range at offset `start`.
     pub(super) fn new(start: u64, before: Option<Prefix>) -> Self {
         Self {
             start,
             bytes: Vec::new(),
-            before: before.filter(|it| it.end == start && it.is_resumed()),
+            before: before.filter(|prefix| prefix.end == start && prefix.is_resumed()),
             saved_ms: 0,
         }
     }
@@ -39,15 +40,16 @@ impl Recent {
         self.start + self.bytes.len() as u64
     }
 
-    /// The bytes from an offset on; none if it is not here.
+    /// Returns the bytes from a file offset on, or an empty slice if the offset is outside this range.
     pub(super) fn from(&self, offset: u64) -> &[u8] {
-        let from = offset.checked_sub(self.start);
-        let from = from.and_then(|from| usize::try_from(from).ok());
-        from.and_then(|from| self.bytes.get(from..))
+        let distance = offset.checked_sub(self.start);
+        let index = distance.and_then(|distance| usize::try_from(distance).ok());
+        index
+            .and_then(|index| self.bytes.get(index..))
             .unwrap_or_default()
     }
 
-    /// The first `end` bytes of the log, if that place is here.
+    /// Returns the fingerprint of the log's first `end` bytes, if `end` is within this range.
     pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
         let length = usize::try_from(end.checked_sub(self.start)?).ok()?;
         let bytes = self.bytes.get(..length)?;
@@ -56,14 +58,14 @@ impl Recent {
         Some(content)
     }
 
-    /// Forgets what stands before `start`, and takes what is known of that instead.
+    /// Drops the bytes before `start` and keeps only their fingerprint, which `before` may supply.
     pub(super) fn forget_before(&mut self, start: u64, before: Option<&Prefix>) {
         let Some(length) = start.checked_sub(self.start) else {
             return;
         };
         let length = usize::try_from(length).unwrap_or(usize::MAX);
-        let known = before.filter(|it| it.end == start && it.is_resumed());
-        self.before = known.cloned().or_else(|| self.content_at(start));
+        let usable_prefix = before.filter(|prefix| prefix.end == start && prefix.is_resumed());
+        self.before = usable_prefix.cloned().or_else(|| self.content_at(start));
         self.bytes.drain(..length.min(self.bytes.len()));
         self.bytes.shrink_to_fit();
         self.start = start;

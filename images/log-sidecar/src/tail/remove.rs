@@ -7,32 +7,40 @@ use crate::disk::{Disk, File};
 use crate::generation::unescaped;
 
 impl<D: Disk> Tail<D> {
-    /// Deletes the file of a sealed log, if `delete-after` is set, the application has gone on, and all of it is
-    /// known to be in the store.
+    /// Deletes the file of a sealed log if `delete-after` is set, the application has moved to another file,
+    /// and the whole file is known to be in the store.
     pub(super) fn remove(&mut self, slot: usize, now: Now) {
-        let (Some(delete_ms), Some(log)) = (self.policy.delete_ms, self.logs.get(&slot)) else {
+        let Some(delete_ms) = self.policy.delete_ms else {
+            return;
+        };
+        let Some(log) = self.logs.get(&slot) else {
             return;
         };
         let State::Followed(followed) = &log.state else {
             return;
         };
+
         let is_old = followed.stat.modified_ns / 1_000_000 + delete_ms <= now.wall_ms;
         if !is_old || !self.is_rotated(log) {
             return;
         }
         if log.proof != Proof::Found {
-            // The journal says that it is saved; the store must as well.
-            let wants_proof = |log: &mut Box<Log<_>>| log.proof = Proof::Wanted;
-            self.logs.entry(slot).and_modify(wants_proof);
+            // The journal says that the log is saved, but the store must confirm it.
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.proof = Proof::Wanted;
+            }
             return;
         }
 
-        // The file may have been written anew in a way that no look has noticed.
+        // The file may have been rewritten in a way that no check has noticed.
         let content = &log.generation.content;
-        let is_known = |size: u64| content.as_ref().is_some_and(|content| content.end == size);
-        if !is_known(followed.stat.size) {
+        let has_saved_size = content
+            .as_ref()
+            .is_some_and(|content| content.end == followed.stat.size);
+        if !has_saved_size {
             return self.save_again(slot, now);
         }
+
         let Ok(Some(beginning)) = followed.file.beginning(followed.stat.size) else {
             return;
         };
@@ -44,9 +52,10 @@ impl<D: Disk> Tail<D> {
             return self.save_again(slot, now);
         }
         if beginning.modified_ns != followed.stat.modified_ns {
-            // The next look tells what was written since.
+            // The next check will find out what was written since.
             return;
         }
+
         let path = &log.generation.path;
         match self.disk.remove(path, log.generation.inode) {
             Ok(true) => {
@@ -65,9 +74,9 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Whether the application has gone on to another file. A log may be quiet beside others of its stream
-    /// and still be written to. So it must have been renamed, or another must have come in its folder by
-    /// its name or by one that differs in numbers alone.
+    /// Whether the application has moved to another file. A quiet log may still be written to, even if its
+    /// stream has newer logs. So the file must have been renamed, or its folder must have a newer file with the
+    /// same name apart from numbers.
     fn is_rotated(&self, log: &Log<D::File>) -> bool {
         let generation = &log.generation;
         let name = unescaped(&generation.name);
@@ -85,7 +94,7 @@ impl<D: Disk> Tail<D> {
         self.logs.values().any(|other| is_newer(other))
     }
 
-    /// A file may have other content than what was saved of it: all of it is saved again, as a new log.
+    /// Saves a whole file again as a new log, because its content may differ from the saved content.
     fn save_again(&mut self, slot: usize, now: Now) {
         let Some(log) = self.logs.get(&slot) else {
             return;
@@ -103,17 +112,17 @@ impl<D: Disk> Tail<D> {
     }
 }
 
-/// Whether a name is that of a newer file with a number or a date behind it, as rotation before the first
-/// start has left it.
+/// Whether `name` is `newer` with a number or a date appended, as left by a rotation before log-sidecar first
+/// started.
 fn is_numbered(name: &[u8], newer: &[u8]) -> bool {
-    let added = name.strip_prefix(newer).unwrap_or_default();
+    let suffix = name.strip_prefix(newer).unwrap_or_default();
     let endings: [&[u8]; 2] = [b".gz", b".zst"];
-    let added = endings
+    let suffix = endings
         .iter()
-        .find_map(|ending| added.strip_suffix(*ending))
-        .unwrap_or(added);
+        .find_map(|ending| suffix.strip_suffix(*ending))
+        .unwrap_or(suffix);
     let is_number = |byte: &u8| byte.is_ascii_digit() || b".-_".contains(byte);
-    added.first().is_some_and(|byte| b".-_".contains(byte))
-        && added.last().is_some_and(u8::is_ascii_digit)
-        && added.iter().all(is_number)
+    suffix.first().is_some_and(|byte| b".-_".contains(byte))
+        && suffix.last().is_some_and(u8::is_ascii_digit)
+        && suffix.iter().all(is_number)
 }

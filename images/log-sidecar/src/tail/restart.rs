@@ -10,26 +10,29 @@ use crate::generation::{Cause, Generation, GenerationId, Phase};
 use crate::journal::{Entry, Memory};
 
 impl<D: Disk> Tail<D> {
-    /// Follows the logs of the journal, but for those of which another has taken the place.
+    /// Resumes the logs of the journal, except those that another log has replaced.
     pub(super) fn recall(&mut self, mut generations: Vec<Generation>, now: Now) {
-        generations.sort_by_key(|it| (it.sequence, it.id.round));
-        let named = |name: fn(&Generation) -> Option<GenerationId>| -> BTreeSet<_> {
-            let named = generations.iter();
-            let named = named.filter_map(|it| Some((Arc::clone(&it.stream), name(it)?)));
-            named.collect()
+        generations.sort_by_key(|generation| (generation.sequence, generation.id.round));
+        let referenced_ids = |reference: fn(&Generation) -> Option<GenerationId>| -> BTreeSet<_> {
+            generations
+                .iter()
+                .filter_map(|generation| {
+                    Some((Arc::clone(&generation.stream), reference(generation)?))
+                })
+                .collect()
         };
-        let followed = named(|it| it.follows);
-        let replaced = named(|it| it.replaces);
+        let succeeded_ids = referenced_ids(|generation| generation.follows);
+        let replaced_ids = referenced_ids(|generation| generation.replaces);
         for generation in generations {
             let id = (Arc::clone(&generation.stream), generation.id);
-            if replaced.contains(&id) {
+            if replaced_ids.contains(&id) {
                 self.journal.write(&Entry::Forgotten(generation.folder()));
                 continue;
             }
             let Some(slot) = self.remember(generation, now) else {
                 continue;
             };
-            if followed.contains(&id)
+            if succeeded_ids.contains(&id)
                 && let Some(log) = self.logs.get_mut(&slot)
             {
                 log.state = State::Succeeded;
@@ -37,26 +40,29 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Follows a log whose file is to be found, if anything tells which file it had.
+    /// Adds a log whose file a scan must find. Returns `None` if the log has neither content nor a time of
+    /// birth to recognise the file by.
     fn remember(&mut self, mut generation: Generation, now: Now) -> Option<usize> {
         // Bytes that were seen and not saved may be gone after a power failure.
-        let safe = match generation.intent {
+        let synced_window = match generation.intent {
             Some(intent) => intent.tail,
             None => generation.tail,
         };
-        if (1..generation.head.end).contains(&safe.end) {
-            generation.head = safe;
+        if (1..generation.head.end).contains(&synced_window.end) {
+            generation.head = synced_window;
         }
         if generation.head.end == 0 && generation.inode.born_ns == 0 {
             return None;
         }
-        let last = self
+
+        let last_sequence = self
             .sequences
             .entry(generation.stream.to_string())
             .or_default();
-        *last = generation.sequence.max(*last);
+        *last_sequence = generation.sequence.max(*last_sequence);
         let inode = generation.inode;
-        // A store that does not answer has kept it waiting.
+        // An interrupted upload has been waiting since its first attempt, for example for a store that did not
+        // answer.
         let due_since = generation.intent.map(|intent| {
             let waited_ms = now.wall_ms.saturating_sub(intent.at_ms);
             now.ms.saturating_sub(waited_ms)
@@ -70,46 +76,51 @@ impl<D: Disk> Tail<D> {
         if let Some(log) = self.logs.get_mut(&slot) {
             log.due_since = due_since;
         }
-        // Without a time of birth, another file may have got the number. Its content tells.
+
+        // Without a time of birth, another file may have reused the inode number, so only the content can
+        // identify the file.
         if inode.born_ns > 0 {
             self.owners.insert(inode, slot);
         }
         Some(slot)
     }
 
-    /// Takes up what the store turned out to have after all: logs of files that were taken for new ones, of
-    /// which nothing is saved yet.
+    /// Adopts the logs that a late answer of the store has revealed. Their files were treated as new until now,
+    /// but nothing of them is saved yet.
     pub fn learn(&mut self, found: Memory, now: Now) {
         let mut last_sequences = found.sequences;
         for generation in found.generations.values() {
-            let last = last_sequences
+            let last_sequence = last_sequences
                 .entry(generation.stream.to_string())
                 .or_default();
-            *last = generation.sequence.max(*last);
+            *last_sequence = generation.sequence.max(*last_sequence);
         }
-        // Logs that were found here come after those.
-        let last_of = |stream: &str| last_sequences.get(stream).copied().unwrap_or_default();
+
+        // Logs that this process has found are numbered after the logs in the store.
+        let last_sequence_of =
+            |stream: &str| last_sequences.get(stream).copied().unwrap_or_default();
         for stranger in self.strangers.values_mut() {
-            let last = last_of(&stranger.found.stream);
+            let last_sequence = last_sequence_of(&stranger.found.stream);
             if let Some(sequence) = &mut stranger.sequence {
-                *sequence += last;
+                *sequence += last_sequence;
             }
         }
+
         for log in self.logs.values_mut() {
             if log.generation.objects == 0 {
-                log.generation.sequence += last_of(&log.generation.stream);
+                log.generation.sequence += last_sequence_of(&log.generation.stream);
             }
         }
         for (stream, sequence) in &mut self.sequences {
-            *sequence += last_of(stream);
+            *sequence += last_sequence_of(stream);
         }
 
         for generation in found.generations.into_values() {
             let owner = self.owners.get(&generation.inode).copied();
             let is_begun = self.logs.iter().any(|(slot, log)| {
-                let own = &log.generation;
-                let is_same = own.id == generation.id && own.stream == generation.stream;
-                own.objects > 0 && (Some(*slot) == owner || is_same)
+                let local = &log.generation;
+                let is_same = local.id == generation.id && local.stream == generation.stream;
+                local.objects > 0 && (Some(*slot) == owner || is_same)
             });
             if is_begun {
                 continue;
@@ -127,10 +138,14 @@ impl<D: Disk> Tail<D> {
 
     /// Begins new logs in all files, because these are saved to another store from now on.
     pub fn begin_anew(&mut self, now: Now) {
-        let begun = self.logs.iter();
-        let begun = begun.filter(|(_, log)| log.generation.phase != Phase::Sealed);
-        let begun: Vec<usize> = begun.map(|(slot, _)| *slot).collect();
-        for slot in begun {
+        let unsealed_slots: Vec<usize> = self
+            .logs
+            .iter()
+            .filter(|(_, log)| log.generation.phase != Phase::Sealed)
+            .map(|(slot, _)| *slot)
+            .collect();
+
+        for slot in unsealed_slots {
             self.succeed(slot, now);
             self.forget(slot);
         }

@@ -6,13 +6,13 @@ use crate::disk::{Disk, Source};
 use crate::generation::Phase;
 use crate::save::Part;
 
-/// How urgent an upload is. Variants that stand first are uploaded first; of two equal ones, the one that has
-/// waited longer comes first.
+/// The priority of an upload. Earlier variants are uploaded first; among equals, the upload that has waited
+/// longer comes first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum Urgency {
-    /// An object that may be on its way already.
+    /// An interrupted upload, whose object may have arrived already.
     Sent,
-    /// Lines that only this process still has.
+    /// Lines of a deleted or overwritten file, which are lost if this process ends.
     Endangered,
     /// A log that is complete and needs its seal.
     Seal,
@@ -23,17 +23,20 @@ enum Urgency {
 }
 
 impl<D: Disk> Tail<D> {
-    /// Whether [`Tail::next`] has something to give.
+    /// Whether [`Tail::next`] would return a job.
     pub fn is_due(&self, now: Now) -> bool {
-        let mut logs = self.logs.values();
-        logs.any(|log| self.urgency(log, now).is_some())
+        self.logs
+            .values()
+            .any(|log| self.urgency(log, now).is_some())
     }
 
-    /// Gives the most urgent part. [`Tail::finished`] must be told what came of it.
+    /// Returns the most urgent part to upload. The caller must report the outcome to [`Tail::finished`].
     pub fn next(&mut self, now: Now) -> Option<Job<D::File>> {
         let slot = loop {
-            let urgencies = self.logs.iter();
-            let due = urgencies.filter_map(|(slot, log)| Some((self.urgency(log, now)?, *slot)));
+            let due = self
+                .logs
+                .iter()
+                .filter_map(|(slot, log)| Some((self.urgency(log, now)?, *slot)));
             let (_, slot) = due.min()?;
             let log = self.logs.get(&slot)?;
             let is_of_this_hour = log.generation.is_of_hour(day(now), hour(now));
@@ -46,11 +49,11 @@ impl<D: Disk> Tail<D> {
         let log = self.logs.get(&slot)?;
         let is_still = self.is_still(log, now);
         let is_settled = self.is_settled(log, now);
-        let policy_raw = self.policy.raw;
+        let object_bytes_max = self.policy.raw;
 
         let log = self.logs.get_mut(&slot)?;
         let end = log.end();
-        let to = end.min(log.generation.saved + policy_raw);
+        let to = end.min(log.generation.saved + object_bytes_max);
         log.upload.running = Some(now.ms);
         log.upload.tried = to;
         log.upload.tried_settled = is_settled;
@@ -61,7 +64,7 @@ impl<D: Disk> Tail<D> {
             to,
             whole: is_still && to == end,
             has_split: is_settled && to == end,
-            edge: followed.map(|it| it.edge).unwrap_or_default(),
+            edge: followed.map(|followed| followed.edge).unwrap_or_default(),
             recent: match followed {
                 Some(_) => log.unsaved_bytes().to_vec(),
                 // Bytes in memory do not change.
@@ -80,12 +83,13 @@ impl<D: Disk> Tail<D> {
         let is_proven = log
             .state
             .followed()
-            .is_none_or(|it| it.trust == Trust::Known);
+            .is_none_or(|followed| followed.trust == Trust::Known);
         let is_paused = log.is_uploading() || log.upload.retry_ms > now.ms;
         // Before the first search, it is unknown which files are copies.
         if self.scans == 0 || is_paused || !is_proven {
             return None;
         }
+
         match log.generation.phase {
             Phase::Open => {}
             Phase::Ending => return Some(Urgency::Seal),
@@ -94,6 +98,7 @@ impl<D: Disk> Tail<D> {
         if log.generation.intent.is_some() {
             return Some(Urgency::Sent);
         }
+
         let unsaved = log.unsaved();
         if unsaved == 0 || self.waits_for_line_end(log, now) {
             return None;
@@ -101,6 +106,7 @@ impl<D: Disk> Tail<D> {
         if matches!(log.state, State::Deleted(..) | State::Replaced(_)) {
             return Some(Urgency::Endangered);
         }
+
         let since_ms = log.due_since.unwrap_or(now.ms);
         let is_due = self.draining.is_some()
             || unsaved >= self.policy.raw
@@ -110,31 +116,33 @@ impl<D: Disk> Tail<D> {
 
     /// Whether all unsaved bytes of a log are a line without an end, for which an upload waits.
     pub(super) fn lacks_line_end(&self, log: &Log<D::File>, now: Now) -> bool {
-        // When everything is to be saved, only rules of redaction make it wait longer than the file changes.
+        // During a drain, only redaction makes an incomplete line wait after its file has stopped changing.
         let is_awaited = self.draining.is_none() || self.policy.whole_lines;
         let was_tried = log.upload.tried_settled || !self.policy.whole_lines;
         let is_unfinished = log.upload.unfinished == log.end();
         is_unfinished && is_awaited && was_tried && !self.is_still(log, now)
     }
 
-    /// Whether there is no whole line to save, as far as was tried.
+    /// Whether the last attempt found no whole line, and another attempt would find none either.
     fn waits_for_line_end(&self, log: &Log<D::File>, now: Now) -> bool {
-        // Lines that the container runtime has split wait for less long than one without an end.
+        // A line that the container runtime has split has a shorter timeout than a line without an end.
         let has_more_to_try = self.is_settled(log, now) && !log.upload.tried_settled;
         log.upload.unfinished == log.end() && !has_more_to_try && !self.is_still(log, now)
     }
 
-    /// Whether nothing was written for as long as lines wait.
+    /// Whether the log has been quiet for [`Tail::patience`], or cannot grow because only its bytes in memory
+    /// remain.
     fn is_settled(&self, log: &Log<D::File>, now: Now) -> bool {
         is_in_memory(log) || log.grown_ms + self.patience() <= now.ms
     }
 
-    /// Whether a last line without an end will not get one any more.
+    /// Whether an incomplete last line has waited long enough to be uploaded without its line end.
     fn is_still(&self, log: &Log<D::File>, now: Now) -> bool {
         // Half a secret cannot be recognised, so such a line waits also when this process ends.
-        let patience = match self.policy.whole_lines && !log.state.is_searched() {
-            true => self.policy.idle_ms,
-            false => self.patience(),
+        let patience = if self.policy.whole_lines && !log.state.is_searched() {
+            self.policy.idle_ms
+        } else {
+            self.patience()
         };
         is_in_memory(log) || log.grown_ms + patience <= now.ms
     }

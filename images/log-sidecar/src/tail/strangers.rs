@@ -11,21 +11,21 @@ use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::prefix::Prefix;
 
-/// Overwriting a file and deleting it takes less time than this.
+/// Time within which a program like `shred` is expected to overwrite a file and delete it.
 const WIPED_MS: u64 = 5_000;
 
 /// A file that belongs to no log yet.
 pub(super) struct Stranger<F> {
     pub(super) found: Found,
     file: Arc<F>,
-    /// Its place in the stream, if it was there at the start.
+    /// The file's sequence number in its stream, if the file existed at startup.
     pub(super) sequence: Option<u32>,
-    /// Result of the last look.
+    /// Size and times of the file at the last check.
     stat: Stat,
-    /// Since when it has had this size.
+    /// Since when the file has had its current size.
     since_ms: u64,
     looked_ms: u64,
-    /// The log that has everything this file has, and the size for which that was found out.
+    /// The slot of the log that contains all of this file, and the file size at which that was verified.
     pub(super) copy_of: Option<(usize, u64)>,
 }
 
@@ -38,12 +38,13 @@ enum Identity {
     Continues(usize),
     /// A copy of the file of this log. Nothing of it is saved while the log has its file.
     CopyOf(usize),
-    /// Still empty, being unpacked, or being compared.
+    /// The file is still empty, being decompressed, or being compared.
     Unknown,
 }
 
 impl<D: Disk> Tail<D> {
-    /// Opens a file that belongs to no log. It may have a place in its stream already.
+    /// Opens a file that belongs to no log and tries to identify it. `sequence` is its number in its stream, if
+    /// it has one already.
     pub(super) fn meet(&mut self, found: Found, sequence: Option<u32>, now: Now) {
         let inode = found.stat.inode;
         if self.owners.contains_key(&inode) || self.strangers.contains_key(&inode) {
@@ -52,6 +53,7 @@ impl<D: Disk> Tail<D> {
         let Some(file) = self.open(&found) else {
             return;
         };
+
         let stranger = Stranger {
             found,
             file: Arc::new(file),
@@ -65,27 +67,29 @@ impl<D: Disk> Tail<D> {
         self.decide(inode, now);
     }
 
-    /// Looks at strangers that may have changed. Returns when there will be another to look at.
+    /// Checks the unassigned files that may have changed. Returns when the next check is due.
     pub(super) fn decide_strangers(&mut self, now: Now) -> u64 {
         let mut next_ms = u64::MAX;
-        let mut due = Vec::new();
+        let mut due_inodes = Vec::new();
         for (inode, stranger) in &self.strangers {
-            let look_ms = match stranger.unsaved() > 0 {
-                true => 0,
-                false => next_look(stranger.since_ms, stranger.looked_ms, now),
+            let look_ms = if stranger.unsaved() > 0 {
+                0
+            } else {
+                next_look(stranger.since_ms, stranger.looked_ms, now)
             };
             next_ms = next_ms.min(look_ms);
             if look_ms <= now.ms {
-                due.push(*inode);
+                due_inodes.push(*inode);
             }
         }
-        for inode in due {
+
+        for inode in due_inodes {
             self.decide(inode, now);
         }
         next_ms
     }
 
-    /// Decides what a file is, if that can be told by now.
+    /// Assigns a file to a new or an existing log, if enough is known about the file.
     fn decide(&mut self, inode: Inode, now: Now) {
         let Some(mut stranger) = self.strangers.remove(&inode) else {
             return;
@@ -135,7 +139,8 @@ impl<D: Disk> Tail<D> {
             Identity::Continues(slot) => {
                 self.take_copy(slot, &stranger.found.path, stranger.file, now);
             }
-            // Nobody will ask for this copy again, but another may take its place.
+            // This deleted copy is not needed, but another copy may replace it, so the original log waits
+            // longer.
             Identity::CopyOf(slot) if stat.links == 0 && self.is_in_original(&stranger) => {
                 let scans = self.scans;
                 let original = self.logs.get_mut(&slot);
@@ -170,8 +175,9 @@ impl<D: Disk> Tail<D> {
         if let Some(identity) = self.identify_copy(stranger, now) {
             return identity;
         }
+
         let mut is_comparing = false;
-        let mut begun_alike = None;
+        let mut slot_with_same_head = None;
         let file = stranger.file.as_ref();
         for (slot, log) in &self.logs {
             let has_lost_file = matches!(log.state, State::Missing(_) | State::Replaced(_));
@@ -181,12 +187,12 @@ impl<D: Disk> Tail<D> {
             if log.is_barely_known() {
                 let head = log.generation.head;
                 if head.end > 0 && head.is_in(file).unwrap_or(false) {
-                    begun_alike = Some(*slot);
+                    slot_with_same_head = Some(*slot);
                 }
                 continue;
             }
             match log.continues_in(&stranger.found.path, file, &stat) {
-                Answer::Yes if log.is_known_by_head(stat.size) => begun_alike = Some(*slot),
+                Answer::Yes if log.is_known_by_head(stat.size) => slot_with_same_head = Some(*slot),
                 Answer::Yes => return Identity::Continues(*slot),
                 Answer::Later => is_comparing = true,
                 Answer::AfterUpload => {
@@ -199,6 +205,7 @@ impl<D: Disk> Tail<D> {
         if is_comparing {
             return Identity::Unknown;
         }
+
         match self.original_of(stranger) {
             Identity::CopyOf(original) => {
                 stranger.copy_of = Some((original, stat.size));
@@ -210,12 +217,12 @@ impl<D: Disk> Tail<D> {
         if self.is_like_copy(stranger) {
             return Identity::Unknown;
         }
-        // Nothing is saved of that log, so it does no harm if this is another file that begins like it.
-        begun_alike.map_or(Identity::New, Identity::Continues)
+        // A log that matches only by its first bytes has nothing saved, so a wrong match does no harm.
+        slot_with_same_head.map_or(Identity::New, Identity::Continues)
     }
 
-    /// Whether another file with the same end is known to be a copy. It may have been packed meanwhile, and
-    /// this is the packed file.
+    /// Whether another file with the same size and end is known to be a copy. This file may be the compressed
+    /// version of that copy.
     fn is_like_copy(&self, stranger: &Stranger<D::File>) -> bool {
         let size = stranger.stat.size;
         let edge = |stranger: &Stranger<D::File>| stranger.file.window(size).ok().flatten();
@@ -232,6 +239,7 @@ impl<D: Disk> Tail<D> {
         if size != stranger.stat.size {
             return None;
         }
+
         let is_replaced = match &log.state {
             State::Followed(_) => false,
             // A program that has the deleted file open may still write to it.
@@ -242,6 +250,7 @@ impl<D: Disk> Tail<D> {
         if !is_replaced {
             return Some(Identity::CopyOf(slot));
         }
+
         Some(match log.continues_in_copy(size) {
             Answer::Yes => Identity::Continues(slot),
             _ => Identity::Unknown,
@@ -256,30 +265,32 @@ impl<D: Disk> Tail<D> {
         let Ok(Some(edge)) = file.window(stat.size) else {
             return Identity::Unknown;
         };
+
         let head = file.window(stat.size.min(WINDOW_BYTES));
         let head = head.ok().flatten().unwrap_or_default();
         let mut is_comparing = false;
         for (slot, log) in &self.logs {
-            let own = &log.generation;
-            // This tells most logs apart, and is much faster than comparing thousands of names.
-            if own.head.end == head.end && own.head != head {
+            let generation = &log.generation;
+            // Comparing the first windows tells most logs apart, and is much faster than comparing thousands of
+            // names.
+            if generation.head.end == head.end && generation.head != head {
                 continue;
             }
             let Some(followed) = log.state.followed() else {
                 continue;
             };
             // Names are compared first: there may be thousands of logs, and windows are read from the disk.
-            if own.stream != found.stream || !log.may_be_copied_to(&found.path, stat) {
+            if generation.stream != found.stream || !log.may_be_copied_to(&found.path, stat) {
                 continue;
             }
             // The log may have grown since it was copied.
-            let begins_alike =
-                stat.size < own.head.end || own.head.is_in(file.as_ref()).unwrap_or(false);
+            let begins_alike = stat.size < generation.head.end
+                || generation.head.is_in(file.as_ref()).unwrap_or(false);
             if !begins_alike {
                 continue;
             }
-            let own_file = followed.file.as_ref();
-            if edge.is_in(own_file).unwrap_or(false) {
+            let log_file = followed.file.as_ref();
+            if edge.is_in(log_file).unwrap_or(false) {
                 match self.has_content_of(*slot, file.as_ref(), stat.size) {
                     Answer::Yes => return Identity::CopyOf(*slot),
                     Answer::No => {}
@@ -287,14 +298,15 @@ impl<D: Disk> Tail<D> {
                 }
                 continue;
             }
-            if !followed.edge.is_in(own_file).unwrap_or(false) {
-                // The original may have been emptied just now. The next look tells.
+            if !followed.edge.is_in(log_file).unwrap_or(false) {
+                // The original may have been emptied just now. The next check will show that.
                 return Identity::Unknown;
             }
         }
-        match is_comparing {
-            true => Identity::Unknown,
-            false => Identity::New,
+        if is_comparing {
+            Identity::Unknown
+        } else {
+            Identity::New
         }
     }
 
@@ -303,7 +315,7 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get(&slot) else {
             return Answer::No;
         };
-        let own = match (log.content_at(size), log.state.followed()) {
+        let log_content = match (log.content_at(size), log.state.followed()) {
             (Some(content), _) => Some(content),
             (None, Some(followed)) => match followed.file.beginning(size) {
                 Ok(None) => return Answer::Later,
@@ -317,8 +329,8 @@ impl<D: Disk> Tail<D> {
             Ok(Some(beginning)) => beginning.prefix,
             Err(_) => None,
         };
-        match own.zip(copy) {
-            Some((own, copy)) if own.is_same(&copy) => Answer::Yes,
+        match log_content.zip(copy) {
+            Some((log_content, copy)) if log_content.is_same(&copy) => Answer::Yes,
             _ => Answer::No,
         }
     }
@@ -328,7 +340,10 @@ impl<D: Disk> Tail<D> {
         let name = file_name(&stranger.found.path);
         let mut answer = Answer::No;
         for (slot, log) in &self.logs {
-            let is_packed = log.state.followed().is_some_and(|it| it.stat.is_packed);
+            let is_packed = log
+                .state
+                .followed()
+                .is_some_and(|followed| followed.stat.is_packed);
             let may_be_copy = is_packed
                 && log.generation.stream == stranger.found.stream
                 && is_copy_name(name, file_name(&log.generation.path), true);
@@ -344,34 +359,34 @@ impl<D: Disk> Tail<D> {
         answer
     }
 
-    /// The log of which a new file is a copy, if the log was filled, copied and emptied between two looks. It
-    /// comes after the copy, as its lines were written later.
+    /// Returns the log that a new file was copied from, if that log was filled, copied and emptied between two
+    /// checks. The log must be ordered after the copy, because its current lines were written later.
     fn emptied_into(&self, copy: &Found, sequence: u32) -> Option<usize> {
         let name = file_name(&copy.path);
         let is_emptied = |log: &Log<D::File>| {
-            let own = &log.generation;
+            let generation = &log.generation;
             let State::Followed(followed) = &log.state else {
                 return false;
             };
-            own.stream == copy.stream
-                && own.sequence < sequence
-                && own.objects == 0
-                && own.intent.is_none()
+            generation.stream == copy.stream
+                && generation.sequence < sequence
+                && generation.objects == 0
+                && generation.intent.is_none()
                 && !log.is_uploading()
                 && followed.stat.modified_ns >= copy.stat.modified_ns
-                && is_copy_name(file_name(&own.path), name, false)
+                && is_copy_name(file_name(&generation.path), name, false)
         };
         let emptied = self.logs.iter().find(|(_, log)| is_emptied(log));
         emptied.map(|(slot, _)| *slot)
     }
 
     pub(super) fn next_sequence(&mut self, stream: &str) -> u32 {
-        let last = self.sequences.entry(stream.to_owned()).or_default();
-        *last += 1;
-        *last
+        let last_sequence = self.sequences.entry(stream.to_owned()).or_default();
+        *last_sequence += 1;
+        *last_sequence
     }
 
-    /// Begins a log with a new file, which may have a place in its stream already.
+    /// Begins a log in a new file. `sequence` is the file's number in its stream, if it has one already.
     pub(super) fn begin(
         &mut self,
         found: Found,
@@ -379,7 +394,7 @@ impl<D: Disk> Tail<D> {
         sequence: Option<u32>,
         now: Now,
     ) -> usize {
-        let nothing = Window::nothing();
+        let empty_window = Window::nothing();
         let inode = found.stat.inode;
         let mut sequence = sequence.unwrap_or_else(|| self.next_sequence(&found.stream));
         if let Some(slot) = self.emptied_into(&found, sequence)
@@ -388,6 +403,7 @@ impl<D: Disk> Tail<D> {
             std::mem::swap(&mut sequence, &mut log.generation.sequence);
             self.write(slot);
         }
+
         let mut generation = Generation {
             id: GenerationId {
                 file: inode.number,
@@ -407,8 +423,8 @@ impl<D: Disk> Tail<D> {
             start: 0,
             saved: 0,
             seen: 0,
-            head: nothing,
-            tail: nothing,
+            head: empty_window,
+            tail: empty_window,
             content: Some(Prefix::default()),
             modified_ns: 0,
             objects: 0,
@@ -424,12 +440,12 @@ impl<D: Disk> Tail<D> {
             folder = generation.folder(),
             "found a new log"
         );
-        let state = State::Followed(Followed::new(file, 0, nothing));
+        let state = State::Followed(Followed::new(file, 0, empty_window));
         let slot = self.add(generation, state, now);
         if let Some(followed) = self
             .logs
             .get_mut(&slot)
-            .and_then(|it| it.state.followed_mut())
+            .and_then(|log| log.state.followed_mut())
         {
             // Lines that were written long ago are due at once.
             let written_ms = found.stat.modified_ns / 1_000_000;
@@ -455,14 +471,16 @@ impl<F> Stranger<F> {
     /// Bytes that may have to be saved.
     pub(super) fn unsaved(&self) -> u64 {
         let is_copy = self.copy_of.is_some_and(|(_, size)| size == self.stat.size);
-        match self.stat.unclear {
-            true => self.found.stat.size.max(1),
-            false if is_copy => 0,
-            false => self.stat.size,
+        if self.stat.unclear {
+            self.found.stat.size.max(1)
+        } else if is_copy {
+            0
+        } else {
+            self.stat.size
         }
     }
 
-    /// Whether there is something in the file, or may be.
+    /// Whether the file has content, or may have some once it is decompressed.
     pub(super) fn has_content(&self) -> bool {
         self.stat.unclear || self.stat.size > 0
     }

@@ -30,7 +30,7 @@ struct Files(Arc<Mutex<State>>);
 struct State {
     /// Text and time of the last write.
     texts: BTreeMap<PathBuf, (String, u64)>,
-    /// How often an open file was asked what it is.
+    /// Number of `stat` calls on open files.
     asked: usize,
     deleted: Vec<PathBuf>,
     /// Deleted by others, and still open.
@@ -70,7 +70,7 @@ fn stat(path: &Path, (text, modified_ns): &(String, u64)) -> Stat {
         .as_os_str()
         .as_encoded_bytes()
         .iter()
-        .fold(0, |sum, it| sum * 31 % 1_000_003 + u64::from(*it));
+        .fold(0, |sum, byte| sum * 31 % 1_000_003 + u64::from(*byte));
     let inode = Inode {
         device: 1,
         number,
@@ -91,7 +91,8 @@ impl Disk for Files {
 
     fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>) {
         let found = |(path, file): (&PathBuf, _)| {
-            let (stream, folder) = ("web".into(), "{date}/web".into());
+            let stream = "web".into();
+            let folder = "{date}/web".into();
             Found {
                 path: path.clone(),
                 stat: stat(path, file),
@@ -197,9 +198,11 @@ fn tail(files: &Files, delete_ms: Option<u64>) -> Tail<Files> {
 /// Looks for files and saves what is due.
 fn save(tail: &mut Tail<Files>, store: &Objects, now: Now) {
     tail.scan(now);
-    let (journal, redaction) = (Arc::clone(&tail.journal), Redaction::default());
+    let journal = Arc::clone(&tail.journal);
+    let redaction = Redaction::default();
     let packer = Packer::new(&redaction, 4096, &|_| ());
-    let (compression, wait) = (Compression::Zstd, |_, _: &Failure| false);
+    let compression = Compression::Zstd;
+    let wait = |_, _: &Failure| false;
     let mut saver = Saver {
         store,
         journal: &journal,
@@ -218,7 +221,7 @@ fn lines(store: &Objects) -> Vec<String> {
     let mut text = String::new();
     for object in lock(&store.0)
         .iter()
-        .filter(|it| Label::parse(it).is_some())
+        .filter(|object| Label::parse(object).is_some())
     {
         Compression::Zstd
             .unpack(&object[..])
@@ -233,7 +236,8 @@ fn lines(store: &Objects) -> Vec<String> {
 
 #[test]
 fn quiet_files_are_left_alone() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     for number in 0..100 {
         files.write(&format!("{number}.log"), "a line\n", 0);
     }
@@ -259,7 +263,8 @@ fn quiet_files_are_left_alone() {
 /// A search finds most new files while they are still empty.
 #[test]
 fn logs_come_in_the_order_in_which_they_were_written() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     let mut tail = tail(&files, None);
     let at = |second: u64| Now {
         ms: DAY_MS + second * 1000,
@@ -283,7 +288,8 @@ fn logs_come_in_the_order_in_which_they_were_written() {
 #[test]
 fn a_quiet_file_may_be_copied_and_emptied() {
     for copy in ["a.log.1", UNNAMED] {
-        let (files, store) = (Files::default(), Objects::default());
+        let files = Files::default();
+        let store = Objects::default();
         let mut tail = tail(&files, None);
         let at = |second: u64| Now {
             ms: DAY_MS + second * 1000,
@@ -313,7 +319,8 @@ fn a_quiet_file_may_be_copied_and_emptied() {
 
 #[test]
 fn the_end_waits_for_half_a_line() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     let mut tail = tail(&files, None);
     files.write("a.log", "half a line", 0);
     let at = |ms| Now {
@@ -334,7 +341,8 @@ fn the_end_waits_for_half_a_line() {
 
 #[test]
 fn a_clock_that_jumps_loses_nothing() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     let mut tail = tail(&files, None);
     let mut text = String::new();
     for (turn, hours) in (0..60).zip([0, 30, 7, 100, 99, 2].into_iter().cycle()) {
@@ -358,7 +366,7 @@ fn a_clock_that_jumps_loses_nothing() {
     let objects = lock(&store.0);
     let mut parts: Vec<_> = objects
         .iter()
-        .filter_map(|it| Some((Label::parse(it)?, it)))
+        .filter_map(|object| Some((Label::parse(object)?, object)))
         .collect();
     parts.sort_by_key(|(label, _)| label.start);
     let mut saved = String::new();
@@ -379,7 +387,8 @@ fn a_clock_that_jumps_loses_nothing() {
 
 #[test]
 fn what_was_rotated_before_the_start_is_deleted_too() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     // The last two are written to by different applications.
     let all = [
         "a.log.1",
@@ -414,7 +423,8 @@ fn what_was_rotated_before_the_start_is_deleted_too() {
 
 #[test]
 fn what_the_store_has_lost_is_not_deleted() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     files.write("a.log.1", "one\n", DAY_MS);
     files.write("a.log", "two\n", 2 * DAY_MS);
     let mut tail = tail(&files, Some(7 * DAY_MS));
@@ -434,7 +444,8 @@ fn what_the_store_has_lost_is_not_deleted() {
 
 #[test]
 fn deleted_files_that_wait_take_so_much_room_and_no_more() {
-    let (files, store) = (Files::default(), Objects::default());
+    let files = Files::default();
+    let store = Objects::default();
     let mut tail = tail(&files, None);
     tail.policy.pinned_max = Some(10);
     let at = |second: u64| Now {
@@ -457,7 +468,7 @@ fn deleted_files_that_wait_take_so_much_room_and_no_more() {
         save(&mut tail, &store, at(second));
         tail.look(at(second));
     }
-    // The last one was saved; the others are told of.
+    // The last file was saved; the others are reported.
     assert_eq!(
         (tail.lag(at(30)).pinned_bytes, tail.lost(Cause::Pinned)),
         (0, 12)
@@ -468,7 +479,8 @@ fn deleted_files_that_wait_take_so_much_room_and_no_more() {
 #[test]
 fn lines_may_come_between_a_copy_and_the_emptying() {
     for copy in ["a.log.1", UNNAMED] {
-        let (files, store) = (Files::default(), Objects::default());
+        let files = Files::default();
+        let store = Objects::default();
         let mut tail = tail(&files, None);
         let at = |second: u64| Now {
             ms: DAY_MS + second * 1000,
