@@ -12,13 +12,13 @@ use crate::object::{Label, Seal};
 use crate::store::Failure;
 use crate::store::remote::{Listed, Remote};
 
-/// Requests that are under way at the same time.
+/// Number of concurrent requests to the store.
 pub const REQUESTS: usize = 16;
 
 /// The objects of one generation, as the store lists them.
 #[derive(Clone, Debug, Default)]
 pub struct Objects {
-    /// In the order of their content.
+    /// The objects with log lines, in the order of their content.
     pub objects: Vec<Object>,
     /// Whether the generation is sealed.
     pub sealed: bool,
@@ -27,7 +27,7 @@ pub struct Objects {
 /// An object with content.
 #[derive(Clone, Debug)]
 pub struct Object {
-    /// Place of its first byte in the log file.
+    /// Offset of the object's first byte in the log file.
     pub start: u64,
     /// The entry of the object in the list of the store.
     pub listed: Listed,
@@ -36,7 +36,7 @@ pub struct Object {
 /// A generation as it was saved.
 #[derive(Clone, Debug)]
 pub struct Saved {
-    /// Folder of its objects in the store.
+    /// Folder of the generation's objects in the store.
     pub folder: String,
     /// The seal of the generation. Without one, the last object has the same information.
     pub seal: Seal,
@@ -44,7 +44,7 @@ pub struct Saved {
     pub objects: Vec<Object>,
     /// Keys of objects without a readable label, as after an upload that was cut off.
     pub damaged: Vec<String>,
-    /// Whether it has a seal, so that nothing is added to it.
+    /// Whether the generation has a seal, so that nothing is added to it.
     pub sealed: bool,
 }
 
@@ -54,13 +54,13 @@ pub type GenerationKey = (String, GenerationId, String);
 // === impl Saved ===
 
 impl Saved {
-    /// Objects with the place in the log file where their content ends.
+    /// Returns each object with the offset in the log file at which its content ends.
     pub fn parts(&self) -> impl Iterator<Item = (&Object, u64)> {
         let ends = self.objects.iter().skip(1).map(|next| next.start);
         self.objects.iter().zip(ends.chain([self.seal.end]))
     }
 
-    /// Objects that were saved and are not there.
+    /// Number of objects that were saved but are missing from the store.
     #[must_use]
     pub fn missing(&self) -> u64 {
         // A lifecycle rule deletes the older objects first, so the seal of an expired generation may be left.
@@ -74,7 +74,7 @@ impl Saved {
     }
 }
 
-/// Reads a key: the generation, and where the object begins in the log file. A seal has no such place.
+/// Parses a key into its generation and the object's offset in the log file. A seal has no offset.
 fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
     let (folder, file) = key.rsplit_once('/')?;
     let mut parts = folder.rsplit('/');
@@ -83,16 +83,16 @@ fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
     let stream = parts
         .next()
         .filter(|stream| !["", ".", ".."].contains(stream))?;
-    let place = (stream.to_owned(), id, folder.to_owned());
+    let generation_key = (stream.to_owned(), id, folder.to_owned());
     if file == SEAL {
-        return Some((place, None));
+        return Some((generation_key, None));
     }
     Compression::of_key(file)?;
     let start = file.split_once('.')?.0;
     (start.len() == 20)
         .then(|| start.parse().ok())
         .flatten()
-        .map(|start| (place, Some(start)))
+        .map(|start| (generation_key, Some(start)))
 }
 
 /// Names of all streams below a prefix.
@@ -116,13 +116,13 @@ pub async fn list(
 ) -> Result<BTreeMap<GenerationKey, Objects>, Failure> {
     let mut all = BTreeMap::<GenerationKey, Objects>::new();
     for listed in store.list(root).await? {
-        let Some((place, start)) = parse(&listed.key) else {
+        let Some((generation_key, start)) = parse(&listed.key) else {
             continue;
         };
-        if stream.is_some_and(|stream| stream != place.0) {
+        if stream.is_some_and(|stream| stream != generation_key.0) {
             continue;
         }
-        let objects = all.entry(place).or_default();
+        let objects = all.entry(generation_key).or_default();
         match start {
             Some(start) => objects.objects.push(Object { start, listed }),
             None => objects.sealed = true,
@@ -143,29 +143,35 @@ pub async fn open(
         sealed,
     }: Objects,
 ) -> Result<Option<Saved>, Failure> {
-    let (mut seal, mut damaged) = (None::<Seal>, Vec::new());
+    let mut seal: Option<Seal> = None;
+    let mut damaged = Vec::new();
     if sealed {
         let key = seal_key(&folder);
         seal = store
             .read(&key)
             .await?
             .and_then(|text| serde_json::from_slice(&text).ok());
-        damaged.extend(Some(key).filter(|_| seal.is_none()));
+        if seal.is_none() {
+            damaged.push(key);
+        }
     }
+
     while seal.is_none()
         && let Some(last) = objects.last()
     {
         match store.label(&last.listed.key, last.listed.bytes).await? {
             Some(label) => {
-                let first = objects.first().map_or(0, |first| first.start);
-                seal = Some(so_far(label, first, last.listed.bytes));
+                let start = objects.first().map_or(0, |first| first.start);
+                seal = Some(so_far(label, start, last.listed.bytes));
             }
             None => damaged.extend(objects.pop().map(|last| last.listed.key)),
         }
     }
+
     // `restore` makes names of files from the seal, so it must belong to this folder.
-    let own = |it: &Seal| (&it.origin.stream, it.origin.generation) == (&stream, generation);
-    Ok(seal.filter(own).map(|seal| Saved {
+    let belongs_to_folder =
+        |seal: &Seal| (&seal.origin.stream, seal.origin.generation) == (&stream, generation);
+    Ok(seal.filter(belongs_to_folder).map(|seal| Saved {
         folder,
         seal,
         objects,
@@ -188,8 +194,8 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
     }
 }
 
-/// All generations below a folder of the store, in the order in which they were written. Second, the folders
-/// of generations without a readable object.
+/// Returns all generations below a folder of the store, in the order in which they were written, and the
+/// folders of generations without a readable object.
 ///
 /// # Errors
 /// The store does not answer.
@@ -209,18 +215,18 @@ pub async fn read(
         .try_collect()
         .await?;
     let mut saved = Vec::new();
-    let mut strange = Vec::new();
+    let mut unreadable_folders = Vec::new();
     for generation in opened {
         match generation {
             Ok(generation) => saved.push(generation),
-            Err(folder) => strange.push(folder),
+            Err(folder) => unreadable_folders.push(folder),
         }
     }
     saved.sort_by_cached_key(|saved| {
         let origin = &saved.seal.origin;
         (origin.stream.clone(), origin.sequence, origin.generation)
     });
-    Ok((saved, strange))
+    Ok((saved, unreadable_folders))
 }
 
 /// Groups generations by log file. A file has several if it was quiet for long, or if each day has its own.
@@ -228,19 +234,19 @@ pub async fn read(
 #[must_use]
 pub fn by_file(all: &[Saved]) -> Vec<Vec<&Saved>> {
     let mut files: Vec<Vec<&Saved>> = Vec::new();
-    let mut places = HashMap::new();
+    let mut file_indexes = HashMap::new();
     for saved in all {
         let origin = &saved.seal.origin;
-        let file_before = origin
+        let predecessor_index = origin
             .follows
-            .and_then(|id| places.get(&(&origin.stream, id)).copied());
-        let place = file_before.unwrap_or(files.len());
-        match files.get_mut(place) {
+            .and_then(|id| file_indexes.get(&(&origin.stream, id)).copied());
+        let file_index = predecessor_index.unwrap_or(files.len());
+        match files.get_mut(file_index) {
             Some(file) => file.push(saved),
             None => files.push(vec![saved]),
         }
-        places.insert((&origin.stream, origin.generation), place);
+        file_indexes.insert((&origin.stream, origin.generation), file_index);
     }
-    files.retain(|file| file.iter().any(|it| !it.objects.is_empty()));
+    files.retain(|file| file.iter().any(|saved| !saved.objects.is_empty()));
     files
 }

@@ -36,7 +36,7 @@ const FINDING: u8 = 1;
 /// Exit code if the store does not answer or refuses: `EX_UNAVAILABLE` of sysexits.h.
 const STORE_AWAY: u8 = 69;
 
-/// How often a command looks whether the store is silent.
+/// How often a command checks whether the store has stopped answering.
 const LOOK_FOR_SILENCE_EVERY: Duration = Duration::from_millis(200);
 
 /// A command that reads or changes the store, with its flags.
@@ -59,6 +59,7 @@ pub fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode
     if name == "status" {
         return ended(runtime.block_on(status::status(matches, config)));
     }
+
     // A client of a store that is a folder creates the folder. Reading must not do so, as its name may be
     // misspelt.
     if name != "probe"
@@ -67,8 +68,9 @@ pub fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode
         let reason = format!("the folder {folder} does not exist, so nothing is saved there");
         return Ok(away(Failure::away(reason).into()));
     }
+
     let store = Remote::new(&config.store, runtime.handle().clone())?;
-    let asked = Asked {
+    let context = Asked {
         matches,
         config,
         store,
@@ -76,16 +78,16 @@ pub fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode
     };
     let command = async {
         match name {
-            "ls" => asked.ls().await,
-            "probe" => asked.probe().await,
-            "cat" => asked.cat().await,
-            "restore" => asked.restore().await,
-            "export" => asked.export().await,
-            "verify" => asked.verify().await,
-            _ => asked.prune().await,
+            "ls" => context.ls().await,
+            "probe" => context.probe().await,
+            "cat" => context.cat().await,
+            "restore" => context.restore().await,
+            "export" => context.export().await,
+            "verify" => context.verify().await,
+            _ => context.prune().await,
         }
     };
-    let counters = asked.store.counters();
+    let counters = context.store.counters();
     let result = runtime.block_on(async {
         tokio::select! {
             result = command => result,
@@ -95,7 +97,8 @@ pub fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode
     ended(result)
 }
 
-/// The exit code of a command that has told whether it found something missing, damaged or unreadable.
+/// Converts the result of a command to its exit code. `Ok(true)` means that something is missing, damaged or
+/// unreadable.
 fn ended(result: Result<bool>) -> Result<ExitCode> {
     match result {
         Ok(finding) => Ok(ExitCode::from(if finding { FINDING } else { 0 })),
@@ -118,15 +121,15 @@ fn is_closed(error: &anyhow::Error) -> bool {
 }
 
 impl Asked<'_> {
-    /// The saved logs of the stream that `--stream` names, or of all. Second, the folders whose logs cannot
-    /// be read.
+    /// Returns the saved logs of the stream that `--stream` names, or of all streams, and the folders whose
+    /// logs cannot be read.
     async fn saved(&self) -> Result<(Vec<Saved>, Vec<String>)> {
         let root = self.config.store.root();
-        let (saved, strange) = archive::read(&self.store, root, self.stream()).await?;
-        if saved.is_empty() && strange.is_empty() {
+        let (saved, unreadable_folders) = archive::read(&self.store, root, self.stream()).await?;
+        if saved.is_empty() && unreadable_folders.is_empty() {
             self.require_stream().await?;
         }
-        Ok((saved, strange))
+        Ok((saved, unreadable_folders))
     }
 
     /// Reads the journal, limited to the stream that `--stream` names.
@@ -142,9 +145,10 @@ impl Asked<'_> {
     async fn probe(&self) -> Result<bool> {
         let fencing = self.store.probe().await?;
         let mut out = io::stdout().lock();
-        match self.json {
-            true => writeln!(out, "{}", json!({"fencing": fencing}))?,
-            false => writeln!(out, "fencing={}", fencing.as_str())?,
+        if self.json {
+            writeln!(out, "{}", json!({"fencing": fencing}))?;
+        } else {
+            writeln!(out, "fencing={}", fencing.as_str())?;
         }
         Ok(false)
     }
@@ -165,27 +169,33 @@ impl Asked<'_> {
         };
         // A log without a seal may still grow, unless no process has sealed it for a long time.
         let dead_ms = 2 * self.config.policy.idle_ms;
-        let old = |it: &Saved| age_ms(it) > millis(keep) && (it.sealed || age_ms(it) > dead_ms);
-        let old: Vec<Saved> = self.saved().await?.0.into_iter().filter(old).collect();
-        let mut progress = Progress::new("generations deleted", old.len());
+        let is_expired = |saved: &Saved| {
+            age_ms(saved) > millis(keep) && (saved.sealed || age_ms(saved) > dead_ms)
+        };
+        let (generations, _) = self.saved().await?;
+        let expired: Vec<Saved> = generations.into_iter().filter(is_expired).collect();
+
+        let mut progress = Progress::new("generations deleted", expired.len());
         let mut objects = 0;
-        for saved in &old {
+        for saved in &expired {
             objects += saved.objects.len();
             let seal = saved.sealed.then(|| seal_key(&saved.folder));
             let keys = saved.objects.iter().map(|object| object.listed.key.clone());
             let delete = |key: String| async move { self.store.delete(&key).await };
-            let deleted = stream::iter(keys).map(delete).buffer_unordered(REQUESTS);
-            deleted.try_collect::<Vec<_>>().await?;
-            // The seal goes last. If the command is interrupted, it still says how many objects are missing.
+            let deletions = stream::iter(keys).map(delete).buffer_unordered(REQUESTS);
+            deletions.try_collect::<Vec<_>>().await?;
+            // The seal is deleted last. If the command is interrupted, the seal still shows how many objects
+            // are missing.
             if let Some(seal) = seal {
                 self.store.delete(&seal).await?;
             }
             progress.step(1);
         }
+
         self.answer(
             "prune",
             &[
-                ("generations", old.len() as u64),
+                ("generations", expired.len() as u64),
                 ("objects", objects as u64),
             ],
         )?;
@@ -194,34 +204,33 @@ impl Asked<'_> {
 
     /// Prints numbers as the last line of a command: `name: a=1 b=2`, or JSON.
     fn answer(&self, name: &str, counts: &[(&str, u64)]) -> io::Result<()> {
-        let line = match self.json {
-            true => {
-                let counts = counts
-                    .iter()
-                    .map(|(name, count)| ((*name).to_owned(), json!(count)));
-                serde_json::Value::Object(counts.collect()).to_string()
-            }
-            false => {
-                let counts = counts
-                    .iter()
-                    .map(|(name, count)| format!(" {name}={count}"));
-                format!("{name}:{}", counts.collect::<String>())
-            }
+        let line = if self.json {
+            let counts = counts
+                .iter()
+                .map(|(name, count)| ((*name).to_owned(), json!(count)));
+            serde_json::Value::Object(counts.collect()).to_string()
+        } else {
+            let counts = counts
+                .iter()
+                .map(|(name, count)| format!(" {name}={count}"));
+            format!("{name}:{}", counts.collect::<String>())
         };
         match writeln!(io::stdout(), "{line}") {
             // The exit code still says what was found.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            written => written,
+            result => result,
         }
     }
 }
 
 /// Reads the journal, limited to a stream if one is given.
 fn known(config: &Config, stream: Option<&str>) -> io::Result<Memory> {
-    let mut known = Folder::read(&config.state)?;
-    let is_asked_for = |of: &str| stream.is_none_or(|stream| stream == of);
-    known.generations.retain(|_, it| is_asked_for(&it.stream));
-    Ok(known)
+    let mut memory = Folder::read(&config.state)?;
+    let is_asked_for = |name: &str| stream.is_none_or(|stream| stream == name);
+    memory
+        .generations
+        .retain(|_, generation| is_asked_for(&generation.stream));
+    Ok(memory)
 }
 
 /// The folder that is the store, if it does not exist.
@@ -231,7 +240,7 @@ fn missing_folder(config: &Config) -> Option<&str> {
     is_missing.then_some(&store.place)
 }
 
-/// Says once that a command waits for the store. Never ends.
+/// Prints one notice when the store stops answering. Never returns.
 async fn tell_silence(counters: &Counters) -> Infallible {
     while counters.silent_for().is_zero() {
         tokio::time::sleep(LOOK_FOR_SILENCE_EVERY).await;
@@ -245,6 +254,6 @@ async fn tell_silence(counters: &Counters) -> Infallible {
 
 /// Prints a line to standard error. Standard output has only results.
 fn say(line: &str) {
-    // A closed standard error is no reason to fail.
+    // A closed standard error must not make the command fail.
     let _ = writeln!(io::stderr(), "{line}");
 }

@@ -49,7 +49,7 @@ pub struct Config {
 pub struct Spare {
     /// Maximum number of bytes that are read in a second. `None` stands for no limit.
     pub rate: Option<u64>,
-    /// The limits do not count while lines have been waiting for their upload for longer than this.
+    /// The limits are lifted while an upload is overdue by more than this.
     pub max_lag: Duration,
     /// Number of uploads at the same time.
     pub uploads: usize,
@@ -58,7 +58,7 @@ pub struct Spare {
 /// Files that are saved in the same way.
 #[derive(Clone, Debug)]
 pub struct Logs {
-    /// Pattern of their paths.
+    /// Pattern of the files' paths.
     pub path: Pattern,
     /// Whether links may lead out of the pattern's folder.
     pub follow_links: bool,
@@ -89,7 +89,8 @@ impl Logs {
     }
 }
 
-/// Replaces names in braces. Without any, all files share one text, because there may be thousands of them.
+/// Fills in the placeholders of a template. Without captures, all files share one allocation, because there may
+/// be thousands of files.
 fn filled(template: &Arc<str>, captures: &Captures) -> Arc<str> {
     captures
         .iter()
@@ -219,7 +220,7 @@ pub fn load() -> Result<Invocation<Args>, LoadError> {
     management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
 }
 
-/// The value of a name such as `{pod}`, which variables of the environment have.
+/// Reads the value of a placeholder such as `{pod}` from the environment.
 fn place_of_process(name: &str, env: &dyn Environment) -> Option<String> {
     let variables: &[&str] = match name {
         "namespace" => &["POD_NAMESPACE"],

@@ -25,7 +25,7 @@ pub(crate) struct Entry<'l> {
     pub(crate) output: Output,
     /// The text that the container wrote, without a line break.
     pub(crate) text: Cow<'l, [u8]>,
-    /// Whether the line ends here. Its next part is in a later entry of the same output otherwise.
+    /// Whether the line ends here. Otherwise its next part is in a later entry of the same output.
     pub(crate) is_complete: bool,
 }
 
@@ -59,6 +59,7 @@ impl<'l> Entry<'l> {
         if !has_time {
             return None;
         }
+
         let output = match fields.next()? {
             b"stdout" => Output::Stdout,
             b"stderr" => Output::Stderr,

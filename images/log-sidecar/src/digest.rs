@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Digest(pub [u8; 32]);
 
-/// Makes a [`Digest`] of what comes in pieces.
+/// Computes a [`Digest`] incrementally.
 pub struct Sha256(Context);
 
 // === impl Digest ===
@@ -37,7 +37,7 @@ impl Digest {
         )
     }
 
-    /// Its first bytes, where a short one will do.
+    /// The first 8 bytes of the digest, for uses where a short hash is enough.
     #[must_use]
     pub fn short(self) -> u64 {
         self.0
@@ -62,17 +62,16 @@ impl Serialize for Digest {
 impl<'de> Deserialize<'de> for Digest {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
+        if text.len() != 64 || !text.is_ascii() {
+            return Err(de::Error::custom("expected 64 hex digits"));
+        }
+
         let mut digest = [0; 32];
-        let whole = text.len() == 64 && text.is_ascii();
-        for (index, byte) in digest.iter_mut().enumerate().filter(|_| whole) {
+        for (index, byte) in digest.iter_mut().enumerate() {
             let pair = &text[2 * index..2 * index + 2];
             *byte = u8::from_str_radix(pair, 16).map_err(de::Error::custom)?;
         }
-        if whole {
-            Ok(Self(digest))
-        } else {
-            Err(de::Error::custom("expected 64 hex digits"))
-        }
+        Ok(Self(digest))
     }
 }
 
@@ -85,12 +84,12 @@ impl Default for Sha256 {
 }
 
 impl Sha256 {
-    /// Goes on with these bytes.
+    /// Adds bytes to the hash.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The digest of all of them.
+    /// Returns the digest of all bytes that were added.
     #[must_use]
     pub fn finish(self) -> Digest {
         let mut digest = Digest::default();

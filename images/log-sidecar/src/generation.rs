@@ -16,12 +16,12 @@ use crate::digest::Digest;
 use crate::disk::{Inode, Window};
 use crate::prefix::{Fingerprint, Prefix};
 
-/// Recorded instead of the time of the last write if a file may have other content than what was saved. No file has
-/// this time, so the next look at the file compares the content.
+/// Recorded instead of the modification time if a file may differ from the saved content. No file has this
+/// time, so the next look at the file compares the content.
 pub const UNCERTAIN_NS: u64 = u64::MAX;
 
-/// Names in braces that a place in the store may have: the time at which the generation began, in UTC, and the
-/// name of its file.
+/// The placeholders that a folder in the store may have: the time at which the generation began, in UTC, and
+/// the name of its file.
 pub const PLACE_NAMES: [&str; 6] = ["date", "year", "month", "day", "hour", "file"];
 
 /// Name of the object that ends a generation.
@@ -56,7 +56,7 @@ pub enum Compression {
     Gzip,
 }
 
-/// The part that is equal in the labels of all objects of a generation.
+/// The fields that are equal in the labels of all objects of a generation.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Origin {
     /// Name of the stream.
@@ -88,16 +88,16 @@ pub struct Generation {
     pub replaces: Option<GenerationId>,
     /// Name of the first file, as [`escaped`] gives it.
     pub name: Arc<str>,
-    /// Where its stream is in the store, with names in braces such as `{date}`; see [`PLACE_NAMES`].
+    /// Template of the stream's folder in the store, with placeholders such as `{date}`; see [`PLACE_NAMES`].
     pub place: Arc<str>,
     /// The file that has the content: the first one, or a copy.
     pub inode: Inode,
-    /// Last known path of that file.
+    /// Last known path of the file that has the content.
     #[serde(with = "any_path")]
     pub path: PathBuf,
     /// Day on which the generation began, in days since the epoch.
     pub day: u32,
-    /// Hour of that day in UTC at which the generation began. Only known if `place` has `{hour}`.
+    /// Hour of the day in UTC at which the generation began. Only known if `place` has `{hour}`.
     #[serde(default)]
     pub hour: u8,
     /// Position of the first byte in the file.
@@ -119,9 +119,9 @@ pub struct Generation {
     pub modified_ns: u64,
     /// Number of objects in the store.
     pub objects: u32,
-    /// Size of all these objects in bytes.
+    /// Total size in bytes of the generation's objects.
     pub stored: u64,
-    /// Digest of the lines in all these objects, see [`Digest::chained`].
+    /// Digest of the lines in all objects of the generation, see [`Digest::chained`].
     pub chain: Digest,
     /// The object that is being uploaded. After a crash, it may be in the store.
     pub intent: Option<Intent>,
@@ -166,7 +166,7 @@ pub struct Intent {
 /// Bytes that were lost before they could be saved.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Gap {
-    /// Why.
+    /// Why the bytes were lost.
     pub cause: Cause,
     /// Number of bytes, as far as it is known.
     pub bytes: u64,
@@ -180,7 +180,7 @@ pub enum Cause {
     Overwritten,
     /// The file was gone when this process started.
     Gone,
-    /// Deleted files took more room than they may.
+    /// A deleted file was closed because the unsaved bytes of deleted files exceeded `max-pinned`.
     Pinned,
 }
 
@@ -203,6 +203,20 @@ impl Cause {
 
 // === impl GenerationId ===
 
+impl GenerationId {
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split('-');
+        let id = Self {
+            file: parts.next()?.parse().ok()?,
+            born_ns: u64::from_str_radix(parts.next()?, 16).ok()?,
+            round: parts.next()?.parse().ok()?,
+        };
+
+        // Other spellings of the same numbers would be other keys in the store.
+        (parts.next().is_none() && id.to_string() == text).then_some(id)
+    }
+}
+
 impl fmt::Display for GenerationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{:x}-{}", self.file, self.born_ns, self.round)
@@ -213,17 +227,7 @@ impl FromStr for GenerationId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse = || {
-            let mut parts = text.split('-');
-            let id = Self {
-                file: parts.next()?.parse().ok()?,
-                born_ns: u64::from_str_radix(parts.next()?, 16).ok()?,
-                round: parts.next()?.parse().ok()?,
-            };
-            // Other spellings of the same numbers would be other keys in the store.
-            (parts.next().is_none() && id.to_string() == text).then_some(id)
-        };
-        parse().ok_or("a generation such as 131077-17a3c5d2e1f0-0")
+        Self::parse(text).ok_or("a generation such as 131077-17a3c5d2e1f0-0")
     }
 }
 
@@ -307,7 +311,7 @@ impl Generation {
         Some(Prefix::from_journal(intent.end, intent.content?))
     }
 
-    /// The part that is equal in the labels of all objects.
+    /// The fields that are equal in the labels of all objects of a generation.
     #[must_use]
     pub fn origin(&self) -> Origin {
         Origin {
@@ -349,15 +353,15 @@ pub fn time_in_folder(place: &str, name: &str, folder: &str) -> (u32, u8) {
     let mut values = BTreeMap::new();
     let mut rest = folder;
     for part in place.split_inclusive('}') {
-        let (text, named) = part.split_once('{').unwrap_or((part, ""));
+        let (text, placeholder) = part.split_once('{').unwrap_or((part, ""));
         rest = rest.get(text.len()..).unwrap_or_default();
-        let named = named.trim_end_matches('}');
-        let known = PLACE_NAMES
+        let placeholder = placeholder.trim_end_matches('}');
+        let known_placeholder = PLACE_NAMES
             .iter()
             .zip(lengths)
-            .find(|(name, _)| **name == named);
-        let length = known.map_or(0, |(_, length)| length);
-        values.insert(named, rest.get(..length).unwrap_or_default());
+            .find(|(name, _)| **name == placeholder);
+        let length = known_placeholder.map_or(0, |(_, length)| length);
+        values.insert(placeholder, rest.get(..length).unwrap_or_default());
         rest = rest.get(length..).unwrap_or_default();
     }
 
@@ -427,13 +431,17 @@ mod any_path {
 pub fn unescaped(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((first, more)) = rest.split_first() {
+    while let Some((first, following)) = rest.split_first() {
         let hex = (*first == b'~')
-            .then(|| std::str::from_utf8(more.get(..2)?).ok())
+            .then(|| std::str::from_utf8(following.get(..2)?).ok())
             .flatten();
         let byte = hex.and_then(|hex| u8::from_str_radix(hex, 16).ok());
         bytes.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &more[2..] } else { more };
+        rest = if byte.is_some() {
+            &following[2..]
+        } else {
+            following
+        };
     }
     bytes
 }

@@ -26,7 +26,7 @@ const RESERVED_BYTES: u64 = 1024 * 1024;
 /// overlook some of its content. The first format had no number.
 const FORMAT: u32 = 2;
 
-/// One line.
+/// One line of the journal.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
@@ -47,7 +47,7 @@ pub enum Entry {
     Store {
         /// URL of the store.
         url: String,
-        /// Result of the test.
+        /// Result of the store's test for conditional writes.
         fencing: Fencing,
     },
 }
@@ -69,7 +69,7 @@ pub struct Memory {
     pub format: u32,
 }
 
-/// Where lines are written. The simulation has a medium of its own.
+/// The storage to which journal lines are written. The simulation has its own implementation.
 pub trait Medium: Send + Sync {
     /// Adds lines at the end.
     ///
@@ -102,11 +102,11 @@ pub struct Journal {
     sent: Mutex<BTreeMap<String, Vec<u8>>>,
     /// The error of the last write, if it failed.
     last_error: Mutex<Option<String>>,
-    /// Why writing has failed since it worked last.
+    /// Why writes have failed since the last successful one.
     failures: Mutex<LoggedReasons>,
 }
 
-/// A folder on the disk.
+/// The state folder on the disk, which holds the journal file and its lock.
 pub struct Folder {
     path: PathBuf,
     file: Mutex<Arc<File>>,
@@ -135,7 +135,9 @@ impl Memory {
             None if line.is_empty() => {}
             None => self.torn += 1,
             Some(Entry::Format(format)) => self.format = self.format.max(format),
-            Some(Entry::Generation(it)) => drop(self.generations.insert(it.folder(), *it)),
+            Some(Entry::Generation(generation)) => {
+                drop(self.generations.insert(generation.folder(), *generation))
+            }
             Some(Entry::Forgotten(folder)) => drop(self.generations.remove(&folder)),
             Some(Entry::Lost { cause, bytes }) => drop(self.lost.insert(cause, bytes)),
             Some(Entry::Store { url, fencing }) => drop(self.stores.insert(url, fencing)),
@@ -148,7 +150,8 @@ impl Memory {
         !self.stores.is_empty() && !self.stores.contains_key(url)
     }
 
-    /// Adds what was found in the store. Generations that the journal knows stay as they are.
+    /// Adds the generations that were recovered from the store. Generations that the journal knows stay as they
+    /// are.
     pub fn take(&mut self, other: Self) {
         for (folder, generation) in other.generations {
             self.generations.entry(folder).or_insert(generation);
@@ -168,16 +171,16 @@ pub fn entries<'m>(
     stores: &'m BTreeMap<String, Fencing>,
     lost: &'m BTreeMap<Cause, u64>,
 ) -> impl Iterator<Item = Entry> {
-    let generations = generations.map(|it| Entry::Generation(Box::new(it.clone())));
-    let stores = stores.iter();
-    let stores = stores.map(|(url, it)| Entry::Store {
+    let generations = generations.map(|generation| Entry::Generation(Box::new(generation.clone())));
+    let stores = stores.iter().map(|(url, fencing)| Entry::Store {
         url: url.clone(),
-        fencing: *it,
+        fencing: *fencing,
     });
-    let lost = lost.iter().map(|(cause, it)| Entry::Lost {
+    let lost = lost.iter().map(|(cause, bytes)| Entry::Lost {
         cause: *cause,
-        bytes: *it,
+        bytes: *bytes,
     });
+
     std::iter::once(Entry::Format(FORMAT))
         .chain(generations)
         .chain(stores)
@@ -237,18 +240,18 @@ impl Journal {
             line.insert(0, b'\n');
         }
         // The lock is held until the line is written. Otherwise `compact` could drop the line.
-        let mut sent = lock(&self.sent);
-        if let Entry::Generation(it) = entry {
-            match it.intent {
-                Some(_) => sent.insert(it.folder(), line.clone()),
-                None => sent.remove(&it.folder()),
+        let mut upload_lines = lock(&self.sent);
+        if let Entry::Generation(generation) = entry {
+            match generation.intent {
+                Some(_) => upload_lines.insert(generation.folder(), line.clone()),
+                None => upload_lines.remove(&generation.folder()),
             };
         }
         self.size.fetch_add(line.len() as u64, Ordering::Relaxed);
         self.medium.append(&line)
     }
 
-    /// Adds an entry, and returns when a power failure cannot take it any more.
+    /// Adds an entry and syncs the journal, so that the entry survives a power failure.
     pub fn write_safely(&self, entry: &Entry) {
         self.note(self.append(entry).and_then(|()| self.medium.sync()));
     }
@@ -262,10 +265,10 @@ impl Journal {
 
     /// Replaces all lines by these entries.
     pub fn compact(&self, entries: impl Iterator<Item = Entry>) {
-        let sent = lock(&self.sent);
+        let upload_lines = lock(&self.sent);
         let lines = entries
             .map(|entry| line(&entry))
-            .chain(sent.values().cloned());
+            .chain(upload_lines.values().cloned());
         let mut size = 0;
         let mut lines = lines.inspect(|line| size += line.len() as u64);
         self.note(self.medium.replace(&mut lines));
@@ -315,6 +318,7 @@ impl Folder {
             Err(TryLockError::Error(error)) => return Err(error),
             Ok(()) => {}
         }
+
         let memory = Self::read(path)?;
         let file = File::options()
             .create(true)
@@ -334,7 +338,7 @@ impl Folder {
     /// Reads a journal, also while another process writes it.
     ///
     /// # Errors
-    /// The journal cannot be read, or a newer version has written it. A missing journal is no error.
+    /// The journal cannot be read, or a newer version has written it. A missing journal counts as empty.
     pub fn read(path: &Path) -> io::Result<Memory> {
         let mut memory = Memory::default();
         let file = match File::open(path.join(JOURNAL)) {
@@ -371,8 +375,8 @@ impl Medium for Folder {
     }
 
     fn replace(&self, lines: &mut dyn Iterator<Item = Vec<u8>>) -> io::Result<()> {
-        let new = self.path.join("journal.new");
-        let mut file = BufWriter::new(File::create(&new)?);
+        let new_path = self.path.join("journal.new");
+        let mut file = BufWriter::new(File::create(&new_path)?);
         for line in lines {
             file.write_all(&line)?;
         }
@@ -381,7 +385,7 @@ impl Medium for Folder {
         // Some file systems cannot reserve space, and some disks are full already.
         let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, length, RESERVED_BYTES);
         file.sync_all()?;
-        fs::rename(&new, self.path.join(JOURNAL))?;
+        fs::rename(&new_path, self.path.join(JOURNAL))?;
         // Without syncing the folder, the old journal could be back after a power failure.
         File::open(&self.path)?.sync_all()?;
         *lock(&self.file) = Arc::new(File::options().append(true).open(self.path.join(JOURNAL))?);

@@ -1,13 +1,13 @@
 //! Saves the logs that an application writes to a shared volume into object storage, exactly once.
 //!
-//! Ranges of bytes are saved, not events. The file is the buffer, an object's name is
-//! where its content begins, and the store knows what is saved: so a crash at any moment neither loses
-//! nor doubles a line.
+//! log-sidecar saves byte ranges, not events. The log file is the buffer, the key of an object is the offset at
+//! which its content begins, and the store is the record of what is saved. A crash at any moment therefore
+//! neither loses nor duplicates a line.
 //!
-//! Reading order: [`config`] and [`pattern`] (what was asked for), [`disk`] (files), [`digest`], [`generation`] (what
-//! a file had until it was rotated), [`tail`] (rotation), [`object`] and [`redaction`] (what
-//! is saved), [`save`] (the protocol), [`journal`], [`store`] and [`recovery`] (what is remembered),
-//! [`archive`] and [`commands`] (reading back), [`spare`] (yielding to the application). [`app`] wires
+//! Reading order: [`config`] and [`pattern`] (configuration), [`disk`] (files), [`digest`], [`generation`] (the
+//! content of a file until it is rotated), [`tail`] (rotation), [`object`] and [`redaction`] (the content of
+//! objects), [`save`] (the upload protocol), [`journal`], [`store`] and [`recovery`] (persistent state),
+//! [`archive`] and [`commands`] (reading logs back), [`spare`] (yielding to the application). [`app`] connects
 //! them.
 
 pub mod app;

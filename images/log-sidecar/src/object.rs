@@ -19,7 +19,7 @@ use crate::redaction::{CONTEXT_BYTES, Context, Redaction};
 pub const PIECE_BYTES: usize = 256 * 1024;
 /// Compressed size at which an object is complete. It stays in memory until the store has it.
 pub const PACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Longest label.
+/// Maximum length of a label.
 pub const LABEL_BYTES_MAX: u64 = 8 * 1024;
 
 /// Last bytes of a label, with the version of the format.
@@ -109,22 +109,22 @@ pub struct Content {
     pub split: bool,
     /// The compressed lines; empty if only the digest was asked for.
     pub packed: Vec<u8>,
-    /// Digest of the whole file up to `end`, without redaction. `None` if the caller did not know the
-    /// digest of what stands before the range.
+    /// Fingerprint of the whole file up to `end`, without redaction. `None` if the caller did not know the
+    /// fingerprint of the content before the range.
     pub original: Option<Prefix>,
 }
 
 /// Reads log files, replaces secrets and compresses the lines.
 pub struct Packer<'a> {
-    /// Memory for what is read at a time. Longer lines are saved in parts.
+    /// The read buffer. A line that is longer than this buffer is saved in parts.
     pub piece: Vec<u8>,
     /// Rules that replace secrets.
     pub redaction: &'a Redaction,
-    /// Called with the number of bytes that come next. It may wait, to limit the rate.
+    /// Called with the size of each piece before it is processed. The callback may wait, to limit the rate.
     pub pace: &'a (dyn Fn(usize) + Sync),
 }
 
-/// Where lines go after redaction. `Digest` keeps nothing of them.
+/// The destination of lines after redaction. `Digest` discards them.
 enum Output {
     Zstd(zstd::Encoder<'static, Vec<u8>>),
     Gzip(GzEncoder<Vec<u8>>),
@@ -134,7 +134,7 @@ enum Output {
 // === impl Compression ===
 
 impl Compression {
-    /// How the keys of objects with this compression end.
+    /// The extension in the keys of objects with this compression.
     #[must_use]
     pub fn extension(self) -> &'static str {
         match self {
@@ -149,7 +149,7 @@ impl Compression {
         let (_, extension) = key.rsplit_once('.')?;
         [Self::Zstd, Self::Gzip]
             .into_iter()
-            .find(|it| it.extension() == extension)
+            .find(|compression| compression.extension() == extension)
     }
 
     /// Decompresses the lines of an object.
@@ -208,7 +208,7 @@ impl<'a> Packer<'a> {
     }
 
     /// Reads lines, replaces secrets and compresses the result. Without `compression`, only the digest is
-    /// computed. `before` is the digest of all that stands in the file before the range, if it is known.
+    /// computed. `before` is the fingerprint of the file's content before the range, if it is known.
     ///
     /// # Errors
     /// The file cannot be read, or is shorter than the range.
@@ -230,22 +230,22 @@ impl<'a> Packer<'a> {
         compression: Option<Compression>,
         before: Option<Prefix>,
     ) -> io::Result<Content> {
-        let mut original = before.filter(|it| it.end == range.from && it.is_resumed());
+        let mut original = before.filter(|prefix| prefix.end == range.from && prefix.is_resumed());
         let mut output = Output::new(compression)?;
         let mut hash = Sha256::default();
-        let mut at = range.from;
+        let mut offset = range.from;
         let mut split = false;
         let mut context = context_before(redaction, source, range.from);
-        while at < range.to && output.len() < PACKED_BYTES_MAX {
-            let left = usize::try_from(range.to - at).unwrap_or(usize::MAX);
+        while offset < range.to && output.len() < PACKED_BYTES_MAX {
+            let remaining = usize::try_from(range.to - offset).unwrap_or(usize::MAX);
             let piece_max = self.piece.len();
-            let piece = &mut self.piece[..left.min(piece_max)];
-            if source.read_at(piece, at)? < piece.len() {
+            let piece = &mut self.piece[..remaining.min(piece_max)];
+            if source.read_at(piece, offset)? < piece.len() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             let length = match redaction.whole_lines(piece, &context) {
                 Some(end) => end,
-                // The line is longer than what is read at a time.
+                // The line is longer than the read buffer.
                 None if piece.len() == piece_max => redaction.cut(piece, &context),
                 None if range.whole => piece.len(),
                 None if range.has_split => match memrchr(b'\n', piece) {
@@ -262,11 +262,12 @@ impl<'a> Packer<'a> {
             hash.update(&text);
             output.write(&text)?;
             split = piece[length - 1] != b'\n';
-            at += length as u64;
+            offset += length as u64;
         }
+
         let sha256 = hash.finish();
         Ok(Content {
-            end: at,
+            end: offset,
             sha256,
             split,
             packed: output.finish()?,
@@ -282,9 +283,9 @@ fn context_before<F: File>(redaction: &Redaction, source: &Source<F>, from: u64)
     if redaction.is_none() || length == 0 {
         return Context::default();
     }
-    let mut before = vec![0; length];
-    match source.read_at(&mut before, start) {
-        Ok(read) if read == length => redaction.context_after(&before),
+    let mut preceding_bytes = vec![0; length];
+    match source.read_at(&mut preceding_bytes, start) {
+        Ok(read_bytes) if read_bytes == length => redaction.context_after(&preceding_bytes),
         // The file was overwritten, so its earlier lines are gone.
         _ => Context::default(),
     }

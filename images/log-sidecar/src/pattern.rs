@@ -97,6 +97,7 @@ impl Pattern {
                     .to_owned(),
             );
         }
+
         Ok(Self {
             text: text.to_owned(),
             base,
@@ -111,7 +112,7 @@ impl Pattern {
         Self { exclude, ..self }
     }
 
-    /// The folder below which everything is.
+    /// The folder that contains all matching files.
     #[must_use]
     pub fn base(&self) -> &Path {
         &self.base
@@ -155,26 +156,31 @@ impl Pattern {
         if matches!(first, Part::Deep) {
             self.walk_folder(folder, rest, captures, found);
         }
+
         for entry in entries.flatten() {
-            let (name, path) = (entry.file_name(), entry.path());
+            let name = entry.file_name();
+            let path = entry.path();
             let Ok(kind) = entry.file_type() else {
                 continue;
             };
             match first {
                 Part::Deep if kind.is_dir() && !hidden(&name) => {
-                    match self.exclude.has(&self.base, &path, captures) {
-                        true => found(Entry::Excluded(path)),
-                        false => self.walk_folder(&path, parts, captures, found),
+                    if self.exclude.has(&self.base, &path, captures) {
+                        found(Entry::Excluded(path));
+                    } else {
+                        self.walk_folder(&path, parts, captures, found);
                     }
                 }
                 Part::Deep => {}
-                Part::Name(_, shown) if hidden(&name) && !shown => {}
+                Part::Name(_, matches_hidden) if hidden(&name) && !matches_hidden => {}
                 Part::Name(pattern, _) => {
                     let Some(matched) = pattern.captures(name.as_bytes()) else {
                         continue;
                     };
-                    let named = pattern.capture_names().flatten();
-                    captures.extend(named.map(|name| (name.to_owned(), escaped(&matched[name]))));
+                    let capture_names = pattern.capture_names().flatten();
+                    captures.extend(
+                        capture_names.map(|name| (name.to_owned(), escaped(&matched[name]))),
+                    );
                     // A link may lead to a file or to a folder.
                     let is_folder = kind.is_dir() || (kind.is_symlink() && path.is_dir());
                     // The last part of a pattern matches files, and the others match folders.
@@ -225,8 +231,8 @@ fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), String> {
             '[' => {
                 length = closed(rest, '[', ']')?;
                 let inside = &rest[1..length - 1];
-                let not = inside.strip_prefix('!');
-                let (sign, set) = not.map_or(("", inside), |set| ("^", set));
+                let negated_set = inside.strip_prefix('!');
+                let (sign, set) = negated_set.map_or(("", inside), |set| ("^", set));
                 let set = set.replace('\\', r"\\").replace('[', r"\[");
                 out.push_str(&format!("[{sign}{set}]"));
             }
@@ -235,8 +241,8 @@ fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), String> {
                 let inside = &rest[1..length - 1];
                 if inside.contains(',') {
                     out.push_str("(?:");
-                    for (place, alternative) in inside.split(',').enumerate() {
-                        out.push_str(if place > 0 { "|" } else { "" });
+                    for (index, alternative) in inside.split(',').enumerate() {
+                        out.push_str(if index > 0 { "|" } else { "" });
                         add_name(alternative, any, out)?;
                     }
                     out.push(')');
@@ -251,7 +257,7 @@ fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), String> {
     Ok(())
 }
 
-/// Length of the text before the character that closes it.
+/// Length of the text up to and including the `close` character.
 fn closed(text: &str, open: char, close: char) -> Result<usize, String> {
     let end = text.find(close);
     end.map(|end| end + 1).ok_or_else(|| {

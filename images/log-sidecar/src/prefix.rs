@@ -1,8 +1,8 @@
 //! A fingerprint of the first bytes of a file, by which a log is known again.
 //!
-//! Every byte that is saved goes through it, so it must be fast, and it must go on after a restart where it ended.
-//! POLYVAL (RFC 8452) does both: its whole state is one block, and two files of the same length that were not made
-//! to deceive it have the same one with a probability of less than 1 in 2^80.
+//! Every saved byte is fingerprinted, so the hash must be fast, and it must be resumable after a restart.
+//! POLYVAL (RFC 8452) is both: its whole state is one block. Two different files of the same length collide
+//! with a probability of less than 1 in 2^80, unless they were crafted to collide.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -11,9 +11,10 @@ use polyval::universal_hash::UniversalHash;
 use polyval::{BLOCK_SIZE, Block, Polyval};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Any other key would do, but all versions must use the same one.
+/// The POLYVAL key. Its value is arbitrary, but all versions must use the same one.
 const KEY: [u8; BLOCK_SIZE] = 0x9d3c_5be1_74a8_06f2_e15b_c07d_3a96_48cf_u128.to_be_bytes();
-/// The fingerprint of no bytes. With zeros, files of zeros would keep it.
+/// The fingerprint of an empty file. It is not zero, because a zero state would stay zero for a file of zeros
+/// of any length.
 const INITIAL_STATE: [u8; BLOCK_SIZE] = [0xff; BLOCK_SIZE];
 /// Bytes that are read at a time to compare a file.
 const READ_BYTES: usize = 64 * 1024;
@@ -22,23 +23,23 @@ const READ_BYTES: usize = 64 * 1024;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Fingerprint([u8; BLOCK_SIZE]);
 
-/// The first bytes of a file, as the application wrote them, known again by their fingerprint.
+/// The fingerprint of the first bytes of a file, as the application wrote them.
 ///
 /// More bytes can be added after a restart. For that, the journal keeps the state after the last whole block. The
 /// few bytes after that block are read from the file again ([`Prefix::resume`]), so no text of a log is written to
 /// the journal.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Prefix {
-    /// How many bytes it has.
+    /// Number of bytes that the fingerprint covers.
     pub end: u64,
     /// State after the last whole block.
     pub state: Fingerprint,
-    /// The bytes after that block. Missing after a restart.
+    /// The bytes after the last whole block. Missing after a restart.
     #[serde(skip)]
     rest: Rest,
 }
 
-/// Less than a block of bytes. There may be thousands of logs, so they need no memory of their own.
+/// A partial block. It is stored inline without an allocation, because there may be thousands of logs.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 struct Rest {
     bytes: [u8; BLOCK_SIZE - 1],
@@ -48,7 +49,7 @@ struct Rest {
 // === impl Prefix ===
 
 impl Default for Prefix {
-    /// No bytes: each file begins with that.
+    /// The empty prefix, with which every file begins.
     fn default() -> Self {
         Self::from_journal(0, Fingerprint(INITIAL_STATE))
     }
@@ -61,7 +62,7 @@ impl Prefix {
         Self::from_journal(end, Fingerprint([0; BLOCK_SIZE]))
     }
 
-    /// The first `end` bytes, as far as the journal keeps them: see [`Prefix::state`].
+    /// Restores the prefix of `end` bytes from the state that the journal keeps: see [`Prefix::state`].
     #[must_use]
     pub fn from_journal(end: u64, state: Fingerprint) -> Self {
         Self {
@@ -79,8 +80,8 @@ impl Prefix {
         let mut prefix = Self::default();
         let mut piece = vec![0; READ_BYTES.min(usize::try_from(end).unwrap_or(READ_BYTES))];
         while prefix.end < end {
-            let left = usize::try_from(end - prefix.end).unwrap_or(usize::MAX);
-            let piece_end = left.min(piece.len());
+            let remaining = usize::try_from(end - prefix.end).unwrap_or(usize::MAX);
+            let piece_end = remaining.min(piece.len());
             match reader.read(&mut piece[..piece_end]) {
                 Ok(0) => return Ok(None),
                 Ok(length) => prefix.update(&piece[..length]),
@@ -110,29 +111,29 @@ impl Prefix {
         self.rest = Rest::of(rest);
     }
 
-    /// Where the bytes begin that the journal does not keep.
+    /// Offset of the last partial block, which the journal does not keep.
     #[must_use]
     pub fn resumes_at(&self) -> u64 {
         self.end - self.end % BLOCK_SIZE as u64
     }
 
-    /// Takes the bytes from [`Prefix::resumes_at`] to the end, so that more can be added.
+    /// Supplies the bytes from [`Prefix::resumes_at`] to the end, so that the prefix can be extended.
     pub fn resume(&mut self, rest: &[u8]) {
         self.rest = Rest::of(rest);
     }
 
-    /// Whether more can be added.
+    /// Whether the last partial block is known, so that the prefix can be extended.
     #[must_use]
     pub fn is_resumed(&self) -> bool {
         self.resumes_at() + u64::from(self.rest.length) == self.end
     }
 
-    /// Whether both are the same bytes. Of one that was not resumed, the last bytes are not compared: at
-    /// most 15, which the [`crate::disk::Window`] before the same place covers.
+    /// Whether both prefixes cover the same bytes. If one was not resumed, the last partial block is not
+    /// compared: at most 15 bytes, which the [`crate::disk::Window`] before the same offset covers.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        let comparable = self.is_resumed() && other.is_resumed();
-        let same_rest = !comparable || self.rest == other.rest;
+        let are_resumed = self.is_resumed() && other.is_resumed();
+        let same_rest = !are_resumed || self.rest == other.rest;
         (self.end, self.state) == (other.end, other.state) && same_rest
     }
 }
@@ -140,7 +141,7 @@ impl Prefix {
 // === impl Rest ===
 
 impl Rest {
-    /// The first of these bytes, as many as there may be.
+    /// Copies the first bytes of `text`, at most one less than a block.
     fn of(text: &[u8]) -> Self {
         let mut rest = Self::default();
         for (byte, text) in rest.bytes.iter_mut().zip(text) {

@@ -26,7 +26,7 @@ use crate::store::remote::Remote;
 use crate::tail::may_be_copy;
 pub use content::same_content;
 
-/// Number of generations with which a copy is compared. They are the last ones of its stream.
+/// How many of the latest generations of its stream a possible copy is compared with.
 const COMPARED: usize = 32;
 /// How many times files are searched for. Rotation may rename them meanwhile.
 const PASSES: usize = 5;
@@ -60,7 +60,11 @@ pub async fn recover(
     known: &Memory,
 ) -> Result<Memory, Failure> {
     let is_journal_lost = known.generations.is_empty() || known.torn > 0;
-    let mut decided: BTreeSet<Inode> = known.generations.values().map(|it| it.inode).collect();
+    let mut decided_inodes: BTreeSet<Inode> = known
+        .generations
+        .values()
+        .map(|generation| generation.inode)
+        .collect();
     let mut recovery = Recovery {
         store,
         config,
@@ -69,9 +73,10 @@ pub async fn recover(
     };
     for pass in 0..PASSES {
         let (mut found, _) = disk.find();
-        // Uploading a file shows what the store has of it, unless each day has a folder of its own.
-        found.retain(|it| is_journal_lost || it.folder.contains('{'));
-        found.retain(|it| !decided.contains(&it.stat.inode));
+        // With an intact journal, an upload finds existing objects by itself, unless the folder has a
+        // placeholder such as the date.
+        found.retain(|candidate| is_journal_lost || candidate.folder.contains('{'));
+        found.retain(|candidate| !decided_inodes.contains(&candidate.stat.inode));
         if pass == 0 {
             for folder in folders(&found) {
                 let listed = archive::list(store, folder, None).await?;
@@ -88,14 +93,15 @@ pub async fn recover(
             let Some(file) = open(disk, &found) else {
                 continue;
             };
-            match recovery.find(&found, &file, Relation::Own).await? {
-                true => drop(decided.insert(found.stat.inode)),
-                false => may_be_copies.push(found),
+            if recovery.find(&found, &file, Relation::Own).await? {
+                decided_inodes.insert(found.stat.inode);
+            } else {
+                may_be_copies.push(found);
             }
         }
         for found in may_be_copies {
             if let Some(file) = open(disk, &found) {
-                decided.insert(found.stat.inode);
+                decided_inodes.insert(found.stat.inode);
                 recovery.find(&found, &file, Relation::Copy).await?;
             }
         }
@@ -110,22 +116,25 @@ fn open(disk: &Local, found: &Found) -> Option<Source<LocalFile>> {
     (file.stat().ok()?.inode == found.stat.inode).then(|| Source::File(file.into()))
 }
 
-/// The folders in the store that may have objects of these files. Listing only these saves time, because others may
-/// have saved much more beside them.
+/// Returns the folders in the store that may have objects of these files. Listing only these folders saves
+/// time, because other writers may have saved much more beside them.
 fn folders(found: &[Found]) -> BTreeSet<&str> {
     let folder = |found: &'_ Found| match found.folder.find('{') {
-        Some(named) => found.folder[..named].rfind('/').unwrap_or(0),
+        Some(placeholder_start) => found.folder[..placeholder_start].rfind('/').unwrap_or(0),
         None => found.folder.len(),
     };
-    let all: BTreeSet<&str> = found.iter().map(|it| &it.folder[..folder(it)]).collect();
-    let within = |inner: &str, outer: &str| {
+    let all: BTreeSet<&str> = found
+        .iter()
+        .map(|file| &file.folder[..folder(file)])
+        .collect();
+    let is_within = |inner: &str, outer: &str| {
         inner != outer
             && inner
                 .strip_prefix(outer)
-                .is_some_and(|it| outer.is_empty() || it.starts_with('/'))
+                .is_some_and(|rest| outer.is_empty() || rest.starts_with('/'))
     };
-    let outermost = |folder: &&str| !all.iter().any(|outer| within(folder, outer));
-    all.iter().copied().filter(outermost).collect()
+    let is_outermost = |folder: &&str| !all.iter().any(|outer| is_within(folder, outer));
+    all.iter().copied().filter(is_outermost).collect()
 }
 
 // === impl Recovery ===
@@ -147,8 +156,8 @@ impl Recovery<'_> {
             relation == Relation::Own || may_be_copy(&unescaped(name), &found.path, &stat)
         };
         for key in candidates {
-            let compared = compare(self.store, self.config, file, &key, &is_related, &self.open);
-            let Some(common) = compared.await? else {
+            let comparison = compare(self.store, self.config, file, &key, &is_related, &self.open);
+            let Some(common) = comparison.await? else {
                 continue;
             };
             let Some(objects) = self.open.get(&key) else {
@@ -184,7 +193,10 @@ impl Recovery<'_> {
         let is_of_stream = |key: &&GenerationKey| key.0 == stream;
         let mut keys: Vec<GenerationKey> = self.open.keys().filter(is_of_stream).cloned().collect();
         keys.sort_by_key(|key| {
-            let last = self.open.get(key).and_then(|it| it.objects.last());
+            let last = self
+                .open
+                .get(key)
+                .and_then(|listing| listing.objects.last());
             Reverse(last.map(|last| last.listed.stored_ms))
         });
         keys.truncate(COMPARED);
@@ -194,9 +206,9 @@ impl Recovery<'_> {
 
 /// How much of a file equals a saved generation.
 struct Common {
-    /// Where the last object ends that the file has as well.
+    /// End offset of the last object whose content is also in the file.
     end: u64,
-    /// All that stands in the file before that. `None` if the objects of its beginning are gone.
+    /// Fingerprint of the file's content before `end`. `None` if the first objects are gone.
     content: Option<Prefix>,
 }
 
@@ -214,16 +226,16 @@ async fn compare(
     let label =
         |object: Object| async move { store.label(&object.listed.key, object.listed.bytes).await };
     let mut objects = match all.get(place) {
-        Some(it) => it.objects.clone(),
+        Some(listing) => listing.objects.clone(),
         None => return Ok(None),
     };
-    // Most files that are not the same differ here.
+    // The last two objects are compared first, because most unrelated files differ there.
     let mut end = None;
     for _ in 0..2 {
         let Some(last) = objects.last() else { break };
         if let Some(label) = label(last.clone())
             .await?
-            .filter(|it| is_related(&it.origin.name))
+            .filter(|label| is_related(&label.origin.name))
         {
             let object = (&last.listed, &label);
             let content = same_content(store, &mut packer, file, object, None).await?;
@@ -234,10 +246,11 @@ async fn compare(
         }
         objects.pop();
     }
+
     let Some(end) = end else { return Ok(None) };
     let is_shorter = all
         .get(place)
-        .is_some_and(|it| it.objects.len() > objects.len());
+        .is_some_and(|listing| listing.objects.len() > objects.len());
     if is_shorter && file.stat().is_ok_and(|stat| stat.size > end) {
         // The rest of the file may have other lines than the store.
         return Ok(None);
@@ -245,14 +258,21 @@ async fn compare(
 
     // Generations that had the same file before come first.
     while let Some(first) = objects.first().filter(|first| first.start > 0).cloned() {
-        let follows = label(first.clone()).await?.and_then(|it| it.origin.follows);
-        let is_before =
-            |it: &(&GenerationKey, &Objects)| it.0.0 == place.0 && Some(it.0.1) == follows;
-        let Some((_, before)) = all.iter().find(is_before) else {
+        let follows = label(first.clone())
+            .await?
+            .and_then(|label| label.origin.follows);
+        let is_predecessor =
+            |(key, _): &(&GenerationKey, &Objects)| key.0 == place.0 && Some(key.1) == follows;
+        let Some((_, predecessor)) = all.iter().find(is_predecessor) else {
             break;
         };
         let is_earlier = |object: &&Object| object.start < first.start;
-        let earlier: Vec<Object> = before.objects.iter().filter(is_earlier).cloned().collect();
+        let earlier: Vec<Object> = predecessor
+            .objects
+            .iter()
+            .filter(is_earlier)
+            .cloned()
+            .collect();
         if earlier.is_empty() {
             break;
         }
@@ -318,7 +338,8 @@ fn generation(
         gaps: seal.gaps,
         phase: if sealed { Phase::Sealed } else { Phase::Open },
     };
-    // With an earlier `store.url`, the objects are elsewhere. There the generation goes on.
+    // An earlier `store.url` may have put the objects into another folder. The generation continues in that
+    // folder.
     if generation.folder() != folder {
         let (place, _) = folder.rsplit_once('/')?;
         generation.place = place.into();
@@ -335,7 +356,9 @@ async fn sequences(
     let streams: BTreeSet<String> = all.keys().map(|place| place.0.clone()).collect();
     for stream in streams {
         let of_stream = all.iter().filter(|(place, _)| place.0 == stream);
-        let last = of_stream.max_by_key(|(_, it)| it.objects.last().map(|it| it.listed.stored_ms));
+        let last = of_stream.max_by_key(|(_, listing)| {
+            listing.objects.last().map(|object| object.listed.stored_ms)
+        });
         let Some((place, objects)) = last else {
             continue;
         };

@@ -24,15 +24,15 @@ use crate::tail::{Job, Now, Policy, Tail};
 use world::{Bug, SimDisk, SimFile, SimMedium, SimStore, World};
 
 const SEEDS: u64 = 100;
-/// In the last life, applications stop writing after so many turns, and everything is to be saved. Most worlds
-/// are short, so that more of them can be tried.
+/// Number of turns in the last life after which applications stop writing and a drain begins. Most worlds are
+/// short, so that more of them can be tried.
 const LONG_LIFE: u32 = 300;
 const SHORT_LIFE: u32 = 100;
 /// A life that takes longer than this hangs.
 const TURNS_MAX: u32 = 5_000;
-/// The last life ends when there was nothing to save for so many turns.
+/// The last life ends after this many turns with nothing to save.
 const QUIET_TURNS: u32 = 40;
-/// While everything is saved at the end, files are looked at and searched for after so many turns.
+/// During the final drain, the number of turns between two looks and between two searches.
 const LOOK_TURNS: u32 = 4;
 const SEARCH_TURNS: u32 = 15;
 
@@ -107,15 +107,18 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>) {
             tail.drain(now(world));
         }
         world.pass_time();
-        let action = match is_ending {
-            // Nothing can go wrong any more, so files are rarely looked at. That takes most of the time.
-            true if turns.is_multiple_of(LOOK_TURNS) => Action::Look,
-            true if !jobs.is_empty() => Action::FinishUpload,
-            true if turns.is_multiple_of(SEARCH_TURNS) || !tail.is_due(now(world)) => {
-                Action::Search
-            }
-            true => Action::BeginUpload,
-            false => random_action(world, jobs.len()),
+
+        let action = if !is_ending {
+            random_action(world, jobs.len())
+        } else if turns.is_multiple_of(LOOK_TURNS) {
+            // Looks take most of the test's time, so they are rare once no more faults can happen.
+            Action::Look
+        } else if !jobs.is_empty() {
+            Action::FinishUpload
+        } else if turns.is_multiple_of(SEARCH_TURNS) || !tail.is_due(now(world)) {
+            Action::Search
+        } else {
+            Action::BeginUpload
         };
         match action {
             Action::Search => tail.scan(now(world)),
@@ -173,7 +176,7 @@ fn random_policy(world: &World) -> Policy {
     }
 }
 
-/// Uploads a part of a log, and tells the core what came of it.
+/// Uploads a part of a log, and reports the outcome to the core.
 fn save(
     world: &World,
     saver: &mut Saver<'_, SimStore>,
@@ -211,11 +214,13 @@ fn every_line_is_saved_once() {
             .without_time();
         log.with_ansi(false).init();
     }
+
     let mut red_seeds = Vec::new();
     for seed in seeds {
-        let last_life = match seed.is_multiple_of(4) {
-            true => LONG_LIFE,
-            false => SHORT_LIFE,
+        let last_life = if seed.is_multiple_of(4) {
+            LONG_LIFE
+        } else {
+            SHORT_LIFE
         };
         let result = catch_unwind(AssertUnwindSafe(|| {
             play(seed, last_life, None, prints_events)
@@ -247,7 +252,7 @@ fn planted_bugs_are_found() {
     let hook = std::panic::take_hook();
     // The panics are expected, and would fill the log.
     std::panic::set_hook(Box::new(|_| {}));
-    let found = Bug::ALL.map(|bug| {
+    let failing_seeds = Bug::ALL.map(|bug| {
         (1..60).find(|seed| {
             catch_unwind(AssertUnwindSafe(|| {
                 play(*seed, LONG_LIFE, Some(bug), false)
@@ -257,8 +262,8 @@ fn planted_bugs_are_found() {
     });
     std::panic::set_hook(hook);
     assert!(
-        found.iter().all(Option::is_some),
-        "{:?} found by {found:?}",
+        failing_seeds.iter().all(Option::is_some),
+        "{:?} found by {failing_seeds:?}",
         Bug::ALL
     );
 }

@@ -21,7 +21,7 @@ const LEAST: [(&str, u64); 2] = [
     ("/sys/fs/cgroup/cpu/cpu.shares", 2),
 ];
 
-/// While reading is held back, this is how often it is checked whether the limit still counts.
+/// How often a throttled reader checks whether the rate limit still applies.
 const ASKED_EVERY: Duration = Duration::from_millis(500);
 
 /// Limits how many bytes are read in a second.
@@ -36,8 +36,8 @@ pub struct Pace {
 /// uploads are urgent.
 pub fn be_idle() {
     let policy = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Idle);
-    let set = set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy);
-    if let Err(error) = set {
+    let result = set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy);
+    if let Err(error) = result {
         tracing::debug!(
             ?error,
             "this thread could not get idle priority; it may slow the application down"
@@ -49,11 +49,9 @@ pub fn be_idle() {
 #[must_use]
 pub fn standing() -> String {
     let weight = |(path, least): (&'static str, u64)| {
-        Some((
-            path,
-            fs::read_to_string(path).ok()?.trim().parse::<u64>().ok()?,
-            least,
-        ))
+        let text = fs::read_to_string(path).ok()?;
+        let weight: u64 = text.trim().parse().ok()?;
+        Some((path, weight, least))
     };
     match LEAST.into_iter().find_map(weight) {
         None => "the CPU weight of this container is not visible; other processes of this user come first".to_owned(),
@@ -70,7 +68,7 @@ pub fn standing() -> String {
 // === impl Pace ===
 
 impl Pace {
-    /// Allows `rate` bytes in a second, or any number.
+    /// Allows `rate` bytes per second; `None` means no limit.
     #[must_use]
     pub fn new(rate: Option<u64>) -> Self {
         Self {
@@ -79,22 +77,23 @@ impl Pace {
         }
     }
 
-    /// Waits until so many bytes may be read, or until the backlog is so long that the limit does not count.
+    /// Waits until `bytes` more bytes may be read, or until `is_over` says that the backlog has lifted the
+    /// limit.
     pub fn wait(&self, bytes: usize, is_over: impl Fn() -> bool) {
         let Some(rate) = self.rate else { return };
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
         let now = Instant::now();
-        let from = {
-            let mut free = lock(&self.free);
-            let from = free.unwrap_or(now).max(now);
-            *free = Some(from + cost);
-            from
+        let allowed_at = {
+            let mut next_free = lock(&self.free);
+            let allowed_at = next_free.unwrap_or(now).max(now);
+            *next_free = Some(allowed_at + cost);
+            allowed_at
         };
-        while let Some(left) = from.checked_duration_since(Instant::now()) {
+        while let Some(remaining) = allowed_at.checked_duration_since(Instant::now()) {
             if is_over() {
                 return;
             }
-            thread::park_timeout(left.min(ASKED_EVERY));
+            thread::park_timeout(remaining.min(ASKED_EVERY));
         }
     }
 }

@@ -19,7 +19,8 @@ use crate::container::Output;
 use crate::times::{LineTimes, Moment, TimeFormat};
 use printer::Printer;
 
-/// How much the clocks of an application and of a store may differ. Stores also cut off parts of a second.
+/// Tolerated skew between the clocks of an application and a store. Stores also truncate times to whole
+/// seconds.
 const CLOCKS_DIFFER: SignedDuration = SignedDuration::from_mins(5);
 /// How much two time zones differ at most.
 const ZONES_DIFFER: SignedDuration = SignedDuration::from_hours(26);
@@ -30,21 +31,21 @@ const NAMES_MAX: usize = 5;
 struct Request<'a> {
     since: Timestamp,
     until: Timestamp,
-    /// By which times lines are chosen; `None` if lines of all times are wanted.
+    /// The source of the times by which lines are selected; `None` if there is no time limit.
     times: Option<TimeFormat>,
-    /// Zone of timestamps that name none.
+    /// The time zone assumed for timestamps without one.
     zone: TimeZone,
-    /// Whether nothing says in which zone the timestamps are, and another zone would give other lines.
+    /// Whether the zone of timestamps is only a guess, and a different zone would select different lines.
     is_zone_guessed: bool,
     pattern: Option<&'a Regex>,
-    /// Whether only the text is printed that a container wrote.
+    /// Whether to print only the container's own text, without the fields that the runtime adds.
     is_message: bool,
     /// Output of the container whose lines are printed; `None` for both.
     output: Option<Output>,
     is_json: bool,
 }
 
-/// Files whose lines could not be judged as the user may expect.
+/// Files whose lines could not be filtered as the user may expect.
 #[derive(Default)]
 struct Notes {
     without_times: Vec<String>,
@@ -55,15 +56,18 @@ struct Notes {
 impl Asked<'_> {
     pub(super) async fn cat(&self) -> Result<bool> {
         let request = self.request()?;
-        let (saved, strange) = self.saved().await?;
-        let mut is_incomplete = tell_missing(&saved, &strange);
+        let (saved, unreadable_folders) = self.saved().await?;
+        let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
 
         let files = by_file(&saved);
         let out = io::BufWriter::with_capacity(128 * 1024, io::stdout().lock());
         let mut printer = Printer::new(out, &request);
         let mut notes = Notes::default();
         for (generations, name) in files.iter().zip(names(&files)) {
-            let objects: Vec<&Object> = generations.iter().flat_map(|it| &it.objects).collect();
+            let objects: Vec<&Object> = generations
+                .iter()
+                .flat_map(|generation| &generation.objects)
+                .collect();
             let objects = self.objects_in_time(&request, objects).await?;
             if let Some(first) = generations.first() {
                 printer.begin_file(&first.seal.origin)?;
@@ -135,26 +139,32 @@ impl Asked<'_> {
 
         // A line is uploaded after it was written, perhaps long after. So `--until` leaves out no object.
         let earliest = request.since.min(Timestamp::now());
-        let recent = first_since(&objects, earliest, CLOCKS_DIFFER);
-        let possible = first_since(&objects, earliest, ZONES_DIFFER);
-        if recent == possible {
-            return Ok(objects.split_off(recent));
+        let first_recent = first_since(&objects, earliest, CLOCKS_DIFFER);
+        let first_possible = first_since(&objects, earliest, ZONES_DIFFER);
+        if first_recent == first_possible {
+            return Ok(objects.split_off(first_recent));
         }
 
         // A time without a zone may seem to be after the upload. One object shows whether the file has any.
-        let sample = objects.get(recent).or(objects.last()).copied();
+        let sample = objects.get(first_recent).or(objects.last()).copied();
         let mut times = LineTimes::new(format, request.zone.clone());
         let mut has_zones = false;
-        let look = |part: &Part<'_>| {
+        let inspect_sample = |part: &Part<'_>| {
             has_zones = times.all_have_zones(part.content()?)?;
             Ok(())
         };
-        self.each(sample.into_iter(), look).await?;
-        Ok(objects.split_off(if has_zones { recent } else { possible }))
+        self.each(sample.into_iter(), inspect_sample).await?;
+
+        let first = if has_zones {
+            first_recent
+        } else {
+            first_possible
+        };
+        Ok(objects.split_off(first))
     }
 }
 
-/// The first object that was stored after a time, or so much before it.
+/// Index of the first object that was stored at or after `time` minus `before`.
 fn first_since(objects: &[&Object], time: Timestamp, before: SignedDuration) -> usize {
     let earliest = time.checked_sub(before).unwrap_or(Timestamp::MIN);
     let first = objects.iter().position(|object| stored(object) >= earliest);

@@ -27,9 +27,11 @@ impl Asked<'_> {
 
         for saved in &saved {
             let origin = &saved.seal.origin;
-            let (stream, generation) = (&origin.stream, origin.generation);
+            let stream = &origin.stream;
+            let generation = origin.generation;
             for (object, end) in saved.parts() {
-                let (start, key) = (object.start, &object.listed.key);
+                let start = object.start;
+                let key = &object.listed.key;
                 if !self.json {
                     writeln!(out, "{stream} {generation} {start} {end} {key}")?;
                     continue;
@@ -52,7 +54,7 @@ impl Asked<'_> {
     }
 }
 
-/// The table's lines: an object each.
+/// The rows of the table: the titles, then one row for each object.
 fn rows(saved: &[Saved]) -> Vec<[String; 6]> {
     let files = by_file(saved);
     let mut rows = vec![TITLES.map(str::to_owned)];

@@ -23,34 +23,34 @@ use crate::generation::{Compression, Origin, escaped, unescaped};
 use crate::object::Label;
 use crate::store::Failure;
 
-/// Objects that are fetched before they are needed.
+/// Number of objects that are downloaded ahead of their use.
 const AHEAD: usize = 2;
 
-/// File systems accept no longer names.
+/// Longest file name that file systems accept.
 const NAME_BYTES_MAX: usize = 255;
-/// Room for what is added to a name: a dot before it while the file is written, and `.START.gz` after it for
-/// exported objects.
+/// Bytes reserved for additions to a name: a dot before it while the file is written, and `.START.gz` after it
+/// for exported objects.
 const ADDED_BYTES_MAX: usize = 1 + ".01234567890123456789.gz".len();
 /// Room for the extensions of a name that is cut, such as `.log.2026-01-31.gz`.
 const EXTENSIONS_BYTES_MAX: usize = 32;
 
-/// An object whose label says that it belongs where it is.
+/// A downloaded object whose label matches its key.
 pub(super) struct Part<'p> {
     pub(super) object: &'p Object,
     label: Label,
     packed: &'p Bytes,
-    /// Why its content cannot be unpacked, once that was tried.
+    /// Why the content cannot be decompressed, if a read has failed.
     damage: RefCell<Option<String>>,
 }
 
-/// Content that tells its own failures from those of the program that takes it.
+/// A reader that records its own errors, so that a damaged object can be told from a failure of the consumer.
 struct Readable<'p> {
     content: Box<dyn Read + 'p>,
     damage: &'p RefCell<Option<String>>,
 }
 
 impl Asked<'_> {
-    /// Fetches objects in their order; one that is gone has no bytes.
+    /// Downloads objects in order. An object that is gone yields `None`.
     pub(super) fn fetched<'s>(
         &'s self,
         objects: impl Iterator<Item = &'s Object> + 's,
@@ -67,16 +67,16 @@ impl Asked<'_> {
             .boxed_local()
     }
 
-    /// Hands objects to `take`, in their order. Missing and damaged objects are named and left out; returns
-    /// whether there are any.
+    /// Passes objects to `take`, in order. Missing and damaged objects are reported and skipped; returns
+    /// whether there were any.
     pub(super) async fn each<'s>(
         &'s self,
         objects: impl Iterator<Item = &'s Object> + 's,
         mut take: impl FnMut(&Part<'_>) -> Result<()>,
     ) -> Result<bool> {
-        let mut fetched = self.fetched(objects);
+        let mut downloads = self.fetched(objects);
         let mut is_incomplete = false;
-        while let Some((object, packed)) = fetched.try_next().await? {
+        while let Some((object, packed)) = downloads.try_next().await? {
             let key = &object.listed.key;
             let packed = packed.unwrap_or_default();
             let Some(label) = Label::parse(&packed).filter(|label| label.is_at(key)) else {
@@ -92,23 +92,23 @@ impl Asked<'_> {
                 packed: &packed,
                 damage: RefCell::default(),
             };
-            let taken = take(&part);
+            let result = take(&part);
             if let Some(damage) = part.damage.take() {
                 say(&format!(
                     "{key}: leaving out the rest of this object: it is damaged: {damage}"
                 ));
                 is_incomplete = true;
             } else {
-                taken.with_context(|| key.clone())?;
+                result.with_context(|| key.clone())?;
             }
         }
         Ok(is_incomplete)
     }
 
     pub(super) async fn restore(&self) -> Result<bool> {
-        let (saved, strange) = self.saved().await?;
+        let (saved, unreadable_folders) = self.saved().await?;
         let folder = self.folder()?;
-        let mut is_incomplete = tell_missing(&saved, &strange);
+        let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
         let files = by_file(&saved);
         let paths = paths(folder, &files)?;
         let mut progress = Progress::new("files restored", files.len());
@@ -119,10 +119,14 @@ impl Asked<'_> {
                 io::copy(&mut part.content()?, &mut file)?;
                 Ok(())
             };
-            let objects = generations.iter().flat_map(|it| &it.objects);
+            let objects = generations
+                .iter()
+                .flat_map(|generation| &generation.objects);
             let is_damaged = self.each(objects, copy).await?;
 
-            let modified_ns = generations.last().map_or(0, |it| it.seal.modified_ns);
+            let modified_ns = generations
+                .last()
+                .map_or(0, |generation| generation.seal.modified_ns);
             file.set_modified(UNIX_EPOCH + Duration::from_nanos(modified_ns))?;
             // An incomplete file keeps its hidden name, so that no program reads it as a complete one.
             if is_damaged {
@@ -142,11 +146,14 @@ impl Asked<'_> {
     }
 
     pub(super) async fn export(&self) -> Result<bool> {
-        let (saved, strange) = self.saved().await?;
+        let (saved, unreadable_folders) = self.saved().await?;
         let folder = self.folder()?;
         let gzip = self.matches.get_flag("gzip");
-        let mut is_incomplete = tell_missing(&saved, &strange);
-        let count = saved.iter().map(|it| it.objects.len()).sum();
+        let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
+        let count = saved
+            .iter()
+            .map(|generation| generation.objects.len())
+            .sum();
         let mut progress = Progress::new("objects exported", count);
         let files = by_file(&saved);
         let extension = if gzip { ".gz" } else { "" };
@@ -169,7 +176,9 @@ impl Asked<'_> {
                 progress.step(1);
                 Ok(())
             };
-            let objects = generations.iter().flat_map(|it| &it.objects);
+            let objects = generations
+                .iter()
+                .flat_map(|generation| &generation.objects);
             is_incomplete |= self.each(objects, copy).await?;
         }
         self.answer("export", &[("objects", count as u64)])?;
@@ -191,7 +200,7 @@ impl Asked<'_> {
     }
 }
 
-/// Creates a file under a hidden name, and deletes what an interrupted command has left there.
+/// Creates a file under a hidden name, replacing any leftover of an interrupted command.
 fn begin(path: &Path) -> io::Result<File> {
     let path = unfinished(path);
     match fs::remove_file(&path) {
@@ -223,35 +232,40 @@ fn paths(folder: &Path, files: &[Vec<&Saved>]) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// The names of restored files, such as `web/0001-access.log`: the stream, the place in its order, and the
-/// name of the log. Several hosts may have saved a log of the same place and name. All but the first one
-/// then get the name of their generation as well.
+/// Returns the names of restored files, such as `web/0001-access.log`: the stream, the sequence number, and the
+/// name of the log. Several hosts may have saved a log with the same number and name. All but the first one
+/// then get the id of their generation as well.
 pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
-    let mut taken = HashSet::new();
+    let mut used_names = HashSet::new();
     let name = |origin: &Origin| {
-        let own = unescaped(&origin.name);
+        let log_name = unescaped(&origin.name);
         // The name comes from the store. A slash in it would lead to another folder of this machine.
-        let own = if own.contains(&b'/') {
+        let log_name = if log_name.contains(&b'/') {
             escaped(origin.name.as_bytes()).into_bytes()
         } else {
-            own
+            log_name
         };
         let name = |suffix: &str| {
-            let place = format!("{:04}-", origin.sequence);
-            let room = NAME_BYTES_MAX - ADDED_BYTES_MAX - place.len() - suffix.len();
-            let name = [place.as_bytes(), &shortened(&own, room), suffix.as_bytes()].concat();
+            let prefix = format!("{:04}-", origin.sequence);
+            let room = NAME_BYTES_MAX - ADDED_BYTES_MAX - prefix.len() - suffix.len();
+            let name = [
+                prefix.as_bytes(),
+                &shortened(&log_name, room),
+                suffix.as_bytes(),
+            ]
+            .concat();
             OsString::from_vec(name)
         };
         let mut name_in_folder = name("");
-        if !taken.insert((origin.stream.clone(), name_in_folder.clone())) {
+        if !used_names.insert((origin.stream.clone(), name_in_folder.clone())) {
             name_in_folder = name(&format!(".{}", origin.generation));
         }
         Path::new(&origin.stream).join(name_in_folder)
     };
     files
         .iter()
-        .filter_map(|it| it.first())
-        .map(|it| &it.seal.origin)
+        .filter_map(|generations| generations.first())
+        .map(|generation| &generation.seal.origin)
         .map(name)
         .collect()
 }
@@ -273,14 +287,15 @@ fn shortened(name: &[u8], room: usize) -> Vec<u8> {
     [&name[..end], extensions].concat()
 }
 
-/// Names what is missing or damaged; returns whether anything is.
-pub(super) fn tell_missing(all: &[Saved], strange: &[String]) -> bool {
-    for folder in strange {
+/// Reports missing and damaged objects. Returns whether there are any.
+pub(super) fn tell_missing(all: &[Saved], unreadable_folders: &[String]) -> bool {
+    for folder in unreadable_folders {
         say(&format!(
             "{folder}: leaving out these logs: their last object is damaged"
         ));
     }
-    let mut is_incomplete = !strange.is_empty();
+
+    let mut is_incomplete = !unreadable_folders.is_empty();
     for saved in all {
         let missing = saved.missing();
         if missing > 0 {
@@ -317,7 +332,7 @@ impl Part<'_> {
         })
     }
 
-    /// Last write to the file before the object was made. Its lines are not later.
+    /// Time of the last write to the file before the object was made. No line in the object is newer.
     pub(super) fn written(&self) -> Timestamp {
         let nanoseconds = i128::from(self.label.modified_ns);
         Timestamp::from_nanosecond(nanoseconds).unwrap_or(Timestamp::MAX)
@@ -328,11 +343,11 @@ impl Part<'_> {
 
 impl Read for Readable<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.content.read(buffer);
-        if let Err(error) = &length {
+        let result = self.content.read(buffer);
+        if let Err(error) = &result {
             *self.damage.borrow_mut() = Some(error.to_string());
         }
-        length
+        result
     }
 }
 

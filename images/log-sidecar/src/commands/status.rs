@@ -20,10 +20,10 @@ use crate::tail::{Now, Tail, wall_ms};
 
 /// Pause between two looks at compressed files, which are unpacked meanwhile.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How often `status` looks at the most. Some files can never be read.
+/// Maximum number of looks that `status` waits for. The limit is needed because some files can never be read.
 const LOOKS: u32 = 1500;
 
-/// Tells how much is not saved yet. The store is not asked, as the journal knows what it has.
+/// Prints how much is not saved yet. The store is not asked, because the journal records its content.
 pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool> {
     let stream = matches.get_one::<String>("stream").map(String::as_str);
     if let Some(stream) = stream {
@@ -34,19 +34,20 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
             "the store {folder} does not exist, so nothing is saved there yet"
         ));
     }
+
     let memory = known(config, stream).with_context(|| config.state.display().to_string())?;
-    // The process that saves logs has tested the store, because that takes the right to write.
+    // The result comes from the process that saves logs, because testing the store needs write permission.
     let fencing = memory
         .stores
         .get(&config.store.id())
-        .map_or("unknown", |it| it.as_str());
+        .map_or("unknown", |fencing| fencing.as_str());
     let disk = Local::new(config.logs.clone()).only(stream);
-    let nowhere = Arc::new(Journal::new(Box::new(Nowhere), std::iter::empty()));
+    let discarding_journal = Arc::new(Journal::new(Box::new(Nowhere), std::iter::empty()));
     let now = || Now {
         ms: wall_ms(),
         wall_ms: wall_ms(),
     };
-    let mut tail = Tail::new(disk, config.policy, nowhere, memory, now());
+    let mut tail = Tail::new(disk, config.policy, discarding_journal, memory, now());
     tail.scan(now());
     // Only the second look notices new lines in a file whose log was sealed.
     tail.look(now());
@@ -57,23 +58,24 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
         tokio::time::sleep(LOOK_EVERY).await;
         tail.look(now());
     }
+
     let now = now();
     let lag = tail.lag(now);
-    let lost: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
+    let lost_bytes: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
     let lag_bytes = tail.overdue_bytes(now);
     let mut out = io::stdout().lock();
     if matches.get_flag("json") {
         let unread = tail
             .unread()
             .iter()
-            .map(|(path, why)| (path.display().to_string(), why));
-        // A name of a file may have any bytes, and a text in JSON may not.
+            .map(|(path, reason)| (path.display().to_string(), reason));
+        // File names may contain any bytes, but JSON strings must be valid Unicode.
         let excluded = tail.disk().excluded();
         let excluded = excluded.iter().map(|path| path.display().to_string());
         let line = json!({
             "lag_bytes": lag_bytes,
             "unsaved_bytes": lag.unsaved_bytes,
-            "lost_bytes": lost,
+            "lost_bytes": lost_bytes,
             "fencing": fencing,
             "files": lag.files,
             "unread": unread.collect::<std::collections::BTreeMap<_, _>>(),
@@ -88,20 +90,20 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
         )?;
         writeln!(
             out,
-            "lag_bytes={lag_bytes} lost_bytes={lost} fencing={fencing}"
+            "lag_bytes={lag_bytes} lost_bytes={lost_bytes} fencing={fencing}"
         )?;
         for path in tail.disk().excluded() {
             writeln!(out, "excluded: {}", path.display())?;
         }
-        for (path, why) in tail.unread() {
-            writeln!(out, "not read: {}: {why}", path.display())?;
+        for (path, reason) in tail.unread() {
+            writeln!(out, "not read: {}: {reason}", path.display())?;
         }
     }
     Ok(!tail.unread().is_empty())
 }
 
-/// Lists the files that would be saved, and those that cannot be read. These do not make the configuration
-/// wrong, because their rights may change.
+/// Lists the files that would be saved, and those that cannot be read. Unreadable files do not make the
+/// configuration invalid, because their permissions may change.
 #[must_use]
 pub fn check(config: &Config) -> ExitCode {
     let disk = Local::new(config.logs.clone());
@@ -111,11 +113,13 @@ pub fn check(config: &Config) -> ExitCode {
             unread.push((found.path.clone(), error.to_string()));
         }
     }
+
     let mut out = io::stdout().lock();
     // The exit code counts, also if the reader of the output has ended.
     for found in &found {
         let _ = writeln!(out, "{}: stream {}", found.path.display(), found.stream);
     }
+
     let _ = writeln!(
         out,
         "{} files match; their lines are saved to {}",
@@ -125,8 +129,9 @@ pub fn check(config: &Config) -> ExitCode {
     for path in disk.excluded() {
         let _ = writeln!(out, "excluded: {}", path.display());
     }
-    for (path, why) in unread {
-        let _ = writeln!(out, "not read: {}: {why}", path.display());
+
+    for (path, reason) in unread {
+        let _ = writeln!(out, "not read: {}: {reason}", path.display());
     }
     ExitCode::SUCCESS
 }

@@ -31,13 +31,18 @@ impl Asked<'_> {
 
 /// The streams that this machine saves, or has saved.
 pub(super) fn local_streams(config: &Config) -> BTreeSet<String> {
-    let configured = config.logs.iter().filter_map(|logs| logs.only_stream());
+    let configured_streams = config.logs.iter().filter_map(|logs| logs.only_stream());
     let (files, _) = Local::new(config.logs.clone()).find();
-    let of_files = files.iter().map(|file| &*file.stream);
-    // Elsewhere than on the machine that saves the logs, there is no journal.
+    let file_streams = files.iter().map(|file| &*file.stream);
+    // Only the machine that saves the logs has a journal.
     let journal = Folder::read(&config.state).unwrap_or_default();
-    let known = journal.generations.values().map(|it| &*it.stream);
-    let all = configured.chain(of_files).chain(known);
+    let journal_streams = journal
+        .generations
+        .values()
+        .map(|generation| &*generation.stream);
+    let all = configured_streams
+        .chain(file_streams)
+        .chain(journal_streams);
     all.map(str::to_owned).collect()
 }
 
@@ -57,6 +62,7 @@ pub(super) fn require_one_of(stream: &str, streams: &BTreeSet<String>) -> Result
         names.sort_by_key(|name| Reverse(shared_beginning(name, stream)));
         names.truncate(NAMED_MAX);
     }
+
     let mut expected = one_of(stream, &names);
     if more > 0 {
         expected.push_str(&format!(" ({more} more streams are not named here)"));

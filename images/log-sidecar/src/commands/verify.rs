@@ -20,7 +20,7 @@ use crate::journal::Memory;
 use crate::object::{Label, PIECE_BYTES, Packer};
 use crate::recovery::same_content;
 
-/// What `verify` counts.
+/// The totals that `verify` prints.
 #[derive(Default)]
 struct Findings {
     objects: usize,
@@ -37,71 +37,75 @@ impl Asked<'_> {
     pub(super) async fn verify(&self) -> Result<bool> {
         let folder = self.matches.get_one::<PathBuf>("against");
         if let Some(folder) = folder {
-            // Reading the store may take long, so a misspelt name is told before that.
+            // Reading the store may take long, so a misspelt folder is reported first.
             std::fs::read_dir(folder).with_context(|| format!("--against {}", folder.display()))?;
         }
+
         // The journal is read before the store, which may get more objects meanwhile. Only the machine that
         // saves the logs has one.
-        let known = self.known().unwrap_or_default();
-        let (saved, strange) = self.saved().await?;
-        let mut found = Findings {
-            bad: strange.len(),
+        let journal = self.known().unwrap_or_default();
+        let (saved, unreadable_folders) = self.saved().await?;
+        let mut findings = Findings {
+            bad: unreadable_folders.len(),
             ..Findings::default()
         };
-        for folder in &strange {
+        for folder in &unreadable_folders {
             say(&format!(
                 "{folder}: these logs cannot be checked: their last object is damaged"
             ));
         }
+
         let total = saved.iter().map(|saved| saved.objects.len()).sum();
         let mut progress = Progress::new("objects checked", total);
-        if !known.is_of_another(&self.config.store.id()) {
-            found.forgotten(&known, &saved);
+        if !journal.is_of_another(&self.config.store.id()) {
+            findings.forgotten(&journal, &saved);
         }
+
         for saved in &saved {
-            found.sums(saved);
+            findings.sums(saved);
             if self.matches.get_flag("deep") {
-                self.deep(saved, &mut found).await?;
+                self.deep(saved, &mut findings).await?;
             }
             progress.step(saved.objects.len());
         }
         if let Some(folder) = folder {
-            self.against(folder, &saved, &mut found).await?;
+            self.against(folder, &saved, &mut findings).await?;
         }
+
         let Findings {
             objects,
             bytes,
             holes,
             gaps,
             bad,
-        } = found;
-        let (objects, gaps, bad) = (objects as u64, gaps as u64, bad as u64);
+        } = findings;
         let counts = [
-            ("objects", objects),
+            ("objects", objects as u64),
             ("bytes", bytes),
             ("holes", holes),
-            ("gaps", gaps),
-            ("bad", bad),
+            ("gaps", gaps as u64),
+            ("bad", bad as u64),
         ];
         self.answer("verify", &counts)?;
         Ok(holes > 0 || bad > 0)
     }
 
     /// Reads all objects of a generation, and compares them with the chain of digests in its last object.
-    async fn deep(&self, saved: &Saved, found: &mut Findings) -> Result<()> {
-        let mut fetched = self.fetched(saved.objects.iter());
-        let (mut chain, mut end) = (Digest::default(), saved.seal.start);
-        while let Some((object, packed)) = fetched.try_next().await? {
+    async fn deep(&self, saved: &Saved, findings: &mut Findings) -> Result<()> {
+        let mut downloads = self.fetched(saved.objects.iter());
+        let mut chain = Digest::default();
+        let mut end = saved.seal.start;
+        while let Some((object, packed)) = downloads.try_next().await? {
             let key = &object.listed.key;
             let packed = packed.unwrap_or_default();
             let label = Label::parse(&packed);
             let sha256 = content(object, &packed).and_then(digest).ok();
-            let right = |(label, sha256): &(Label, Digest)| {
+            let is_intact = |(label, sha256): &(Label, Digest)| {
                 label.sha256 == *sha256 && label.origin == saved.seal.origin && label.is_at(key)
             };
-            let Some((label, sha256)) = label.zip(sha256).filter(right) else {
+            let Some((label, sha256)) = label.zip(sha256).filter(is_intact) else {
                 say(&format!("{key}: damaged"));
-                found.bad += 1;
+                findings.bad += 1;
                 return Ok(());
             };
             if label.start != end {
@@ -113,20 +117,21 @@ impl Asked<'_> {
             chain = chain.chained(sha256, label.start, label.end);
             end = label.end;
         }
+
         // Missing objects are counted elsewhere, and would change the chain.
-        let whole = saved.objects.len() as u64 == u64::from(saved.seal.objects);
-        if whole && (chain, end) != (saved.seal.chain, saved.seal.end) {
+        let has_all_objects = saved.objects.len() as u64 == u64::from(saved.seal.objects);
+        if has_all_objects && (chain, end) != (saved.seal.chain, saved.seal.end) {
             say(&format!(
                 "{}: some objects have other content than log-sidecar saved",
                 saved.folder
             ));
-            found.bad += 1;
+            findings.bad += 1;
         }
         Ok(())
     }
 
     /// Checks that the content of each file in a folder is saved, under any name.
-    async fn against(&self, folder: &Path, saved: &[Saved], found: &mut Findings) -> Result<()> {
+    async fn against(&self, folder: &Path, saved: &[Saved], findings: &mut Findings) -> Result<()> {
         let label = |object: Object| async move {
             self.store
                 .label(&object.listed.key, object.listed.bytes)
@@ -135,16 +140,24 @@ impl Asked<'_> {
         let archived = by_file(saved).into_iter().map(|generations| {
             let objects: Vec<_> = generations
                 .iter()
-                .flat_map(|it| it.objects.clone())
+                .flat_map(|generation| generation.objects.clone())
                 .collect();
-            (objects, generations.last().map_or(0, |it| it.seal.end))
+            (
+                objects,
+                generations
+                    .last()
+                    .map_or(0, |generation| generation.seal.end),
+            )
         });
-        let begins = |objects: &[Object]| objects.first().is_some_and(|first| first.start == 0);
-        let archived: Vec<_> = archived.filter(|(objects, _)| begins(objects)).collect();
-        let firsts = archived
+        let begins_at_zero =
+            |objects: &[Object]| objects.first().is_some_and(|first| first.start == 0);
+        let archived: Vec<_> = archived
+            .filter(|(objects, _)| begins_at_zero(objects))
+            .collect();
+        let first_objects = archived
             .iter()
             .filter_map(|(objects, _)| objects.first().cloned());
-        let firsts: Vec<_> = stream::iter(firsts)
+        let first_labels: Vec<_> = stream::iter(first_objects)
             .map(label)
             .buffered(REQUESTS)
             .try_collect()
@@ -156,32 +169,32 @@ impl Asked<'_> {
                 Ok(file) => Source::File(file.into()),
                 Err(error) => {
                     say(&format!("{}: {error}", path.display()));
-                    found.bad += 1;
+                    findings.bad += 1;
                     continue;
                 }
             };
             let mut digests = BTreeMap::new();
-            let mut has = |label: &Option<Label>| {
+            let mut file_matches = |label: &Option<Label>| {
                 let Some(label) = label else { return false };
                 let digest = digests.entry((label.start, label.end));
                 *digest.or_insert_with(|| packer.digest(&file, label)) == Some(label.sha256)
             };
-            let mut same = false;
-            for (first, (objects, end)) in firsts.iter().zip(&archived) {
-                if same || !has(first) {
+            let mut is_saved = false;
+            for (first, (objects, end)) in first_labels.iter().zip(&archived) {
+                if is_saved || !file_matches(first) {
                     continue;
                 }
                 let labels = stream::iter(objects.clone()).map(label).buffered(REQUESTS);
                 let labels: Vec<_> = labels.try_collect().await?;
                 // A file may have grown since.
-                same = labels.iter().all(&mut has) && file.stat()?.size <= *end;
+                is_saved = labels.iter().all(&mut file_matches) && file.stat()?.size <= *end;
             }
-            if !same && !self.has_lines(&mut packer, &file, &archived).await? {
+            if !is_saved && !self.has_lines(&mut packer, &file, &archived).await? {
                 say(&format!(
                     "{}: this file is not in the store, or not all of it",
                     path.display()
                 ));
-                found.bad += 1;
+                findings.bad += 1;
             }
         }
         Ok(())
@@ -189,8 +202,8 @@ impl Asked<'_> {
 }
 
 impl Asked<'_> {
-    /// Whether all lines of a file are saved, though other rules of `redact` made the objects, so that their
-    /// digests say nothing about the file.
+    /// Whether all lines of a file are saved. Also works if other `redact` rules made the objects, so that
+    /// their digests cannot be compared with the file.
     async fn has_lines(
         &self,
         packer: &mut Packer<'_>,
@@ -220,21 +233,22 @@ impl Asked<'_> {
 }
 
 impl Findings {
-    /// Looks for generations that end earlier than the journal says, if it is at hand. Sealed ones may
-    /// have been deleted by intention.
-    fn forgotten(&mut self, known: &Memory, saved: &[Saved]) {
-        let open = |it: &&Generation| it.phase == Phase::Open && it.objects > 0;
+    /// Reports generations that have fewer objects in the store than the journal says. Sealed generations are
+    /// skipped, because they may have been deleted on purpose.
+    fn forgotten(&mut self, journal: &Memory, saved: &[Saved]) {
+        let is_open =
+            |generation: &&Generation| generation.phase == Phase::Open && generation.objects > 0;
         let objects: BTreeMap<_, _> = saved
             .iter()
-            .map(|it| (it.folder.clone(), it.seal.objects))
+            .map(|generation| (generation.folder.clone(), generation.seal.objects))
             .collect();
-        for generation in known.generations.values().filter(open) {
+        for generation in journal.generations.values().filter(is_open) {
             let folder = generation.folder();
-            let there = objects
+            let saved_count = objects
                 .iter()
-                .find(|(it, _)| it.ends_with(&folder))
-                .map_or(0, |it| *it.1);
-            let missing = generation.objects.saturating_sub(there);
+                .find(|(saved_folder, _)| saved_folder.ends_with(&folder))
+                .map_or(0, |(_, count)| *count);
+            let missing = generation.objects.saturating_sub(saved_count);
             if missing > 0 {
                 say(&format!(
                     "{folder}: the last {missing} objects are missing in the store"
@@ -244,10 +258,10 @@ impl Findings {
         }
     }
 
-    /// Compares what is listed with what the last object says there is.
+    /// Compares the number and size of the listed objects with the totals in the seal or the last object.
     fn sums(&mut self, saved: &Saved) {
-        let (seal, folder) = (&saved.seal, &saved.folder);
-        let listed = saved.objects.len() as u64;
+        let Saved { seal, folder, .. } = saved;
+        let listed_count = saved.objects.len() as u64;
         let bytes: u64 = saved.objects.iter().map(|object| object.listed.bytes).sum();
         self.objects += saved.objects.len();
         self.bytes += saved
@@ -267,6 +281,7 @@ impl Findings {
                 gap.cause.as_str()
             ));
         }
+
         let missing = saved.missing();
         self.holes += missing;
         if saved.objects.is_empty() {
@@ -278,7 +293,7 @@ impl Findings {
                 "{folder}: {missing} of {} objects are missing in the store",
                 seal.objects
             ));
-        } else if bytes != seal.stored || listed > u64::from(seal.objects) {
+        } else if bytes != seal.stored || listed_count > u64::from(seal.objects) {
             say(&format!(
                 "{folder}: the number or size of the objects is not what log-sidecar saved"
             ));
@@ -288,7 +303,8 @@ impl Findings {
 }
 
 fn digest(mut content: impl Read) -> Result<Digest> {
-    let (mut hash, mut piece) = (Sha256::default(), vec![0; PIECE_BYTES]);
+    let mut hash = Sha256::default();
+    let mut piece = vec![0; PIECE_BYTES];
     loop {
         match content.read(&mut piece)? {
             0 => return Ok(hash.finish()),

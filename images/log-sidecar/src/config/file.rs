@@ -127,7 +127,7 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
         item.read(key, refuse_foreign_notation)?;
     }
     let preset = item.read("preset", |field| {
-        field.choice(&PRESETS.map(|it| (it.0, (it.1, it.2))))
+        field.choice(&PRESETS.map(|(name, path, stream)| (name, (path, stream))))
     })?;
     let path = match (preset, item.read("path", |field| field.parse(files))?) {
         (_, Some(path)) => path,
@@ -148,6 +148,7 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
     {
         return Err(item.error("path: the pattern also matches files of the store, which would be saved again and again"));
     }
+
     let is_docker = item
         .get("preset")
         .is_some_and(|preset| preset.written() == Some("docker"));
@@ -176,6 +177,7 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
     if names(&stream).any(|named| path.names().all(|known| known != named)) {
         return Err(item.error("stream: a name in braces has no value, because the path of these logs does not have it"));
     }
+
     let place = format!("{place}/{stream}").trim_start_matches('/').into();
     Ok(Logs {
         path,
@@ -185,7 +187,7 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
     })
 }
 
-/// Refuses dates and variables as other programs write them. They would be taken for parts of names.
+/// Refuses dates and variables in the notations of other programs, which would otherwise be taken literally.
 fn refuse_foreign_notation(field: &Field<'_>) -> Result<(), ConfigError> {
     let Some(text) = field.written() else {
         return Ok(());
@@ -193,6 +195,7 @@ fn refuse_foreign_notation(field: &Field<'_>) -> Result<(), ConfigError> {
     let Some(found) = FOREIGN.captures(text) else {
         return Ok(());
     };
+
     let is_date = found.name("date").is_some();
     let is_place = field.key().ends_with("url");
     let is_path = field.key().ends_with("path");
@@ -211,11 +214,12 @@ fn refuse_foreign_notation(field: &Field<'_>) -> Result<(), ConfigError> {
     Err(field.odd(found, expected))
 }
 
-/// Logs that `exclude` leaves out: patterns of files, or names such as those of pods.
+/// Reads `exclude`: patterns of files, or names of owners such as pods.
 fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude, ConfigError> {
-    let mut exclude = match is_docker {
-        true => Exclude::of_docker(),
-        false => Exclude::default(),
+    let mut exclude = if is_docker {
+        Exclude::of_docker()
+    } else {
+        Exclude::default()
     };
     let mut add_files = |field: &Field<'_>| -> Result<(), ConfigError> {
         for (text, place) in texts(field)? {
@@ -233,9 +237,10 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
     if let Some(files) = field.get("files").or(field.get("file")) {
         add_files(&files)?;
     }
-    let owners: Vec<&str> = match is_docker {
-        true => vec!["namespace", "pod", "container", "service", "image", "id"],
-        false => path.names().collect(),
+    let owners: Vec<&str> = if is_docker {
+        vec!["namespace", "pod", "container", "service", "image", "id"]
+    } else {
+        path.names().collect()
     };
     for owner in owners {
         let Some(names) = field.get(&format!("{owner}s")).or(field.get(owner)) else {
@@ -251,7 +256,8 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
     Ok(exclude)
 }
 
-/// One text or a list of them, each with its place. Commas separate texts, too, as in Fluent Bit.
+/// Reads one string or a list of strings, each with its field for error messages. Commas also separate strings,
+/// as in Fluent Bit.
 fn texts<'f>(field: &Field<'f>) -> Result<Vec<(String, Field<'f>)>, ConfigError> {
     let fields = match &field.node().value {
         Value::List(_) => field.items()?,
@@ -260,9 +266,10 @@ fn texts<'f>(field: &Field<'f>) -> Result<Vec<(String, Field<'f>)>, ConfigError>
     let mut texts = Vec::new();
     for field in fields {
         let text = field.text()?;
-        let parts = match text.contains('{') {
-            true => vec![&text[..]],
-            false => text.split(',').map(str::trim).collect(),
+        let parts = if text.contains('{') {
+            vec![&text[..]]
+        } else {
+            text.split(',').map(str::trim).collect()
         };
         texts.extend(
             parts
@@ -281,11 +288,12 @@ fn folder(field: &Field<'_>) -> Result<PathBuf, ConfigError> {
 
 fn files(path: &str) -> Result<Pattern, String> {
     let pattern = Pattern::new(path)?;
-    match Path::new(path).is_dir() {
-        true => Err(format!(
+    if Path::new(path).is_dir() {
+        Err(format!(
             "a pattern for the files in this folder, such as {path}/*.log*"
-        )),
-        false => Ok(pattern),
+        ))
+    } else {
+        Ok(pattern)
     }
 }
 
@@ -293,9 +301,10 @@ const NAME: &str =
     "a name of letters, digits, '.', '_' and '-', or a name in braces from the path, such as {app}";
 
 fn name(text: &str) -> Option<String> {
-    let known = |c: char| c.is_ascii_alphanumeric() || "._-{}".contains(c);
-    let name = !text.is_empty() && !text.starts_with('.') && text.chars().all(known);
-    name.then(|| text.to_owned())
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || "._-{}".contains(character);
+    let is_valid = !text.is_empty() && !text.starts_with('.') && text.chars().all(is_allowed);
+    is_valid.then(|| text.to_owned())
 }
 
 fn policy(top: &Field<'_>, store: &StoreConfig) -> Result<Policy, ConfigError> {

@@ -19,7 +19,7 @@ type Owners = BTreeMap<&'static str, String>;
 /// Names of containers and their images, by the paths of their folders.
 type Containers = Mutex<BTreeMap<Vec<u8>, Owners>>;
 
-/// Names that Docker gives a container, by its folder.
+/// The file in a container's folder in which Docker records the container's name, image and labels.
 const CONFIG_OF_CONTAINER: &str = "config.v2.json";
 
 /// Keys of other programs for namespaces, pods and containers. Users of these programs write them here too.
@@ -33,17 +33,18 @@ const OWNERS: [&str; 7] = [
     "service",
 ];
 
-/// A name that log rotation has made of another: `debug.log.1`, `debug.log-20261222.gz`.
+/// Matches the name of a rotated file, such as `debug.log.1` or `debug.log-20261222.gz`, and captures the
+/// original name.
 static ROTATED: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?s-u)^(.+\.[A-Za-z]+?)(?:[.-][0-9][0-9._T-]*)?(?:\.(?:gz|zst|old|bak))?$")
         .expect("a constant pattern, which the tests use")
 });
 
-/// All that is left out of some logs.
+/// The rules that exclude files from one entry of `logs`.
 #[derive(Clone, Debug, Default)]
 pub struct Exclude {
     rules: Vec<Rule>,
-    /// Whether the folders of logs are those of Docker's containers, and what is known of them.
+    /// A cache of the containers' names if the logs are in Docker's container folders, otherwise `None`.
     docker: Option<Arc<Containers>>,
 }
 
@@ -51,7 +52,7 @@ pub struct Exclude {
 enum Rule {
     /// A path below the folder of the logs.
     Path(Regex),
-    /// A name of a file, a folder, or of what a log belongs to.
+    /// The name of a file, of a folder, or of the log's namespace, pod or container.
     Name(Regex),
     /// A value of a name in braces, such as `namespace`.
     Value(String, Regex),
@@ -78,7 +79,7 @@ struct ContainerConfig {
 // === impl Exclude ===
 
 impl Exclude {
-    /// For logs in the folders of Docker's containers.
+    /// Creates an empty set of rules for logs in the folders of Docker's containers.
     #[must_use]
     pub fn of_docker() -> Self {
         Self {
@@ -93,10 +94,10 @@ impl Exclude {
         self.rules.is_empty()
     }
 
-    /// Leaves out what a pattern of files or folders matches. `base` is the folder below which the logs are.
+    /// Excludes the files or folders that a pattern matches. `base` is the folder that contains the logs.
     ///
     /// # Errors
-    /// A description of the text that was expected.
+    /// The pattern is invalid. The error says what was expected.
     pub fn add_files(&mut self, text: &str, base: &Path) -> Result<(), String> {
         let looks_like_regex = text.starts_with('^') || text.ends_with('$') || text.contains(r"\.");
         if looks_like_regex || text.is_empty() {
@@ -110,6 +111,7 @@ impl Exclude {
             let kind = kind.trim_start_matches("kube_");
             return Err(format!("a mapping for names: {{{kind}: {name}}}"));
         }
+
         let text = text.trim_end_matches('/');
         let text = text.strip_suffix("/**").unwrap_or(text);
         if !text.contains('/') {
@@ -118,27 +120,28 @@ impl Exclude {
             return Ok(());
         }
 
-        let below = match text.strip_prefix('/') {
+        let relative_path = match text.strip_prefix('/') {
             None => format!("**/{text}"),
             Some(_) => {
                 let base = base.display().to_string();
-                let below = text.strip_prefix(base.trim_end_matches('/'));
-                let below = below.and_then(|below| below.strip_prefix('/'));
+                let relative_path = text.strip_prefix(base.trim_end_matches('/'));
+                let relative_path =
+                    relative_path.and_then(|relative_path| relative_path.strip_prefix('/'));
                 // Patterns such as /**/archive begin above the folder.
                 let any_folder = text.strip_prefix("/**/").map(|rest| format!("**/{rest}"));
-                below.map(str::to_owned).or(any_folder).ok_or_else(|| {
+                relative_path.map(str::to_owned).or(any_folder).ok_or_else(|| {
                     format!("a pattern for files below {base}, where these logs are, such as *.gz or {base}/debug*")
                 })?
             }
         };
-        self.rules.push(Rule::Path(expression(&below)?));
+        self.rules.push(Rule::Path(expression(&relative_path)?));
         Ok(())
     }
 
-    /// Leaves out logs that belong to something with this name, such as a `namespace`.
+    /// Excludes the logs whose owner of this `kind`, such as `namespace`, matches the pattern `text`.
     ///
     /// # Errors
-    /// A description of the text that was expected.
+    /// The pattern is invalid. The error says what was expected.
     pub fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), String> {
         let looks_like_regex = text.contains(".*") || text.starts_with('^') || text.ends_with('$');
         let is_path = text.contains('/') && kind != "image";
@@ -152,8 +155,8 @@ impl Exclude {
         Ok(())
     }
 
-    /// Whether a file or a folder below `base` is left out. A file is so under the names that log rotation
-    /// gives it, too.
+    /// Whether a file or a folder below `base` is excluded. An excluded file stays excluded under the names
+    /// that rotation gives it.
     pub(super) fn has(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
         if self.is_none() {
             return false;
@@ -162,14 +165,12 @@ impl Exclude {
         let first_name = ROTATED.captures(name).and_then(|found| found.get(1));
         let first_name =
             first_name.map(|name| path.with_file_name(OsStr::from_bytes(name.as_bytes())));
-        let paths = std::iter::once(path).chain(first_name.as_deref());
-        paths
-            .into_iter()
-            .any(|path| self.has_name(base, path, captures))
+        let mut paths = std::iter::once(path).chain(first_name.as_deref());
+        paths.any(|path| self.has_name(base, path, captures))
     }
 
     fn has_name(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
-        let below = path
+        let relative_path = path
             .strip_prefix(base)
             .unwrap_or(path)
             .as_os_str()
@@ -181,7 +182,7 @@ impl Exclude {
             .chain(owners.iter().map(|(kind, value)| (*kind, value)))
             .collect();
         self.rules.iter().any(|rule| match rule {
-            Rule::Path(pattern) => pattern.is_match(below),
+            Rule::Path(pattern) => pattern.is_match(relative_path),
             Rule::Name(pattern) => {
                 let has_value = |value: &String| pattern.is_match(value.as_bytes());
                 pattern.is_match(name) || known.iter().any(|(_, value)| has_value(value))
@@ -192,16 +193,18 @@ impl Exclude {
         })
     }
 
-    /// Names of the container whose folder this is. The kubelet writes those of its pod into the labels.
+    /// Returns the names of the container that owns this folder. The kubelet writes the names of the pod into
+    /// the container's labels.
     fn owners(&self, folder: &Path) -> Owners {
-        let Some(known) = &self.docker else {
+        let Some(cache) = &self.docker else {
             return Owners::new();
         };
-        let mut known = lock(known);
+        let mut cache = lock(cache);
         let key = folder.as_os_str().as_bytes();
-        if let Some(owners) = known.get(key) {
+        if let Some(owners) = cache.get(key) {
             return owners.clone();
         }
+
         let Ok(text) = std::fs::read(folder.join(CONFIG_OF_CONTAINER)) else {
             return Owners::new();
         };
@@ -223,20 +226,20 @@ impl Exclude {
             .into_iter()
             .filter_map(|(kind, value)| Some((kind, value?)));
         let owners: Owners = owners.collect();
-        known.insert(key.to_owned(), owners.clone());
+        cache.insert(key.to_owned(), owners.clone());
         owners
     }
 }
 
-/// A path or a name as a regular expression, which also matches all that is below it.
+/// Compiles a path or a name to a regular expression that also matches everything below that path.
 fn expression(text: &str) -> Result<Regex, String> {
     let mut out = "(?s-u)^".to_owned();
-    for (place, name) in text.split('/').enumerate() {
+    for (index, name) in text.split('/').enumerate() {
         if name == "**" {
             out.push_str("(?:.*/)?");
             continue;
         }
-        let follows_name = place > 0 && !out.ends_with("/)?");
+        let follows_name = index > 0 && !out.ends_with("/)?");
         out.push_str(if follows_name { "/" } else { "" });
         add_name(name, "[^/]", &mut out)?;
     }

@@ -82,7 +82,7 @@ fn signs_of_patterns_can_be_part_of_a_name() {
     assert_eq!(found(r"dev-*\x2d1.log", &files), [r"dev-x\x2d1.log"]);
 }
 
-/// In the ways in which people write it for Fluent Bit, Vector and Filebeat.
+/// Exclusions work in the notations that people use for Fluent Bit, Vector and Filebeat.
 #[test]
 fn excluded_files_are_left_out() {
     let files = [

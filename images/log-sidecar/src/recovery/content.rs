@@ -17,8 +17,8 @@ struct Part<'s, F> {
     end: u64,
 }
 
-/// Reads what a file has in the place of an object, as [`Packer::like`] does. `None` if the file has other
-/// lines there.
+/// Reads the range of a file that an object covers, as [`Packer::like`] does. Returns `None` if the file has
+/// other lines there.
 ///
 /// # Errors
 /// The store does not answer.
@@ -35,12 +35,13 @@ pub async fn same_content<F: File>(
     if content.sha256 == label.sha256 {
         return Ok(Some(content));
     }
+
     let has_same_rules = label.redaction == packer.redaction.fingerprint();
     if has_same_rules || label.redaction.is_none() {
         return Ok(None);
     }
 
-    // Other rules have redacted these lines, so their digest says nothing. The lines themselves do.
+    // Other rules have redacted these lines, so the digests cannot be compared. The lines are compared instead.
     let Some(packed) = store.read(&object.key).await? else {
         return Ok(None);
     };
@@ -55,7 +56,7 @@ pub async fn same_content<F: File>(
     Ok(is_same.then_some(content))
 }
 
-/// Whether lines differ from saved ones only where those have the names of rules.
+/// Whether the original lines differ from the saved ones only where redaction has put the name of a rule.
 fn has_same_lines(original: impl Read, saved: impl Read) -> io::Result<bool> {
     let mut original = BufReader::new(original);
     let mut saved = BufReader::new(saved);
@@ -78,8 +79,8 @@ fn has_same_lines(original: impl Read, saved: impl Read) -> io::Result<bool> {
 
 impl<F: File> Read for Part<'_, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = usize::try_from(self.end - self.at).unwrap_or(usize::MAX);
-        let length = left.min(buffer.len());
+        let remaining = usize::try_from(self.end - self.at).unwrap_or(usize::MAX);
+        let length = remaining.min(buffer.len());
         let length = self.source.read_at(&mut buffer[..length], self.at)?;
         self.at += length as u64;
         Ok(length)

@@ -25,7 +25,7 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
         may_be_lost.extend(world.may_be_lost());
     }
 
-    let strange: Vec<&String> = saved
+    let never_written: Vec<&String> = saved
         .keys()
         .filter(|line| !written.contains(*line))
         .collect();
@@ -38,27 +38,27 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
         "{} missing: {:?}, never written: {:?}",
         missing.len(),
         first_few(&missing),
-        first_few(&strange)
+        first_few(&never_written)
     );
 
-    let double: Vec<&String> = saved
+    let duplicates: Vec<&String> = saved
         .iter()
         .filter(|(line, count)| **count > 1 && !may_be_twice.contains(*line))
         .map(|(line, _)| line)
         .collect();
-    let places = double.first().map(|line| places_of(&logs, line));
+    let places = duplicates.first().map(|line| places_of(&logs, line));
     assert!(
-        double.is_empty(),
+        duplicates.is_empty(),
         "{} twice: {:?} in {places:?}",
-        double.len(),
-        first_few(&double)
+        duplicates.len(),
+        first_few(&duplicates)
     );
 
     assert!(
-        strange.is_empty(),
+        never_written.is_empty(),
         "{} never written: {:?}",
-        strange.len(),
-        first_few(&strange)
+        never_written.len(),
+        first_few(&never_written)
     );
 }
 

@@ -34,7 +34,7 @@ pub(super) enum Bug {
     NoSync,
 }
 
-/// Everything around the process.
+/// The simulated environment of the process: files, journal, store and clock.
 pub(super) struct World(Mutex<State>);
 
 struct State {
@@ -46,7 +46,7 @@ struct State {
     crashes_left: u32,
     steps_left: u32,
     has_crashed: bool,
-    /// A part is being uploaded. What is read for that does not count as a look at a file.
+    /// Whether a part is being uploaded. Reads for an upload do not count as a look at a file.
     is_saving: bool,
     /// How many more things may happen to files before time passes again.
     actions_left: u32,
@@ -63,7 +63,7 @@ struct State {
     written: BTreeSet<String>,
     /// Lines that may be missing in the store, such as those written between a copy and the emptying of its file.
     may_be_lost: BTreeSet<String>,
-    /// Lines that may be in the store twice, because nothing tells their file from one that was written anew.
+    /// Lines that may be in the store twice, because their file cannot be told from a rewritten one.
     may_be_twice: BTreeSet<String>,
     line_count: u64,
 
@@ -77,10 +77,10 @@ struct State {
     moves_to_folder: bool,
     /// The file system knows no times of birth.
     has_no_birth_times: bool,
-    /// Tells the lines of two machines apart that save to the same place.
+    /// Distinguishes the lines of two machines that save to the same place.
     host: char,
 
-    /// The journal of log-sidecar: what is on the disk, and what a power failure would take.
+    /// The journal of log-sidecar: the synced bytes, and the bytes that a power failure may lose.
     synced_journal: Vec<u8>,
     unsynced_journal: Vec<u8>,
     objects: BTreeMap<String, Bytes>,
@@ -130,7 +130,7 @@ impl World {
     ) -> Arc<Self> {
         let mut rng = Rng::new(seed);
         let matches_rotated = rng.one_in(2);
-        // Midnight comes soon, or not.
+        // The world begins up to ten minutes before midnight, so that some runs cross it.
         let now_ms = 12 * 86_400_000 - rng.draw() % 600_000;
         let crashes_left = 1 + u32::try_from(rng.below(4)).unwrap();
         let has_no_birth_times = matches_rotated && rng.one_in(2);
@@ -280,6 +280,7 @@ impl World {
             // The new process does not know which files are being copied, so the copy ends soon.
             copying.begun_ms = 0;
         }
+
         for _ in 0..state.rng.below(8) {
             let rotates = state.matches_rotated;
             state.act(rotates);
@@ -315,39 +316,41 @@ impl State {
         Ok(())
     }
 
-    /// A power failure takes a part of what was not synced. The last line may be torn.
+    /// Applies a crash to the journal: a power failure loses a part of the unsynced bytes. The last line may be
+    /// torn.
     fn lose_journal(&mut self, is_power_failure: bool) {
-        let mut kept = self.unsynced_journal.len();
+        let mut kept_bytes = self.unsynced_journal.len();
         if is_power_failure {
-            kept = self.rng.below(kept + 1);
+            kept_bytes = self.rng.below(kept_bytes + 1);
         }
         self.synced_journal
-            .extend_from_slice(&self.unsynced_journal[..kept]);
+            .extend_from_slice(&self.unsynced_journal[..kept_bytes]);
         if self.rng.one_in(3) {
             self.synced_journal.extend(b"\0\0torn");
         }
         self.unsynced_journal.clear();
     }
 
-    /// A power failure takes lines of applications that were not synced.
+    /// Applies a power failure to the logs, which lose some of their unsynced lines.
     fn lose_unsynced_lines(&mut self) {
         // A file that is being copied keeps its lines: it could not be told from its copy.
-        let copied = self.copying.map(|copying| copying.file);
+        let copied_file = self.copying.map(|copying| copying.file);
         for (number, file) in self.files.iter_mut().enumerate() {
-            if copied == Some(number) {
+            if copied_file == Some(number) {
                 continue;
             }
             let unsynced = file.text.len() - file.synced;
-            let kept = file.synced + self.rng.below(unsynced + 1);
-            let lost = file.cut_lines(kept);
-            if self.prints_events && !lost.is_empty() {
-                println!("file {number} loses {} lines", lost.lines().count());
+            let kept_bytes = file.synced + self.rng.below(unsynced + 1);
+            let lost_text = file.cut_lines(kept_bytes);
+            if self.prints_events && !lost_text.is_empty() {
+                println!("file {number} loses {} lines", lost_text.lines().count());
             }
-            self.may_be_lost.extend(lost.lines().map(str::to_owned));
+            self.may_be_lost
+                .extend(lost_text.lines().map(str::to_owned));
 
             // The file has the time of a write whose lines are gone. So it looks like a report that a job has
             // written again with the same lines.
-            if !lost.is_empty() && file.text.len() <= file.synced {
+            if !lost_text.is_empty() && file.text.len() <= file.synced {
                 let text = String::from_utf8_lossy(&file.text);
                 self.may_be_twice.extend(text.lines().map(str::to_owned));
             }

@@ -12,10 +12,11 @@ use crate::container::{Entry, Output};
 use crate::generation::Origin;
 use crate::times::{LineTimes, TimeFormat};
 
-/// A longer line is printed in several, so that a line without an end does not fill the memory.
+/// Longest line that is joined from its parts. A longer line is printed as several, so that a line without an
+/// end does not fill the memory.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Takes the content of one file after the other.
+/// A writer that receives the content of one file after the other and prints the selected lines.
 pub(super) struct Printer<'a, W> {
     out: W,
     request: &'a Request<'a>,
@@ -23,7 +24,8 @@ pub(super) struct Printer<'a, W> {
     file: (String, String),
     /// Reads the times of the lines; `None` if lines are not chosen by them.
     times: Option<LineTimes>,
-    /// Whether the part at hand was uploaded in time. `None` if its lines have times of their own.
+    /// Whether the current object was uploaded within the requested time range. `None` if its lines have their
+    /// own timestamps.
     is_part_wanted: Option<bool>,
     /// Beginning of a line whose end is in the next piece.
     line: Vec<u8>,
@@ -40,7 +42,7 @@ pub(super) struct Printer<'a, W> {
 #[derive(Default)]
 struct Message {
     text: Vec<u8>,
-    /// Whether its first part is wanted; `None` before that part.
+    /// Whether the first part of the line was selected; `None` until that part has arrived.
     is_wanted: Option<bool>,
 }
 
@@ -77,7 +79,7 @@ impl<'a, W> Printer<'a, W> {
         self.times.as_ref().is_some_and(LineTimes::lacks_zone)
     }
 
-    /// Whether one output was asked for, and lines of the file do not say theirs.
+    /// Whether `--only` was given and some lines of the file do not name their output.
     pub(super) fn lacks_output(&self) -> bool {
         self.has_lines_without_output
     }
@@ -90,6 +92,7 @@ impl<W: Write> Printer<'_, W> {
         if self.file != file {
             self.end_messages()?;
         }
+
         // The last line of the file before may have no line break.
         if !self.is_at_line_start {
             self.print(b"\n")?;
@@ -98,6 +101,7 @@ impl<W: Write> Printer<'_, W> {
         if let Some(times) = &mut self.times {
             times.begin_file();
         }
+
         self.has_parts_with_times = false;
         self.has_parts_without_times = false;
         self.has_lines_without_output = false;
@@ -150,7 +154,10 @@ impl<W: Write> Printer<'_, W> {
         };
 
         let message = &mut self.messages[entry.output as usize];
-        let is_output_wanted = self.request.output.is_none_or(|it| it == entry.output);
+        let is_output_wanted = self
+            .request
+            .output
+            .is_none_or(|output| output == entry.output);
         // All parts of a line belong to the time of the first one.
         let is_wanted = *message
             .is_wanted
@@ -197,7 +204,11 @@ impl<W: Write> Printer<'_, W> {
 
     /// Prints a line of the wanted time, if its text is wanted too.
     fn text(&mut self, line: &[u8]) -> io::Result<()> {
-        if self.request.pattern.is_some_and(|it| !it.is_match(line)) {
+        if self
+            .request
+            .pattern
+            .is_some_and(|pattern| !pattern.is_match(line))
+        {
             return Ok(());
         }
         if !self.request.is_json {
@@ -210,7 +221,9 @@ impl<W: Write> Printer<'_, W> {
 
     fn print(&mut self, text: &[u8]) -> io::Result<()> {
         self.out.write_all(text)?;
-        self.is_at_line_start = text.last().map_or(self.is_at_line_start, |it| *it == b'\n');
+        self.is_at_line_start = text
+            .last()
+            .map_or(self.is_at_line_start, |byte| *byte == b'\n');
         Ok(())
     }
 
@@ -236,9 +249,9 @@ impl<W: Write> Write for Printer<'_, W> {
                 self.line(line)?;
                 continue;
             }
-            let mut whole = std::mem::take(&mut self.line);
-            whole.extend_from_slice(line);
-            self.line(&whole)?;
+            let mut whole_line = std::mem::take(&mut self.line);
+            whole_line.extend_from_slice(line);
+            self.line(&whole_line)?;
         }
         self.line.extend_from_slice(rest);
         Ok(content.len())

@@ -24,14 +24,12 @@ impl State {
         }
         let name = *self.rng.pick(&["a.log", "b.log"]);
         let path = Path::new(FOLDER).join(name);
-        let action = match rotates {
-            true => self.rng.below(20),
-            false => 20,
-        };
+        let action = if rotates { self.rng.below(20) } else { 20 };
         if action < 4 {
             let name = ["rotate", "copy", "finish copy", "pack"][action];
             self.print(|| format!("{name} {}", path.display()));
         }
+
         match action {
             0 => self.rotate(&path),
             1 => self.copy(&path),
@@ -46,9 +44,10 @@ impl State {
     fn create(&mut self, path: &Path, text: Vec<u8>) -> usize {
         let index = self.files.len();
         // The clock of a file system is coarse, but two files that are alive never have the same time.
-        let born_ns = match self.has_no_birth_times {
-            true => 0,
-            false => self.now_ms * 1_000_000 + index as u64,
+        let born_ns = if self.has_no_birth_times {
+            0
+        } else {
+            self.now_ms * 1_000_000 + index as u64
         };
         let inode = Inode {
             device: 1,
@@ -61,12 +60,15 @@ impl State {
         index
     }
 
-    /// The number for a new file. That of a file that is deleted and closed is given again at once.
+    /// Returns the inode number for a new file. The number of a deleted and closed file is reused at once.
     fn free_number(&self) -> u64 {
         let first_free = self.files.iter().find(|file| file.is_free());
         let number = first_free.map(|file| file.inode.number);
         let is_unused = |number: &u64| {
-            let same_number = self.files.iter().filter(|it| it.inode.number == *number);
+            let same_number = self
+                .files
+                .iter()
+                .filter(|file| file.inode.number == *number);
             same_number.into_iter().all(SimInode::is_free)
         };
         number.filter(is_unused).unwrap_or_else(|| {
@@ -84,12 +86,14 @@ impl State {
         if copying.is_some_and(|copying| !self.may_write_during(&copying)) {
             return;
         }
+
         for _ in 0..=self.rng.below(4) {
             self.line_count += 1;
             // Some lines are longer than a piece in which log-sidecar reads.
-            let length = match self.rng.one_in(12) {
-                true => 700,
-                false => self.rng.below(30),
+            let length = if self.rng.one_in(12) {
+                700
+            } else {
+                self.rng.below(30)
             };
             let start = format!("{}-{}{}-", path.display(), self.host, self.line_count);
             self.print(|| format!("write {start} to file {index}"));
@@ -120,9 +124,9 @@ impl State {
     /// them from lines of the next log: it has compared both files, or it knows a long copy, and the first lines
     /// after that come at once.
     fn may_write_during(&self, copying: &Copying) -> bool {
-        let is_long_copy = || self.files[copying.copy].text.len() as u64 > 2 * WINDOW_BYTES;
+        let is_long_copy = self.files[copying.copy].text.len() as u64 > 2 * WINDOW_BYTES;
         let is_at_once = self.crashes_left == 0 && self.now_ms == copying.begun_ms;
-        copying.was_seen && (copying.is_compared || is_at_once && is_long_copy())
+        copying.was_seen && (copying.is_compared || is_at_once && is_long_copy)
     }
 
     /// Writes the report anew, or changes its time only. The lines of the old report may be lost if it keeps no
@@ -131,7 +135,9 @@ impl State {
         let path = Path::new(REPORT);
         let old = self.paths.get(path).copied();
         let action = self.rng.below(4);
-        if let (Some(index), 0) = (old, action) {
+        if let Some(index) = old
+            && action == 0
+        {
             self.print(|| format!("touch file {index}"));
             let file = &mut self.files[index];
             file.modified_ms = self.now_ms.max(file.modified_ms + 1);
@@ -146,6 +152,7 @@ impl State {
             self.create(path, text);
             return;
         }
+
         let Some(index) = old else {
             self.create(path, text);
             return;
@@ -202,9 +209,10 @@ impl State {
 
     /// Renames all rotated logs, and returns the free name for the newest.
     fn make_room(&mut self, path: &Path) -> PathBuf {
-        let folder = match self.moves_to_folder {
-            true => ROTATED_FOLDER,
-            false => FOLDER,
+        let folder = if self.moves_to_folder {
+            ROTATED_FOLDER
+        } else {
+            FOLDER
         };
         let name = path.file_name().unwrap().display();
         let numbered = |number: u32| PathBuf::from(format!("{folder}/{name}.{number}"));
@@ -229,6 +237,7 @@ impl State {
         if self.copying.is_some() || file.text.is_empty() || !can_be_found {
             return;
         }
+
         let text = file.text.clone();
         let was_seen = file.was_seen && self.emptied_ms < self.now_ms;
         let copy_path = self.make_room(path);
@@ -243,8 +252,9 @@ impl State {
         });
     }
 
-    /// Empties the file that was copied, unless the copy takes longer to reach the disk. It does not if the
-    /// process may still crash: a new process could not tell whose copy it is.
+    /// Empties the file that was copied, unless the copy takes longer to reach the disk. A copy never takes
+    /// longer while the process may still crash, because a new process could not tell which file it was copied
+    /// from.
     pub(super) fn continue_copy(&mut self) {
         let may_take_longer =
             self.crashes_left == 0 && self.matches_rotated && !self.is_calm && self.rng.one_in(2);
@@ -266,7 +276,10 @@ impl State {
 
     /// Replaces a rotated log by a packed file with the same content.
     fn pack(&mut self) {
-        let is_rotated = |path: &Path| path.extension().is_some_and(|it| it != "log" && it != "gz");
+        let is_rotated = |path: &Path| {
+            path.extension()
+                .is_some_and(|extension| extension != "log" && extension != "gz")
+        };
         let is_copy = |index| self.copying.is_some_and(|copying| copying.copy == index);
         let found = self.paths.iter().find(|(path, index)| {
             // A copy is packed when its file is empty. Under a name that no pattern matches, a packed file is
@@ -284,7 +297,7 @@ impl State {
 
     /// Writes a packed file anew, with the same content.
     fn pack_again(&mut self) {
-        let is_packed = |path: &Path| path.extension().is_some_and(|it| it == "gz");
+        let is_packed = |path: &Path| path.extension().is_some_and(|extension| extension == "gz");
         let found = self.paths.iter().find(|(path, _)| is_packed(path));
         let Some((path, index)) = found.map(|(path, index)| (path.clone(), *index)) else {
             return;
@@ -311,7 +324,7 @@ impl State {
         if !self.rng.one_in(20) {
             return;
         }
-        let is_old = |path: &Path| path.extension().is_some_and(|it| it != "log");
+        let is_old = |path: &Path| path.extension().is_some_and(|extension| extension != "log");
         let found = self
             .paths
             .iter()

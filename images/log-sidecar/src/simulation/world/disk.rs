@@ -34,6 +34,7 @@ impl Disk for SimDisk {
         if let Some(copying) = &mut state.copying {
             copying.is_found = true;
         }
+
         let mut found = Vec::new();
         for (path, index) in &state.paths {
             let is_log = path.extension().is_some_and(|extension| extension == "log");
@@ -144,6 +145,7 @@ impl File for SimFile {
                 modified_ns,
             }));
         }
+
         let was_saving = std::mem::replace(&mut state.is_saving, true);
         drop(state);
         let beginning = beginning_now(self, end);

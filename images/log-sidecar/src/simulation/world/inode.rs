@@ -8,17 +8,17 @@ use crate::disk::{Inode, Stat, WINDOW_BYTES, Window, text_end};
 pub(super) struct SimInode {
     pub(super) inode: Inode,
     pub(super) text: Vec<u8>,
-    /// Reserved room: so many zeros stand behind the text.
+    /// Number of preallocated zero bytes after the text.
     pub(super) room: usize,
     /// How much of the text outlives a power failure.
     pub(super) synced: usize,
     pub(super) modified_ms: u64,
-    /// Names of the file; 0 after it was deleted.
+    /// Number of hard links; 0 after the file was deleted.
     pub(super) links: u32,
     /// When log-sidecar has unpacked the file, if it is packed.
     pub(super) unpacked_ms: u64,
     pub(super) is_packed: bool,
-    /// The time of the last write was set by hand.
+    /// Whether the modification time was set explicitly, as `touch` does.
     pub(super) is_touched: bool,
     /// How often the process has the file open.
     pub(super) open: u32,

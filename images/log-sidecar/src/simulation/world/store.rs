@@ -30,9 +30,10 @@ impl Store for SimStore {
             state.carry_out_late_uploads();
         }
 
-        let fault = match state.is_calm {
-            true => 9,
-            false => state.rng.below(10),
+        let fault = if state.is_calm {
+            9
+        } else {
+            state.rng.below(10)
         };
         let exists = state.objects.contains_key(&key);
         match fault {
