@@ -91,9 +91,25 @@ impl Pace {
         };
         while let Some(remaining) = allowed_at.checked_duration_since(Instant::now()) {
             if is_over() {
+                // Otherwise the bytes of a backlog would delay all lines that follow it.
+                *lock(&self.free) = None;
                 return;
             }
             thread::park_timeout(remaining.min(ASKED_EVERY));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_that_were_read_without_the_limit_delay_no_later_ones() {
+        let pace = Pace::new(Some(1));
+        for _ in 0..2 {
+            pace.wait(1_000_000, || true);
+        }
+        pace.wait(1, || panic!("the next byte has to wait"));
     }
 }

@@ -21,6 +21,8 @@ type Containers = Mutex<BTreeMap<Vec<u8>, Owners>>;
 
 /// The file in a container's folder in which Docker records the container's name, image and labels.
 const CONFIG_OF_CONTAINER: &str = "config.v2.json";
+/// Number of containers whose names are remembered.
+const CACHED_CONTAINERS_MAX: usize = 4096;
 
 /// Keys of other programs for namespaces, pods and containers. Users of these programs write them here too.
 const OWNERS: [&str; 7] = [
@@ -226,6 +228,10 @@ impl Exclude {
             .into_iter()
             .filter_map(|(kind, value)| Some((kind, value?)));
         let owners: Owners = owners.collect();
+        if cache.len() >= CACHED_CONTAINERS_MAX {
+            // Most of these containers are gone. The others are read again.
+            cache.clear();
+        }
         cache.insert(key.to_owned(), owners.clone());
         owners
     }

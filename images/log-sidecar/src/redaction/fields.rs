@@ -415,7 +415,8 @@ impl Field {
         }
         if has_comma {
             // `('Authorization', 'Bearer …')`
-            return (is_of_list && is_header(name)).then_some(value);
+            let is_named = is_header(name) || self.is_first_of_pair(line, &value);
+            return (is_of_list && is_named).then_some(value);
         }
         if !self.closing.is_empty() || begins_field(inner) {
             return None;
@@ -432,6 +433,25 @@ impl Field {
         };
         is_secret.then_some(value)
     }
+
+    /// Whether the name and this value are all that a pair of brackets holds, as in `('password', '…')`. Python prints
+    /// the items of forms and dictionaries so.
+    fn is_first_of_pair(&self, line: &[u8], value: &Value) -> bool {
+        // The name has a quotation mark before it, and perhaps the letter of a kind of string.
+        let mut before = line[..self.name.start].iter().rev();
+        let opening = before.find(|byte| !br#"'"\bu"#.contains(byte));
+        match (opening, line.get(value.whole.end)) {
+            (Some(b'('), Some(b')')) => true,
+            (Some(b'['), Some(b']')) => !may_be_name(&line[value.inner.clone()]),
+            _ => false,
+        }
+    }
+}
+
+/// Whether a text may be the name of another field, as `email` in `["password", "email"]`.
+pub(super) fn may_be_name(text: &[u8]) -> bool {
+    text.iter()
+        .all(|byte| byte.is_ascii_alphabetic() || *byte == b'_')
 }
 
 /// Whether a name is that of an HTTP header with a secret.

@@ -309,8 +309,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Walks an array. An array that `is_item` of another array may be a name with its value, as in
-    /// `["password", "…"]`.
+    /// Walks an array. Two items may be a name with its value, as in `["password", "…"]`, above all if the array
+    /// `is_item` of another one.
     fn items(&mut self, is_item: bool) {
         self.at += 1;
         let mut items = Vec::new();
@@ -346,9 +346,13 @@ impl Walk<'_> {
         let [name, value] = &items[..] else {
             return;
         };
-        let name_text = text_of(&self.line[name.clone()]).filter(|_| is_item && self.has_token());
+        let value_text = text_of(&self.line[value.clone()]).unwrap_or_default();
+        let is_pair =
+            |name: &&[u8]| is_item || fields::may_be_name(name) && !fields::may_be_name(value_text);
+        let name_text =
+            text_of(&self.line[name.clone()]).filter(|name| self.has_token() && is_pair(name));
         let has_secret = name_text.is_some_and(|name| names::meaning(name) == Meaning::Secret);
-        if has_secret && text_of(&self.line[value.clone()]).is_some_and(|text| !text.is_empty()) {
+        if has_secret && !value_text.is_empty() {
             self.replace_text(name.start, value.start + 1..value.end - 1);
         }
     }

@@ -33,7 +33,8 @@ impl<D: Disk> Tail<D> {
         // Oldest files first, and an original before its copy, which is younger.
         found.sort_by_cached_key(|found| (found.stat.modified_ns, found.stat.inode.born_ns));
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
-        let mut strangers = Vec::new();
+        // At the start all files are new, and a list that grows would take twice the memory.
+        let mut strangers = Vec::with_capacity(found.len().saturating_sub(self.owners.len()));
         for found in found {
             if self.is_known(&found, now) {
                 continue;
@@ -55,7 +56,7 @@ impl<D: Disk> Tail<D> {
         }
         // The original of a copy may still be written to, and then it has the later time. It must be known first,
         // so that the copy is recognised. Rotation makes names longer.
-        strangers.sort_by_key(|(found, _)| {
+        strangers.sort_by_cached_key(|(found, _)| {
             let name = file_name(&found.path);
             let written_ms = found.stat.modified_ns / 1_000_000;
             let is_fresh = written_ms + FRESH_MS > now.wall_ms;
