@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use super::concat;
 use super::nested::nest;
 use super::page::Page;
-use super::ranking::sorted;
+use super::ranking::{check_place, sorted};
 use crate::decimal::{Decimal, average, sum};
 use crate::json::{Pointer, canonical, describe, is_null, joined, list, object};
 use crate::policy::Status;
@@ -219,7 +219,9 @@ impl Builtin {
                 unique,
                 page: _,
             } => {
-                let mut entries = sorted(all_entries(documents, at), by, *order)?;
+                let entries = all_entries(documents, at);
+                check_place(&entries, by, *n)?;
+                let mut entries = sorted(entries, by, *order);
                 if let Some(unique) = unique {
                     // `null` identifies no entry, just as a missing value does not.
                     keep_first(&mut entries, |entry| {

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use super::builtin::Order;
 use super::instant::Instant;
 use crate::decimal::Decimal;
-use crate::json::{Pointer, canonical, describe, is_null, list};
+use crate::json::{Pointer, list};
 
 /// Texts that stand for a missing value among numbers or timestamps.
 const PLACEHOLDERS: [&str; 7] = ["", "-", "n/a", "na", "none", "null", "unknown"];
@@ -59,18 +59,12 @@ struct Column {
 
 /// Sorts entries by the value at a place. Entries without a value there come last, whatever the order. Equal entries
 /// keep the order of their shards.
-///
-/// # Errors
-/// No entry has a value to sort by.
 pub(super) fn sorted<'v>(
     entries: Vec<&'v RawValue>,
     by: &Pointer,
     order: Order,
-) -> Result<Vec<&'v RawValue>, String> {
+) -> Vec<&'v RawValue> {
     let keys: Vec<Option<Key<'v>>> = entries.iter().map(|entry| key(by.of(entry)?)).collect();
-    if keys.iter().all(Option::is_none) {
-        check_needs_no_order(&entries, by)?;
-    }
     let mut column = Column::default();
     for key in keys.iter().flatten() {
         column.count(key);
@@ -79,24 +73,21 @@ pub(super) fn sorted<'v>(
     let ranks = keys.iter().map(|key| column.rank(key.as_ref()));
     let mut ranked: Vec<(Rank<'_>, &RawValue)> = ranks.zip(entries).collect();
     ranked.sort_by(|(one, _), (other, _)| compare(one, other, order));
-    Ok(ranked.into_iter().map(|(_, entry)| entry).collect())
+    ranked.into_iter().map(|(_, entry)| entry).collect()
 }
 
-/// Checks entries of which none has a value to sort by. They are accepted only if their order cannot matter, and if
-/// a `null` shows that `by` names the right place.
-fn check_needs_no_order(entries: &[&RawValue], by: &Pointer) -> Result<(), String> {
-    let Some(first) = entries.first() else {
-        return Ok(());
-    };
-    let found = by.of(first);
-    let are_equal = entries.iter().all(|it| canonical(it) == canonical(first));
-    if are_equal && found.is_some_and(is_null) {
+/// Fails if some of the entries must be chosen, and none has the place `by`, which is then probably misspelt. If all
+/// entries fit into the result, or have `null` there, they may simply lack an optional value.
+pub(super) fn check_place(
+    entries: &[&RawValue],
+    by: &Pointer,
+    chosen: usize,
+) -> Result<(), String> {
+    if entries.len() <= chosen || entries.iter().any(|entry| by.of(entry).is_some()) {
         return Ok(());
     }
     Err(format!(
-        "no entry has a value to sort by at {by}: found {} in the first one; compare `by` of `topk` \
-         with an answer of a leaf",
-        describe(found)
+        "no entry has a value to sort by at {by}; compare `by` of `topk` with an answer of a leaf"
     ))
 }
 

@@ -144,14 +144,19 @@ fn a_place_that_no_entry_has_is_an_error() {
     let group = "{group: {at: '', key: /v, sum: [/n]}}";
     for merger in [topk, group] {
         assert_error(
-            &merge(merger, &[r#"[{"n":1}]"#, r#"[{"n":2}]"#]),
+            &merge(merger, &[r#"[{"n":1}]"#, r#"[{"n":2},{"n":3}]"#]),
             502,
             "at /v",
         );
         assert_eq!(merge(merger, &["[]", "[]"]).text(), "[]");
     }
     let nulls = [r#"[{"v":null,"n":1}]"#, r#"[{"v":null,"n":2}]"#];
-    assert_error(&merge(topk, &nulls), 502, "at /v: found null");
+    assert_eq!(
+        merge(topk, &nulls).text(),
+        r#"[{"v":null,"n":1},{"v":null,"n":2}]"#
+    );
+    // A search with few hits may find only such that lack an optional value.
+    assert_eq!(merge(topk, &[r#"[{"n":1}]"#, "[]"]).text(), r#"[{"n":1}]"#);
     assert_eq!(merge(group, &nulls).text(), r#"[{"v":null,"n":3}]"#);
     assert_eq!(
         merge(topk, &["[{}]", r#"[{"v":1}]"#]).text(),
