@@ -239,10 +239,10 @@ mod tests {
             let list: &RawValue = serde_json::from_str(values).unwrap();
             let entries = crate::json::list(list).unwrap();
             let top = Pointer::default();
-            let falling = sorted(entries.clone(), &top, Order::Falling).unwrap();
+            let falling = sorted(entries.clone(), &top, Order::Falling);
             assert_eq!(crate::json::joined(&falling), expected);
 
-            let rising = sorted(entries, &top, Order::Rising).unwrap();
+            let rising = sorted(entries, &top, Order::Rising);
             let last = rising.last().map(|value| value.get());
             let has_others = values.contains("null") || values.contains("NaN");
             let expected_last = if has_others {
@@ -256,7 +256,7 @@ mod tests {
 
     fn sorted_text(values: &str, order: Order) -> String {
         let entries = list(serde_json::from_str(values).unwrap()).unwrap();
-        crate::json::joined(&sorted(entries, &Pointer::default(), order).unwrap())
+        crate::json::joined(&sorted(entries, &Pointer::default(), order))
     }
 
     #[test]
