@@ -11,6 +11,8 @@ use crate::{root, wait};
 
 /// Longest wait until the containers have reacted to a change.
 const SEEN_WITHIN: Duration = Duration::from_secs(90);
+/// Longest wait until all texts are counted.
+const COUNTED_WITHIN: Duration = Duration::from_mins(5);
 /// The worker of which `scale` starts copies, and in which commands run.
 pub const WORKER: &str = "worker-0";
 
@@ -144,7 +146,11 @@ impl WorkQueueOnRedis {
     /// # Errors
     /// An item cannot be finished.
     pub fn wait(&self) -> Result<String> {
-        self.queue.ask(WORKER, &["wait", "all", "--timeout", "3m"])
+        // The command fails at once while the primary Redis server has no replica.
+        wait::until("all texts to be counted", COUNTED_WITHIN, || {
+            let command = ["wait", "all", "--timeout", "30s"];
+            Ok(self.queue.ask(WORKER, &command).ok())
+        })
     }
 }
 

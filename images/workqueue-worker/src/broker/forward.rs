@@ -31,8 +31,13 @@ impl Broker {
                 biased;
                 result = owner.call(pending.request.clone()) => result,
                 () = pending.answer.closed(), if is_claim => return,
-                // A process that hangs would never answer.
-                _ = services.changed() => Err(Error::Lost("another process has taken its place".to_owned())),
+                // A process that hangs, or whose machine is gone, would never answer.
+                _ = services.changed() => {
+                    if may_be_repeated(&pending.request) {
+                        continue;
+                    }
+                    Err(Error::Lost("another process has taken its place".to_owned()))
+                }
             };
             if matches!(result, Err(Error::NotSent(_))) && Instant::now() < deadline {
                 tokio::time::sleep(PAUSE).await;
@@ -48,6 +53,14 @@ impl Broker {
             return;
         }
     }
+}
+
+/// Whether a request gets the right answer also if the last owner has already carried it out.
+fn may_be_repeated(request: &Request) -> bool {
+    !matches!(
+        request,
+        Request::Submit(_) | Request::Requeue(_) | Request::Cancel(_) | Request::Forget(_)
+    )
 }
 
 fn unreachable(owner: &Client, error: &Error) -> Unavailable {

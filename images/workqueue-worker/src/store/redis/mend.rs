@@ -86,7 +86,7 @@ impl RedisRecords {
         Ok(mended)
     }
 
-    /// Those of the records that the server does not have.
+    /// Returns the records of this list that the server does not have.
     fn missing(&mut self, records: Vec<Record>) -> Result<Changes> {
         let mut by_hash = vec![Vec::new(); HASHES];
         for record in records {
