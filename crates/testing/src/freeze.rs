@@ -56,12 +56,24 @@ impl Frozen {
     /// This user may not trace the process, or the thread has ended.
     #[must_use]
     pub fn new(thread: &Thread) -> Self {
+        Self::unless_ended(thread).expect("the thread has not ended")
+    }
+
+    /// Does the same as [`Frozen::new`], but returns `None` if the thread has ended.
+    ///
+    /// # Panics
+    /// This user may not trace the process.
+    #[must_use]
+    pub fn unless_ended(thread: &Thread) -> Option<Self> {
         let id = thread.id;
         let (hold, released) = channel::<()>();
         let (stopped, is_stopped) = channel();
         let tracer = std::thread::spawn(move || {
-            ptrace::seize(id, ptrace::Options::empty()).unwrap();
-            ptrace::interrupt(id).unwrap();
+            if ptrace::seize(id, ptrace::Options::empty()).is_err() {
+                return;
+            }
+            // A thread that ends at this moment cannot be interrupted, and `waitpid` reports its end.
+            let _ = ptrace::interrupt(id);
             waitpid(id, Some(WaitPidFlag::__WALL)).unwrap();
             stopped.send(()).unwrap();
             // This returns an error when the sender is dropped, which is the signal to continue.
@@ -69,11 +81,16 @@ impl Frozen {
             // The process may have been killed meanwhile.
             let _ = ptrace::detach(id, None);
         });
-        is_stopped.recv().expect("the thread can be stopped");
-        Self {
+        if is_stopped.recv().is_err() {
+            crate::wait::until("a thread that cannot be traced has ended", || {
+                !std::path::Path::new(&format!("/proc/{id}")).exists()
+            });
+            return None;
+        }
+        Some(Self {
             hold: Some(hold),
             tracer: Some(tracer),
-        }
+        })
     }
 }
 

@@ -66,7 +66,10 @@ pub fn drains_in_a_row(subject: &Subject) {
     let mut threads = threads(&child);
     threads.retain(|thread| thread.name != "management");
     for round in 0..ROUNDS {
-        let slow_thread = threads.get(round % (threads.len() + 1)).map(Frozen::new);
+        // Some threads end by themselves, such as those of log-sidecar that a drain replaces.
+        let slow_thread = threads
+            .get(round % (threads.len() + 1))
+            .and_then(Frozen::unless_ended);
         drain(&instance);
         assert_eq!(
             instance.change("/mgmt/v1/lifecycle/undrain", "").status,

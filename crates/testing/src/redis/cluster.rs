@@ -18,7 +18,7 @@ impl Cluster {
     /// Starts the servers, and waits until each primary has a replica.
     ///
     /// # Panics
-    /// The cluster does not do in time what is asked. This holds for all methods.
+    /// The cluster does not reach the expected state in time. This holds for all methods.
     #[must_use]
     pub fn start() -> Self {
         let nodes = (0..NODES).map(|_| start_node()).collect();
@@ -57,14 +57,14 @@ impl Cluster {
         self.nodes.iter().map(address).collect()
     }
 
-    /// Position of the primary that has a key. Waits while there is none.
+    /// Waits until a primary has this key, and returns its position.
     #[must_use]
     pub fn primary_of(&self, key: &str) -> usize {
         let has_key = |node: &Redis| ["0", "1"].contains(&node.ask(&["exists", key]).as_str());
         wait::until_some("a node has the key", || self.nodes.iter().position(has_key))
     }
 
-    /// Position of the replica that follows a primary. Waits while there is none.
+    /// Waits until a replica follows this primary, and returns its position.
     #[must_use]
     pub fn replica_of(&self, primary: usize) -> usize {
         let line = format!("master_port:{}\r", self.nodes[primary].port);
