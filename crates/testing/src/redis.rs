@@ -80,6 +80,8 @@ impl Redis {
         self.kill();
         let port = self.port.to_string();
         let mut command = child::command(self.program, &["--port", &port, "--save", ""]);
+        // The port is reserved only at this address. Other tests may use it at other loopback addresses.
+        command.args(["--bind", "127.0.0.1"]);
         // A replica gets its first copy at once, and not after 5 seconds.
         command.args(["--repl-diskless-sync-delay", "0"]);
         command.args(&self.options).current_dir(self.folder.path());
@@ -138,7 +140,7 @@ impl Sentinel {
 
         let port = free_port();
         let config = format!(
-            "port {port}\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n\
+            "bind 127.0.0.1\nport {port}\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n\
              sentinel down-after-milliseconds {GROUP} 3000\nsentinel failover-timeout {GROUP} 5000\n",
             primary.port
         );
