@@ -72,7 +72,7 @@ pub(crate) enum Order {
     Rising,
 }
 
-/// What the merger `object` does if several shards have the same list at the same place.
+/// Decides how the merger `object` treats a list that several shards have at the same place.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum EqualLists {
     /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.

@@ -166,7 +166,7 @@ impl Column {
                 Instant::parse(text).map(Scalar::Time)
             }
             Some(Key::Text(text)) => Some(Scalar::Text(text)),
-            // Among other values, `false` is how PHP says that there is none.
+            // PHP writes `false` for a missing value, so `false` among other values comes last.
             Some(Key::Boolean(_)) if self.has_numbers_or_texts() => None,
             Some(Key::Boolean(boolean)) => Some(Scalar::Boolean(*boolean)),
             Some(Key::List(elements)) => {
