@@ -1,7 +1,7 @@
 //! The smallest image: it does nothing, and is managed like all others.
 //!
-//! It shows how an image's `main`, arguments and run fit together, the tests of this crate drive it
-//! as a process, and it writes the tables of `docs/management.md`.
+//! This example shows how an image's `main`, flags and `run` fit together. The tests of this crate run it as a process,
+//! and it generates the tables of `docs/management.md`.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ struct Args {
     auth: Option<Secret>,
 }
 
-/// What the worker and the drain share.
+/// State that the worker thread and the shutdown hooks share.
 struct Work {
     in_flight: AtomicU64,
     stop: AtomicBool,
@@ -92,10 +92,11 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
         in_flight: AtomicU64::new(args.stuck),
         stop: AtomicBool::new(args.fail),
     });
-    let (beat, worker) = (handle.heartbeat("worker"), Arc::clone(&work));
+    let heartbeat = handle.heartbeat("worker");
+    let worker = Arc::clone(&work);
     handle.spawn_thread("worker", move || {
         while !worker.stop.load(Ordering::Relaxed) {
-            beat.beat();
+            heartbeat.beat();
             std::thread::park_timeout(Duration::from_millis(100));
         }
     })?;
@@ -106,7 +107,7 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
         look_every: Duration::from_millis(20),
         ..ReloadOn::default()
     };
-    // There is nothing but flags, and those need a restart.
+    // A reload has nothing to apply: this image has only flags, and changing a flag needs a restart.
     handle.on_reload(on, load, |_, _| std::future::ready(Ok(Reloaded::default())));
     handle.set_ready(true);
     Ok(handle.run(work).into())

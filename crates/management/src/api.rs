@@ -1,7 +1,6 @@
-//! The endpoints: probes on their own listener, everything on the admin listener.
+//! Builds the HTTP routers. The probe listener serves the probes and metrics; the admin listener serves all endpoints.
 //!
-//! Later parts of the contract (threads, profiles, locks, pause, state, preempt, replicate) are
-//! further modules here, each with a `routes()` of its own and lines in [`ADMIN`].
+//! To add a group of endpoints, write a module with its own `routes()` and list the endpoints in [`ADMIN`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +29,7 @@ mod probes;
 pub(crate) use logs::LOG_STREAMS_MAX;
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
-/// For an answer to begin; what streams afterwards has no such limit.
+/// How long a handler may take to begin its answer. A body that is streamed afterwards has no time limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An endpoint, as listed in `GET /mgmt/v1` and in generated tables.
@@ -40,7 +39,7 @@ pub struct Endpoint {
     pub method: &'static str,
     /// Full path.
     pub path: &'static str,
-    /// What it answers or does, without a full stop.
+    /// A description of the endpoint, without a full stop at the end.
     pub about: &'static str,
 }
 
@@ -52,7 +51,7 @@ const fn endpoint(method: &'static str, path: &'static str, about: &'static str)
     }
 }
 
-/// What both listeners serve, open to everybody who reaches them.
+/// The endpoints that both listeners serve. They need no token.
 pub(crate) const PROBES: &[Endpoint] = &[
     endpoint(
         "GET",
@@ -77,7 +76,7 @@ pub(crate) const PROBES: &[Endpoint] = &[
     ),
 ];
 
-/// What the admin listener serves beside the probes.
+/// The endpoints that only the admin listener serves.
 pub(crate) const ADMIN: &[Endpoint] = &[
     endpoint("GET", "/mgmt/v1", "List of all endpoints of this image"),
     endpoint(
@@ -150,13 +149,13 @@ pub(crate) const ADMIN: &[Endpoint] = &[
     ),
 ];
 
-/// The probe listener: read-only, no body is ever read.
+/// Builds the router of the probe listener, which changes nothing and never reads a request body.
 pub(crate) fn probe(core: &Arc<Core>) -> Router {
     let router = probes::routes().with_state(Arc::clone(core));
     finish(router, core, |core| &core.requests.probe)
 }
 
-/// The admin listener, with the image's own endpoints.
+/// Builds the router of the admin listener, which also serves the endpoints that the image adds.
 pub(crate) fn admin(core: &Arc<Core>) -> Router {
     let router = probes::routes()
         .merge(admin::routes())
@@ -184,7 +183,8 @@ fn finish(router: Router, core: &Arc<Core>, counter: fn(&Core) -> &AtomicU64) ->
         .layer(count)
 }
 
-/// The image's own endpoints, which come when it has started.
+/// Passes a request to the endpoints that the image has added. Their router is looked up for each request, because the
+/// image adds them while the listener is already running.
 async fn own(State(core): ApiState, request: Request) -> Response {
     let router = lock(&core.own).1.clone();
     let Ok(answer) = TowerToHyperService::new(router).call(request).await;
@@ -205,12 +205,13 @@ async fn in_time(request: Request, next: Next) -> Response {
     }
 }
 
-/// Says in the log who changed what, also when it was refused.
+/// Logs each request that could change something, with its client and status, even if the request was refused.
 async fn audit(request: Request, next: Next) -> Response {
     if [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method()) {
         return next.run(request).await;
     }
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     let peer = match request.extensions().get::<Peer>() {
         Some(Peer::Tcp(addr)) => addr.to_string(),
         _ => "unix".to_owned(),
@@ -221,5 +222,5 @@ async fn audit(request: Request, next: Next) -> Response {
     response
 }
 
-/// A handler's view of the process.
+/// The extractor that gives a handler the shared state of the process.
 type ApiState = State<Arc<Core>>;

@@ -30,24 +30,24 @@ pub(crate) type Action = Arc<dyn Fn() + Send + Sync>;
 pub(crate) type Shown = Arc<dyn Fn() -> Value + Send + Sync>;
 pub(crate) type Liveness = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// What the management thread and every [`crate::Handle`] share.
+/// The state that the management thread and every [`crate::Handle`] share.
 pub(crate) struct Core {
     pub(crate) image: Image,
     pub(crate) started_at: SystemTime,
-    /// Just before the runtime was built.
+    /// The time just before the management runtime was built. The lifecycle measures its times from here.
     pub(crate) started: Instant,
     pub(crate) logs: Logging,
-    /// Of the management thread.
+    /// The tokio runtime of the management thread.
     pub(crate) runtime: runtime::Handle,
     /// The image's own metrics.
     pub(crate) registry: Registry,
-    /// Metrics, in each format.
+    /// Renders and sends the answers of `/metrics`, with one entry for each metrics format.
     pub(crate) pages: [Pages; 2],
     pub(crate) network_pages: Pages,
     pub(crate) config_pages: Pages,
     pub(crate) log_pages: Pages,
     pub(crate) network: Mutex<Option<Arc<dyn TrafficSource>>>,
-    /// The image's own endpoints, and what serves them.
+    /// The admin endpoints that the image has added, and the router that serves them.
     pub(crate) own: Mutex<(Vec<Endpoint>, Router)>,
     pub(crate) probe_addr: SocketAddr,
     pub(crate) admin_addr: SocketAddr,
@@ -57,59 +57,59 @@ pub(crate) struct Core {
     pub(crate) requests: Requests,
     pub(crate) log_streams: Arc<tokio::sync::Semaphore>,
     pub(crate) tasks: TaskTracker,
-    /// Flags in force; written by a reload.
+    /// The current value and source of every flag. A reload updates them.
     pub(crate) effective: Mutex<Effective>,
-    /// What the image has in force beside flags, by name.
+    /// Named callbacks that add the image's other settings to `/mgmt/v1/config`.
     pub(crate) shown: Mutex<Vec<(&'static str, Shown)>>,
     pub(crate) reloads: Reloads,
-    /// The configuration file as it was read.
+    /// A hash of the configuration file's content at the start, by which a reload detects changes.
     pub(crate) file_at_start: Option<u64>,
-    /// Written by the image, by requests and by the supervisor.
+    /// The lifecycle state machine. The image, admin requests and the supervisor all change it.
     pub(crate) machine: Mutex<Machine>,
-    /// The machine's state, for those who wait for another.
+    /// Publishes the lifecycle state to tasks that wait for it to change.
     pub(crate) state: watch::Sender<State>,
-    /// Wakes the supervisor.
+    /// Wakes the supervisor after a lifecycle request, or when the image has set its drain.
     pub(crate) changed: Notify,
-    /// Given by the image with [`crate::Handle::run`].
+    /// The image's shutdown hooks, set by [`crate::Handle::run`] or [`crate::Handle::set_drain`].
     pub(crate) drain: Mutex<Option<Arc<dyn Drain>>>,
-    /// The image's listeners of HTTP by name.
+    /// The HTTP listeners of the image. A shutdown waits for their requests.
     pub(crate) listeners: Mutex<Vec<Listening>>,
     /// The probe port, the admin port and the admin socket.
     pub(crate) own_listeners: Mutex<Vec<Listening>>,
-    /// The image's own word, beside the checks.
+    /// Whether the image has declared itself ready. Readiness also depends on the health checks.
     pub(crate) ready: AtomicBool,
     pub(crate) ever_ready: AtomicBool,
-    /// Why the image cannot accept work again, after a drain that was undone.
+    /// Why the last attempt to accept work again after a drain failed. `/readyz` shows it.
     pub(crate) in_the_way: Mutex<Option<String>>,
-    /// Whether the variables of Kubernetes are set, which it gives to every container.
+    /// Whether the process runs in Kubernetes, judged by a variable that Kubernetes sets in every container.
     pub(crate) in_kubernetes: bool,
-    /// Written by [`crate::network_loss`].
+    /// Whether [`crate::network_loss`] has found that the process lost its network. `/livez` then fails.
     pub(crate) network_lost: AtomicBool,
-    /// The image's own word on liveness.
+    /// An extra liveness check, set by [`crate::Handle::set_liveness`].
     pub(crate) liveness: Mutex<Option<Liveness>>,
     pub(crate) actions: Mutex<HashMap<Signal, Action>>,
     pub(crate) end: Mutex<End>,
-    /// Threads watched by their handle.
+    /// The threads registered with [`crate::Handle::watch`].
     pub(crate) watched: Mutex<Vec<Watched>>,
 }
 
-/// The name of a listener, and its requests.
+/// The name of a listener, and its request counters.
 pub(crate) type Listening = (&'static str, Arc<exchange::Requests>);
 
-/// A thread watched by its handle.
+/// A thread whose `JoinHandle` is polled to notice when the thread ends.
 pub(crate) struct Watched {
     pub(crate) name: String,
     pub(crate) thread: Box<dyn FnMut() -> Option<Result<(), String>> + Send>,
 }
 
-/// How it ended, and who waits to hear it.
+/// The exit reason once it is known, and the callers that are waiting for it.
 #[derive(Default)]
 pub(crate) struct End {
     reason: Option<ExitReason>,
     waiting: Vec<oneshot::Sender<ExitReason>>,
 }
 
-/// Requests served, per listener.
+/// How many requests the probe listener and the admin listener have received.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     pub(crate) probe: AtomicU64,
@@ -128,7 +128,7 @@ impl Requests {
 // === impl Core ===
 
 impl Core {
-    /// Time since the start, which is all the lifecycle knows of clocks.
+    /// Returns the time since the start, which is the only clock that the lifecycle uses.
     pub(crate) fn now(&self) -> Duration {
         self.started.elapsed()
     }
@@ -143,21 +143,21 @@ impl Core {
         let state = machine.state();
         let changed = self
             .state
-            .send_if_modified(|told| std::mem::replace(told, state) != state);
+            .send_if_modified(|published| std::mem::replace(published, state) != state);
         if changed {
             self.tell_listeners();
         }
         result
     }
 
-    /// Takes a listener of the image, for whose answers a shutdown waits.
+    /// Registers a listener of the image, so that a shutdown waits for its requests.
     pub(crate) fn add_listener(&self, listening: Listening) {
         lock(&self.listeners).push(listening);
         self.tell_listeners();
     }
 
-    /// Answers close their connections from the first moment of a drain, so that clients and load
-    /// balancers that keep connections open send their next request elsewhere.
+    /// Tells the image's listeners whether the process is draining. From the start of a drain, each answer closes its
+    /// connection, so that clients and load balancers with keep-alive send their next request elsewhere.
     fn tell_listeners(&self) {
         let listeners = lock(&self.listeners);
         let draining = !matches!(*self.state.borrow(), State::Starting | State::Running);
@@ -166,11 +166,11 @@ impl Core {
         }
     }
 
-    /// Takes a request and wakes the supervisor.
+    /// Applies a lifecycle request and wakes the supervisor.
     pub(crate) fn request(&self, request: Request) -> Result<Applied, Conflict> {
-        let taken = self.with_machine(|machine, now| machine.apply(now, request));
+        let result = self.with_machine(|machine, now| machine.apply(now, request));
         self.changed.notify_one();
-        taken
+        result
     }
 
     pub(crate) fn fail(&self, reason: String) {
@@ -179,11 +179,11 @@ impl Core {
             reason,
             "the process cannot go on and ends"
         );
-        // A failure is taken in every state.
+        // `Request::Fail` is allowed in every state, so there is no error to handle.
         let _ = self.request(Request::Fail(reason));
     }
 
-    /// What a watched task or thread does when it ends: nothing to worry about only at the end.
+    /// Reports that a watched task or thread has ended. This fails the process unless it is already shutting down.
     pub(crate) fn ended(&self, what: &str) {
         if !self.with_machine(|machine, _| machine.ending()) {
             self.fail(format!("{what} ended unexpectedly"));
@@ -193,7 +193,7 @@ impl Core {
     pub(crate) fn set_ready(&self, ready: bool) {
         self.ready.store(ready, Ordering::Release);
         if ready {
-            // Being ready once more is no conflict in any state.
+            // `Request::Started` is allowed in every state, so there is no error to handle.
             let _ = self.request(Request::Started);
         }
     }
@@ -202,7 +202,7 @@ impl Core {
         self.ready.load(Ordering::Acquire)
     }
 
-    /// All that is in force.
+    /// Returns the whole current configuration, for `/mgmt/v1/config`.
     pub(crate) fn config(&self) -> Value {
         let mut effective = lock(&self.effective).clone();
         for (name, read) in lock(&self.shown).clone() {
@@ -215,7 +215,7 @@ impl Core {
         effective.to_json()
     }
 
-    /// Readiness of the whole, and whether it ever was.
+    /// Computes the readiness of the process. Also records for `/startupz` that the process has been ready.
     pub(crate) fn readiness(&self) -> Status {
         let accepting = self
             .with_machine(|machine, _| machine.state() == State::Running && machine.accepting());
@@ -235,32 +235,32 @@ impl Core {
         self.readiness() != Status::Fail || self.ever_ready.load(Ordering::Relaxed)
     }
 
-    /// What keeps the process from being alive.
+    /// Returns the reasons why `/livez` fails. The list is empty if the process is alive.
     pub(crate) fn stalled(&self, now: Instant) -> Vec<String> {
         if self.state() == State::Failed {
             return vec!["the process has failed and is ending".to_owned()];
         }
         let stalled = self.heartbeats.stalled(now);
-        let name = |(name, age): (String, Duration)| {
+        let describe = |(name, age): (String, Duration)| {
             let seconds = age.as_secs_f64();
             format!("no heartbeat of {name} for {seconds:.1}s: it hangs or is overloaded")
         };
         let network_lost = self.network_lost.load(Ordering::Relaxed);
         let network_lost = network_lost.then(|| NETWORK_LOST.to_owned());
-        let own = lock(&self.liveness).clone().and_then(|ask| ask().err());
-        let errors = stalled.into_iter().map(name);
-        errors.chain(network_lost).chain(own).collect()
+        let image_error = lock(&self.liveness).clone().and_then(|check| check().err());
+        let errors = stalled.into_iter().map(describe);
+        errors.chain(network_lost).chain(image_error).collect()
     }
 
-    /// What a drain would wait for. An image that is ready and has not brought its drain yet is
-    /// about to, and may be serving: that counts as one.
+    /// Returns the work that a shutdown would wait for. An image that is ready but has not set its drain yet may
+    /// already be serving, so it counts as one request in flight.
     pub(crate) fn load(&self) -> Load {
         let drain = lock(&self.drain).clone();
-        let unknown = Load {
+        let assumed_load = Load {
             in_flight: u64::from(self.is_ready()),
             taken: 0,
         };
-        let mut load = drain.map_or(unknown, |drain| drain.load());
+        let mut load = drain.map_or(assumed_load, |drain| drain.load());
         for (_, requests) in &*lock(&self.listeners) {
             let Load { in_flight, taken } = requests.load();
             load.in_flight += in_flight;
@@ -269,7 +269,7 @@ impl Core {
         load
     }
 
-    /// Listeners with requests under way, those of management included, and how many.
+    /// Returns the name and number of open requests of each listener that has any, management's listeners included.
     pub(crate) fn open_requests(&self) -> Vec<(&'static str, u64)> {
         let mut listeners = lock(&self.listeners).clone();
         listeners.extend(lock(&self.own_listeners).iter().cloned());
@@ -296,13 +296,13 @@ impl Core {
         lock(&self.actions).get(&signal).cloned()
     }
 
-    /// Says how it ended to everybody who waits; the first word stands.
+    /// Stores the exit reason and sends it to all waiting callers. Only the first call has an effect.
     pub(crate) fn finish(&self, reason: &ExitReason) {
         let mut end = lock(&self.end);
         if end.reason.is_none() {
             end.reason = Some(reason.clone());
             for waiting in end.waiting.drain(..) {
-                // Whoever stopped waiting need not hear it.
+                // Sending fails only if the caller has stopped waiting.
                 let _ = waiting.send(reason.clone());
             }
         }
@@ -312,14 +312,14 @@ impl Core {
         let (sender, receiver) = oneshot::channel();
         let mut end = lock(&self.end);
         match end.reason.clone() {
-            // The receiver is in hand.
+            // Sending cannot fail, because the receiver is still held here.
             Some(reason) => drop(sender.send(reason)),
             None => end.waiting.push(sender),
         }
         receiver
     }
 
-    /// Takes the image's drain, and tells it what was missed.
+    /// Stores the image's drain. If the process already refuses work, the drain is told so at once.
     pub(crate) fn set_drain(&self, drain: Arc<dyn Drain>) {
         *lock(&self.drain) = Some(Arc::clone(&drain));
         if !self.with_machine(|machine, _| machine.accepting()) {
@@ -332,7 +332,7 @@ impl Core {
 // === impl Watched ===
 
 impl Watched {
-    /// Looks after one thread; false when it has ended and been reported.
+    /// Returns whether the thread is still running. If it has ended, reports that to `core`.
     pub(crate) fn alive(&mut self, core: &Core) -> bool {
         match (self.thread)() {
             None => true,

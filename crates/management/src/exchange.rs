@@ -1,4 +1,4 @@
-//! Which HTTP requests are under way, so that a shutdown can wait for them.
+//! Tracks which HTTP requests are under way, so that a shutdown can wait for them.
 //!
 //! A request is under way from the moment its head was read until the last byte of its answer was
 //! written to the client's socket. hyper drops the body of an answer as soon as it has read it, while
@@ -19,47 +19,47 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::Load;
 
-/// The requests of all connections of one listener.
+/// Request counters for all connections of one listener.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     /// Requests since the start.
     received: AtomicU64,
-    /// Requests whose answer has not left completely.
+    /// Requests whose answer is not yet completely written to the socket.
     open: AtomicU64,
-    /// Connections whose open request waits for news.
+    /// Connections whose open request is a long poll or an event stream. A shutdown does not wait for them.
     waiting: AtomicU64,
-    /// Whether clients are asked to go elsewhere with their next request.
+    /// Whether answers carry `Connection: close`, so that clients send their next request elsewhere.
     draining: AtomicBool,
 }
 
-/// The requests of one connection.
+/// Request counters for one connection.
 #[derive(Debug)]
 pub(crate) struct Exchanges {
     listener: Arc<Requests>,
     /// Requests that are answered, but whose answer may still be in hyper's buffer.
     unflushed: AtomicU64,
-    /// How many [`WaitingForNews`] there are.
+    /// How many [`WaitingForNews`] guards exist for this connection.
     waiting: AtomicU64,
 }
 
-/// A request with its answer. It is dropped when hyper has read the whole answer, or when the client
-/// has gone.
+/// A guard for one request and its answer. It is dropped when hyper has read the whole answer, or when the client has
+/// disconnected.
 #[derive(Debug)]
 pub(crate) struct Exchange(Arc<Exchanges>);
 
-/// A request that waits for news, such as a long poll. A shutdown does not wait for it until this is
-/// dropped.
+/// Marks a request that waits for news, such as a long poll. A shutdown does not wait for the request while this guard
+/// exists.
 #[derive(Debug)]
 pub struct WaitingForNews(Arc<Exchanges>);
 
-/// The body of an answer, which keeps its request under way.
+/// A response body that keeps its request counted as under way.
 pub(crate) struct AnswerBody<B> {
     body: B,
     _waiting: Option<WaitingForNews>,
     _exchange: Exchange,
 }
 
-/// A client's connection that notices when answers have left.
+/// Wraps a client's connection, and counts answered requests as finished when the connection is flushed.
 pub(crate) struct FlushedIo<I> {
     io: I,
     exchanges: Arc<Exchanges>,
@@ -68,7 +68,7 @@ pub(crate) struct FlushedIo<I> {
 // === impl Requests ===
 
 impl Requests {
-    /// Requests under way, and all since the start.
+    /// Returns how many requests are under way, and how many were received since the start.
     pub(crate) fn load(&self) -> Load {
         let open = self.open.load(Ordering::Relaxed);
         let waiting = self.waiting.load(Ordering::Relaxed);
@@ -78,7 +78,7 @@ impl Requests {
         }
     }
 
-    /// Whether each answer closes its connection from now on.
+    /// Sets whether each answer closes its connection.
     pub(crate) fn set_draining(&self, draining: bool) {
         self.draining.store(draining, Ordering::Relaxed);
     }
@@ -95,7 +95,7 @@ impl Exchanges {
         })
     }
 
-    /// Counts a request whose head has come.
+    /// Counts a request whose head has been read.
     pub(crate) fn begin(self: &Arc<Self>) -> Exchange {
         self.listener.open.fetch_add(1, Ordering::Relaxed);
         self.listener.received.fetch_add(1, Ordering::Relaxed);
@@ -109,7 +109,7 @@ impl Exchanges {
         WaitingForNews(Arc::clone(self))
     }
 
-    /// Says that all answers so far have been written to the socket, or never will be.
+    /// Records that all answers so far have been written to the socket, or never will be.
     pub(crate) fn flushed(&self) {
         if self.unflushed.load(Ordering::Relaxed) > 0 {
             let finished = self.unflushed.swap(0, Ordering::Relaxed);
@@ -121,7 +121,8 @@ impl Exchanges {
 // === impl Exchange ===
 
 impl Exchange {
-    /// The answer to this request, which is under way until the answer has left.
+    /// Wraps the response, so that the request counts as under way until the response is written. During a drain, also
+    /// adds `Connection: close`.
     pub(crate) fn answer<B>(self, mut response: Response<B>) -> Response<AnswerBody<B>> {
         if self.0.listener.draining.load(Ordering::Relaxed) {
             let close = HeaderValue::from_static("close");

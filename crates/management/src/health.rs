@@ -1,8 +1,8 @@
 //! Health: heartbeats (is the process alive?) and checks (can it serve?).
 //!
-//! Liveness never asks a dependency, or one slow database restarts a whole fleet. Checks run in
-//! the background, each in its own task with its own timeout, and probes read what they left: a
-//! probe neither causes load nor waits.
+//! Liveness never depends on another service, because one slow database would then restart a whole fleet. Each check
+//! runs in its own background task with its own timeout. Probes only read the last results, so they cause no load and
+//! never wait.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,23 +23,22 @@ mod tests;
 /// Whether a failing check makes the process not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Critical {
-    /// It does.
+    /// The process is not ready while the check fails.
     Yes,
-    /// It is shown and counted, and the process goes on serving.
+    /// A failure shows in `/readyz` and in the metrics, but the process stays ready.
     No,
 }
 
-/// A sign of life, given by a thread or task at least every [`Heartbeat::PAUSE_MAX`], idle or not.
+/// Shows that a thread or task is alive. Its owner must beat at least every [`Heartbeat::PAUSE_MAX`], even when idle.
 ///
-/// Dropping it takes it off the books: a thread that ends is the business of
-/// [`crate::Handle::watch`].
+/// Dropping the last clone unregisters the heartbeat. To notice that a thread has ended, use [`crate::Handle::watch`].
 #[derive(Clone, Debug)]
 pub struct Heartbeat(Arc<AtomicU64>);
 
-/// What a check answers: `Err` says what is wrong.
+/// One run of a health check. `Err` gives the reason for a failure.
 pub(crate) type CheckFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
-/// A check as registered.
+/// A health check that the image has registered.
 pub(crate) struct Check {
     pub(crate) name: String,
     pub(crate) critical: Critical,
@@ -63,7 +62,7 @@ pub(crate) struct Outcomes(Mutex<BTreeMap<String, Outcome>>);
 
 /// All heartbeats; sampled on the management thread.
 ///
-/// A heartbeat only counts. When it counted last is noted here, so that beating needs no clock.
+/// A beat only increments a counter. Sampling records when the counter last changed, so a beat needs no clock.
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
     stall: Duration,
@@ -78,7 +77,7 @@ struct Entry {
     changed: Instant,
 }
 
-/// What the readiness of all checks comes to.
+/// The combined result of all health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     Pass,
@@ -90,11 +89,11 @@ pub(crate) enum Status {
 // === impl Heartbeat ===
 
 impl Heartbeat {
-    /// Longest pause between two signs: short beside the 10 s after which `/livez` fails, and long
-    /// for threads that would wake for nothing else.
+    /// The longest allowed pause between two beats. It is well below the 10 s after which `/livez` fails, yet long
+    /// enough that idle threads rarely have to wake up.
     pub const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-    /// Gives the sign: one relaxed addition, cheap enough for every turn of a loop.
+    /// Records a beat. This is one relaxed atomic addition, cheap enough for every iteration of a loop.
     pub fn beat(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -110,7 +109,7 @@ impl Heartbeats {
         }
     }
 
-    /// How often to sample, for a tenth of the stall as precision.
+    /// Returns the sampling interval, which is a tenth of the age at which a heartbeat counts as stalled.
     pub(crate) fn interval(&self) -> Duration {
         (self.stall / 10).max(Duration::from_millis(1))
     }
@@ -127,7 +126,7 @@ impl Heartbeats {
         Heartbeat(count)
     }
 
-    /// Notes what has counted since the last sample, and gives the age of each by name.
+    /// Records which heartbeats have beaten since the last sample, and returns the name and age of each heartbeat.
     pub(crate) fn sample(&self, now: Instant) -> Vec<(String, Duration)> {
         let mut entries = lock(&self.entries);
         entries.retain_mut(|entry| {
@@ -136,7 +135,8 @@ impl Heartbeats {
             };
             let count = count.load(Ordering::Relaxed);
             if count != entry.seen {
-                (entry.seen, entry.changed) = (count, now);
+                entry.seen = count;
+                entry.changed = now;
             }
             true
         });
@@ -144,7 +144,7 @@ impl Heartbeats {
         entries.iter().map(age).collect()
     }
 
-    /// The heartbeats that stopped, with their age.
+    /// Returns the name and age of each heartbeat that has stalled.
     pub(crate) fn stalled(&self, now: Instant) -> Vec<(String, Duration)> {
         self.sample(now)
             .into_iter()
@@ -156,8 +156,8 @@ impl Heartbeats {
 // === impl Check ===
 
 impl Check {
-    /// Asks for ever, in between at the [`moment`]s since `start`. A check that hangs is cut off by
-    /// its own timeout and delays no other.
+    /// Runs the check for ever, waiting for the next [`moment`] between runs. A check that hangs is cut off by its own
+    /// timeout and delays no other check.
     pub(crate) async fn run(self, outcomes: &Outcomes, start: Instant) {
         let mut logged_reasons = LoggedReasons::default();
         loop {
@@ -207,7 +207,7 @@ impl fmt::Debug for Check {
 // === impl Outcomes ===
 
 impl Outcomes {
-    /// Sets a result and gives the one before.
+    /// Stores the result of a check and returns its previous result.
     pub(crate) fn set(
         &self,
         name: &str,
@@ -221,15 +221,15 @@ impl Outcomes {
         };
         lock(&self.0)
             .insert(name.to_owned(), outcome)
-            .and_then(|before| before.result)
+            .and_then(|previous| previous.result)
     }
 
     pub(crate) fn all(&self) -> BTreeMap<String, Outcome> {
         lock(&self.0).clone()
     }
 
-    /// A critical check that has not answered yet fails; one that is not critical is no worry
-    /// until it does.
+    /// Combines the results of all checks. A check without a result yet counts as failed if it is critical, and is
+    /// ignored otherwise.
     pub(crate) fn status(&self) -> Status {
         let mut status = Status::Pass;
         for outcome in lock(&self.0).values() {
@@ -274,11 +274,11 @@ impl Status {
     }
 }
 
-/// Waits for the next of the moments that are whole intervals after `start`: what many do at
-/// intervals happens at one moment, and takes one wake-up.
+/// Sleeps until the next multiple of `interval` after `start`. Periodic tasks that share `start` thus run together and
+/// wake their thread only once.
 ///
-/// Tokio's timers wake their thread once more on the way, unless they end whole 64 ms after their
-/// runtime was built; so a moment is put off until then, and `start` is just before that.
+/// A tokio timer causes an extra wake-up unless it expires at a multiple of 64 ms after its runtime was built. So the
+/// deadline is rounded up to such a multiple, and `start` should be taken just before the runtime is built.
 pub(crate) async fn moment(start: Instant, interval: Duration) {
     let interval_ms = millis(interval).max(1);
     let passed_ms = millis(start.elapsed());
@@ -287,7 +287,7 @@ pub(crate) async fn moment(start: Instant, interval: Duration) {
     tokio::time::sleep_until(start + Duration::from_millis(next_ms)).await;
 }
 
-/// Locks, also after a holder has panicked: for what is whole at any moment, whoever leaves it.
+/// Locks a mutex even if it is poisoned. Use this only for data that stays consistent when a holder of the lock panics.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,11 +1,11 @@
-//! `<image> healthcheck`: the probe asked by the binary itself.
+//! The subcommand `<image> healthcheck`, which queries a probe of the running process.
 //!
-//! An image from scratch has no shell and no curl for the engine's HEALTHCHECK. Plain blocking
-//! sockets: the answer must not wait for a runtime, nor cost one.
+//! An image built from scratch has no shell and no curl for the container engine's HEALTHCHECK. The subcommand uses
+//! blocking sockets, so that it does not have to start an async runtime.
 //!
-//! The engine starts the check without the flags of the container, so the running process leaves
-//! word of its probes where only a look at it is needed: in the name of a file in memory that it
-//! holds open. That needs no folder to write to, goes with the process, and is right for port 0.
+//! The engine starts the check without the container's flags. So the running process publishes its probe address in the
+//! name of an in-memory file (memfd) that it keeps open, and the check finds that name in `/proc`. This needs no
+//! writable folder, leaves nothing behind, and gives the real port when port 0 was configured.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
@@ -23,7 +23,7 @@ use crate::Image;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
-/// Which probe.
+/// The probes that `healthcheck` can query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
     /// Does the process work at all?
@@ -33,14 +33,14 @@ pub enum Kind {
     Ready,
 }
 
-/// What to ask whom.
+/// The probe that `healthcheck` queries, and the address at which it does so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The probe listener as configured; an unspecified address is asked on loopback.
+    /// The configured address of the probe listener. For `0.0.0.0` or `[::]`, the check connects to loopback.
     pub addr: SocketAddr,
-    /// The address was typed, so the word of the running process is not looked for.
+    /// Whether the address was given as a flag. It then overrides the address that the running process has published.
     pub typed: bool,
-    /// Which probe.
+    /// The probe to query.
     pub kind: Kind,
 }
 
@@ -59,17 +59,18 @@ impl ValueEnum for Kind {
     }
 }
 
-/// Leaves word of where the probes are, for as long as the result is held. Without it a check needs
-/// the flag or variable.
+/// Publishes the probe address for as long as the returned file stays open. If that fails, the check needs
+/// `--probe-addr` or its environment variable.
 pub(crate) fn publish(image: &Image, probe: SocketAddr) -> Option<OwnedFd> {
     memfd_create(format!("{}{probe}", mark(image)), MemfdFlags::CLOEXEC).ok()
 }
 
-/// Where the running process of this image has its probes: the one process, if there is one alone.
+/// Finds the probe address that a running process of this image has published. Returns `None` unless there is exactly
+/// one.
 fn published(image: &Image) -> Option<SocketAddr> {
     let mark = format!("/memfd:{}", mark(image));
     let processes = std::fs::read_dir("/proc").ok()?.flatten();
-    // Those of other users cannot be looked at, and have no such folder to us.
+    // Processes of other users are skipped, because their `fd` folder cannot be read.
     let files = processes.filter_map(|process| std::fs::read_dir(process.path().join("fd")).ok());
     let mut found = files.flat_map(|files| files.flatten()).filter_map(|file| {
         let target = std::fs::read_link(file.path()).ok()?;
@@ -89,8 +90,7 @@ fn mark(image: &Image) -> String {
     format!("{} probe ", image.name)
 }
 
-/// Asks, says the answer on standard output, and gives exit code 0 for 200 and 1 for anything
-/// else.
+/// Queries the probe and prints the answer to standard output. The exit code is 0 for status 200, otherwise 1.
 #[must_use]
 pub fn main(image: &Image, request: &Request) -> ExitCode {
     let running = if request.typed {
@@ -110,15 +110,15 @@ pub fn main(image: &Image, request: &Request) -> ExitCode {
             ExitCode::FAILURE,
         ),
     };
-    // A closed stream does not change the health.
+    // The exit code reports the health even if standard output is closed.
     let _ = writeln!(std::io::stdout(), "{text}");
     code
 }
 
-/// The status and the body of the answer.
+/// Queries the probe and returns the status and the body of the answer.
 ///
 /// # Errors
-/// No connection, no answer in time, or an answer that is not HTTP.
+/// Fails if the connection cannot be made, if the answer times out, or if the answer is not HTTP.
 pub fn ask(request: &Request) -> std::io::Result<(u16, String)> {
     let path = match request.kind {
         Kind::Live => "/livez",
@@ -145,8 +145,8 @@ pub fn ask(request: &Request) -> std::io::Result<(u16, String)> {
     Ok((status.ok_or_else(invalid)?, body.trim().to_owned()))
 }
 
-/// `0.0.0.0` is where one listens, not where one connects. `[::]` is so for both families, and a
-/// container may have no address of the newer one.
+/// Connects to `addr`, or to loopback if `addr` is `0.0.0.0` or `[::]`. A listener on `[::]` serves IPv4 and IPv6; IPv4
+/// is tried first, because a container may have no IPv6 address.
 fn connect(addr: SocketAddr) -> std::io::Result<(TcpStream, SocketAddr)> {
     let to = |ip: IpAddr| {
         let addr = SocketAddr::new(ip, addr.port());

@@ -1,13 +1,12 @@
 //! The management interface every image is built on.
 //!
-//! An image hands over its checks, counters and hooks; this crate owns everything an operator
-//! meets: flags and variables, logging, signals, probes, the admin interface and the one shutdown
-//! sequence. It runs on its own OS thread with its own runtime, because a server that shares the
-//! runtime it judges would hang together with it and could never say so.
+//! An image registers its health checks, counters and hooks. This crate provides everything an operator uses: flags and
+//! environment variables, logging, signals, probes, the admin interface and the shutdown sequence. It runs on its own
+//! OS thread with its own runtime, so that it can still report a failure when the image's runtime hangs.
 //!
-//! Reading order: [`settings`] (what was asked for), [`program`] (how `main` enters), [`runtime`]
-//! (bind, spawn, run), [`lifecycle`] (the states, pure), then `api` (what is served).
-//! It refuses to be configured by anything but [`settings`], and holds no image's business.
+//! Read the modules in this order: [`settings`] (the configuration), [`program`] (the entry point for `main`),
+//! [`runtime`] (starts the management thread), [`lifecycle`] (the state machine), then `api` (the HTTP endpoints). All
+//! configuration comes through [`settings`]. Logic that belongs to a single image has no place in this crate.
 
 #![forbid(unsafe_code)]
 
@@ -84,11 +83,11 @@ pub const API_VERSION: &str = "1.0";
 /// The constants of an image.
 #[derive(Clone, Copy, Debug)]
 pub struct Image {
-    /// Folder, crate, binary and image name; in upper case the prefix of its variables.
+    /// The name of the folder, crate, binary and image. In upper case, it is the prefix of the environment variables.
     pub name: &'static str,
-    /// Its version, usually `env!("CARGO_PKG_VERSION")`.
+    /// The version of the image, usually `env!("CARGO_PKG_VERSION")`.
     pub version: &'static str,
-    /// The pattern of the paper it implements.
+    /// The design pattern from the paper that the image implements.
     pub pattern: &'static str,
     /// One sentence for `--help` and `/mgmt/v1/info`.
     pub about: &'static str,
@@ -99,7 +98,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// The environment variable of a flag: `ambassador-proxy` and `probe-addr` give
+    /// Returns the name of a flag's environment variable: `ambassador-proxy` and `probe-addr` give
     /// `AMBASSADOR_PROXY_PROBE_ADDR`.
     #[must_use]
     pub fn variable(&self, flag: &str) -> String {

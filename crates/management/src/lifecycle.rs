@@ -1,8 +1,7 @@
-//! The states of a process and the one shutdown sequence, as a pure machine.
+//! The states of a process and its shutdown sequence, as a state machine without I/O.
 //!
-//! It is asked what to do next and told what time it is, so every order of drain, signal and
-//! deadline is a test without a clock. States for pausing and saving join [`State`] with the
-//! endpoints that need them; [`Request`] and [`Step`] have room likewise.
+//! The caller passes in the time and asks for the next [`Step`]. So every order of drain, signal and deadline can be
+//! tested without a clock.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -16,69 +15,69 @@ mod tests;
 
 /// How often in-flight work is counted while waiting for it to end.
 const POLL: Duration = Duration::from_millis(20);
-/// How often in a row, with [`POLL`] between, no work may be found before the process closes. A request that
-/// arrives at the last moment lies in the kernel until a thread reads it, and is not counted before.
+/// How many polls in a row, [`POLL`] apart, must find no work before the process closes. One poll is not enough: a
+/// request that arrives at the last moment waits in the kernel and is not counted until a thread reads it.
 const IDLE_LOOKS: u32 = 5;
-/// How long after the first look without work the process still waits for such requests. A client that keeps
-/// asking would hold it until the end of the grace.
+/// How long the process waits for late requests after the first poll that found no work. Without this limit, a client
+/// that keeps sending requests would delay the exit until the end of the grace period.
 const LATE_REQUESTS: Duration = Duration::from_secs(1);
-/// Between two attempts to accept again.
+/// The pause between two attempts to accept work again after a drain.
 const UNDRAIN_RETRY: Duration = Duration::from_millis(200);
 
-/// What an image can be asked while it stops. Called on the management thread: must not block.
+/// The hooks through which an image is drained and shut down. They run on the management thread and must not block.
 pub trait Drain: Send + Sync {
-    /// How much there is to do, beside the requests of listeners that were named with
+    /// Returns the image's current work, without the requests of listeners that were registered with
     /// [`crate::Handle::add_listener`].
     fn load(&self) -> Load {
         Load::default()
     }
-    /// Stop accepting work and finish what is under way. May be said twice.
+    /// Stops accepting work, while work under way continues. This method may be called more than once.
     fn stop_accepting(&self);
-    /// Close what is left; the process ends next.
+    /// Closes whatever is still open. The process exits next.
     fn close(&self) {}
-    /// Accept work again. The process is not ready until this succeeds; it is tried again and
-    /// again, so a failure must leave nothing half open.
+    /// Accepts work again after a drain. The process is not ready until this succeeds. The call is retried after a
+    /// failure, so a failure must leave nothing half open.
     ///
     /// # Errors
-    /// What is in the way, such as a port that another process has taken.
+    /// Returns why work cannot be accepted, such as a port that another process has taken.
     fn undrain(&self) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// The work of an image.
+/// How much work an image has under way, and how much it has received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Requests under way. The wait for them ends early when this is 0.
+    /// Requests under way. A shutdown stops waiting early when this stays 0.
     pub in_flight: u64,
     /// Requests, or connections, that have arrived since the start.
     pub taken: u64,
 }
 
-/// Where a process is in its life.
+/// The lifecycle state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum State {
-    /// Not ready for the first time yet.
+    /// The image has not declared itself ready yet.
     Starting,
-    /// Serving.
+    /// The image has started and is serving.
     Running,
-    /// Not ready; finishing what is under way. May be undone unless the process is exiting.
+    /// The process is not ready and finishes the work under way. A drain can be undone unless the process is exiting.
     Draining,
-    /// The sequence is through.
+    /// The shutdown sequence has finished or was aborted.
     Stopped,
-    /// Something the process cannot do without has ended.
+    /// A watched task or thread has ended unexpectedly, or the image has reported a fatal error.
     Failed,
 }
 
-/// How the grace is spent: a readable plan, from one number.
+/// How the grace period is divided between the phases of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Plan {
-    /// Still accepting after readiness went, because endpoints vanish late. Seconds.
+    /// Seconds for which work is still accepted after readiness fails, because load balancers notice that late.
     pub pre_drain_s: f64,
-    /// At most this long for what is under way. Seconds.
+    /// The most seconds to wait for work under way.
     pub drain_s: f64,
-    /// Kept back for closing and flushing. Seconds.
+    /// Seconds reserved for closing and flushing.
     pub margin_s: f64,
     #[serde(skip)]
     pre_drain: Duration,
@@ -86,21 +85,21 @@ pub struct Plan {
     budget: Duration,
 }
 
-/// How the process ended, or is to end.
+/// Why the process exits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExitReason {
-    /// As asked; `in_flight` requests were abandoned at the end of the grace.
+    /// The process was asked to stop and went through the shutdown sequence.
     Stopped {
-        /// What was still under way.
+        /// How many requests were abandoned at the end of the grace period.
         in_flight: u64,
     },
-    /// A third signal, or a forced shutdown.
+    /// A third stop signal or a forced shutdown cut the sequence short.
     Aborted,
-    /// A watched task or thread ended, or the image gave up; says which.
+    /// A watched task or thread ended, or the image reported a fatal error. The text gives the reason.
     Failed(String),
 }
 
-/// What the machine is asked for.
+/// A request to change the lifecycle state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// The image is ready for the first time.
@@ -111,25 +110,25 @@ pub enum Request {
     Undrain,
     /// Drain, then exit.
     Shutdown,
-    /// Exit now, with 1.
+    /// Exit at once with code 1.
     Force,
     /// SIGTERM or SIGINT: the first is a shutdown, the second skips the pre-drain, the third
     /// aborts.
     StopSignal,
-    /// Something ended that must not.
+    /// Exit with code 1 because of the fatal error that the text describes.
     Fail(String),
 }
 
-/// A request was taken.
+/// The effect of a lifecycle request that was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// It changed something.
+    /// The request changed something.
     Now,
-    /// It was so already.
+    /// The request was already in effect.
     Already,
 }
 
-/// A request that makes no sense in this state.
+/// The error for a lifecycle request that the current state does not allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {wanted}: the process {}", state.in_words())]
 pub struct Conflict {
@@ -137,25 +136,25 @@ pub struct Conflict {
     wanted: &'static str,
 }
 
-/// What to do next.
+/// The next action that the state machine asks of its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing, until a request comes or this much time has passed since the start.
+    /// Wait for the next request, or at most until the given time since the start.
     Wait(Option<Duration>),
     /// Tell the image to stop accepting.
     StopAccepting,
     /// Tell the image to accept again.
     Undrain,
-    /// Tell the image to close; this many requests are still under way.
+    /// Tell the image to close.
     Close {
-        /// What is abandoned.
+        /// How many requests are still under way and will be abandoned.
         in_flight: u64,
     },
-    /// The end.
+    /// Exit the process for this reason.
     Finish(ExitReason),
 }
 
-/// The machine. Times are since the start of the process.
+/// The lifecycle state machine. All its times are durations since the start of the process.
 #[derive(Debug)]
 pub struct Machine {
     plan: Plan,
@@ -169,12 +168,13 @@ pub struct Machine {
     draining_since: Duration,
     exiting_since: Option<Duration>,
     skip_pre_drain: bool,
-    /// How often in a row no work was found, and when to look again.
+    /// How many polls in a row have found no work.
     idle_looks: u32,
+    /// When to poll the load next.
     look_at: Duration,
-    /// When no work was found for the first time since the image refuses it.
+    /// When a poll first found no work after the image stopped accepting.
     idle_since: Option<Duration>,
-    /// [`Load::taken`] at the last look.
+    /// [`Load::taken`] at the last poll.
     taken: u64,
     stop_signals: u32,
     closed: Option<u64>,
@@ -204,13 +204,13 @@ impl Plan {
         }
     }
 
-    /// What is kept back for the end.
+    /// Returns the time that is reserved for closing and flushing.
     #[must_use]
     pub fn margin(&self) -> Duration {
         Duration::from_secs_f64(self.margin_s)
     }
 
-    /// The whole, from the request to the end.
+    /// Returns the whole grace period, from the stop request to the exit.
     #[must_use]
     pub fn grace(&self) -> Duration {
         self.budget + self.margin()
@@ -220,7 +220,7 @@ impl Plan {
 // === impl State ===
 
 impl State {
-    /// As shown by the interface.
+    /// Returns the name of the state as the API and the metrics show it.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -232,8 +232,8 @@ impl State {
         }
     }
 
-    /// Completes a sentence about a request that was refused. A process that drains refuses one only
-    /// when it is shutting down.
+    /// Describes the state for the message of a [`Conflict`]. A draining process refuses a request only when it is
+    /// shutting down.
     fn in_words(self) -> &'static str {
         match self {
             Self::Starting => "is still starting",
@@ -254,7 +254,7 @@ impl fmt::Display for State {
 // === impl ExitReason ===
 
 impl ExitReason {
-    /// 0 when asked to stop, 1 otherwise.
+    /// Returns the exit code: 0 after an orderly stop, otherwise 1.
     #[must_use]
     pub fn code(&self) -> u8 {
         match self {
@@ -273,7 +273,7 @@ impl From<ExitReason> for ExitCode {
 // === impl Machine ===
 
 impl Machine {
-    /// A process that is starting.
+    /// Creates a machine in [`State::Starting`].
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         Self {
@@ -296,40 +296,40 @@ impl Machine {
         }
     }
 
-    /// The state.
+    /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// The plan.
+    /// Returns how the grace period is divided.
     #[must_use]
     pub fn plan(&self) -> Plan {
         self.plan
     }
 
-    /// Since when the state is what it is.
+    /// Returns the time at which the current state was entered.
     #[must_use]
     pub fn since(&self) -> Duration {
         self.since
     }
 
-    /// Whether the image accepts work, as far as it was told and has succeeded.
+    /// Whether the image accepts work. This is false from [`Step::StopAccepting`] until an undrain has succeeded.
     #[must_use]
     pub fn accepting(&self) -> bool {
         self.accepting
     }
 
-    /// Whether the end was asked for or has come, so that a task may end too.
+    /// Whether the process is shutting down or has ended. From then on, a watched task may end without being a failure.
     #[must_use]
     pub fn ending(&self) -> bool {
         self.exiting_since.is_some() || self.end.is_some()
     }
 
-    /// Takes a request.
+    /// Applies a request at the time `now`.
     ///
     /// # Errors
-    /// [`Conflict`] when it makes no sense now.
+    /// Returns [`Conflict`] for a drain or an undrain while the process is exiting, and for an undrain without a drain.
     pub fn apply(&mut self, now: Duration, request: Request) -> Result<Applied, Conflict> {
         let conflict = |wanted| {
             Err(Conflict {
@@ -368,27 +368,29 @@ impl Machine {
         }
     }
 
-    /// Notes how an attempt to accept again went.
+    /// Records the result of an attempt to accept work again.
     pub fn undrained(&mut self, now: Duration, succeeded: bool) {
         self.accepting = succeeded;
         self.undrain_at = now + UNDRAIN_RETRY;
     }
 
-    /// What to do at `now` with this much work. A step is given once, but for [`Step::Undrain`],
-    /// which comes again until [`Machine::undrained`] hears of a success.
+    /// Returns the next step, given the time and the image's load. Each action is returned once, except that
+    /// [`Step::Undrain`] repeats until [`Machine::undrained`] reports a success.
     pub fn next(&mut self, now: Duration, load: Load) -> Step {
         if let Some(reason) = &self.end {
             return Step::Finish(reason.clone());
         }
         if self.state != State::Draining {
-            return match (self.accepting, now < self.undrain_at) {
-                (true, _) => Step::Wait(None),
-                (false, true) => Step::Wait(Some(self.undrain_at)),
-                (false, false) => Step::Undrain,
-            };
+            if self.accepting {
+                return Step::Wait(None);
+            }
+            if now < self.undrain_at {
+                return Step::Wait(Some(self.undrain_at));
+            }
+            return Step::Undrain;
         }
         if self.accepting {
-            // Also without any work: a load balancer that has not noticed yet may send a request at the end.
+            // Wait even if there is no work: a load balancer that has not noticed the drain may still send a request.
             let until = self.draining_since + self.plan.pre_drain;
             if now < until && !self.skip_pre_drain && !self.overdue(now) {
                 return Step::Wait(Some(until));
@@ -401,7 +403,7 @@ impl Machine {
         self.next_exiting(now, load)
     }
 
-    /// The state as JSON, without what only the process knows.
+    /// Returns the state and the plan as JSON. The API adds the timestamp and the requests in flight.
     #[must_use]
     pub fn to_json(&self) -> Value {
         json!({
@@ -432,7 +434,7 @@ impl Machine {
         Step::Wait(Some(self.look_at.min(exiting_since + self.plan.budget)))
     }
 
-    /// Notes whether there is work. A request that came and was answered since the last look is work too.
+    /// Updates the count of idle polls. A request that arrived and was answered since the last poll counts as work.
     fn look(&mut self, now: Duration, load: Load) {
         let has_work = load.in_flight > 0;
         if !has_work && *self.idle_since.get_or_insert(now) + LATE_REQUESTS <= now {
@@ -462,7 +464,7 @@ impl Machine {
 
     fn drain(&mut self, now: Duration) -> Applied {
         self.before = self.state;
-        // Nobody was sent here yet, so nobody needs time to notice.
+        // A process that was never ready gets no traffic, so load balancers need no time to notice the drain.
         self.skip_pre_drain = self.state == State::Starting;
         self.draining_since = now;
         self.enter(State::Draining, now);

@@ -22,15 +22,15 @@ use crate::core::Core;
 use crate::html::escape_html;
 use crate::problem::Problem;
 
-/// Where the form is sent.
+/// The path to which the login form is posted.
 pub(crate) const PATH: &str = "/mgmt/v1/login";
 
-/// The browser sends the cookie only with requests below this path, and pages can only be there.
+/// The path below which all admin pages are. The browser sends the cookie only with requests below it.
 const PAGES: &str = "/mgmt/v1";
 
 const PAGE: &str = include_str!("login/page.html");
 
-/// The page has no scripts, and no other page may frame it.
+/// The content security policy of the login page: it runs no scripts, and no other page may frame it.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; \
                       base-uri 'none'; frame-ancestors 'none'";
 
@@ -46,7 +46,7 @@ pub(crate) fn routes() -> Router<Arc<Core>> {
     Router::new().route(PATH, post(log_in))
 }
 
-/// Whether a browser wants to show the answer to a person.
+/// Whether the request is a `GET` that accepts HTML, as when a person opens a page in a browser.
 pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
     let accepts = |value: &axum::http::HeaderValue| {
         value
@@ -141,7 +141,7 @@ fn parse(body: &[u8]) -> Option<Login> {
     Some(login)
 }
 
-/// A page of this interface. The form must not lead to another site.
+/// Parses `page` if it is a path of this interface. This keeps the login form from redirecting to another site.
 fn own_page(page: &str) -> Option<Uri> {
     let uri: Uri = page.parse().ok()?;
     let rest = uri.path().strip_prefix(PAGES)?;
@@ -149,7 +149,7 @@ fn own_page(page: &str) -> Option<Uri> {
     is_own.then_some(uri)
 }
 
-/// The images have different cookies, because several may run on one host.
+/// Returns the name of the login cookie. It contains the image's name, because several images may run on one host.
 fn cookie_name(core: &Core) -> String {
     format!("{}-login", core.image.name)
 }

@@ -1,4 +1,4 @@
-//! The metrics every image has, and the page that joins them with the image's own.
+//! Collects the metrics that every image has, and renders them together with the image's own for `/metrics`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ pub(crate) use families::Reader;
 pub use families::{Families, Metric, Number};
 pub(crate) use format::Format;
 
-/// The whole page.
+/// Renders the answer of `/metrics`: the shared metrics, then those of the image.
 pub(crate) fn render(core: &Core, format: Format) -> String {
     let mut families = Families::default();
     own(core, &mut families);
@@ -36,10 +36,10 @@ pub(crate) fn render(core: &Core, format: Format) -> String {
     format.convert(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// What every image exposes beside its own metrics: those of a process that has just begun.
+/// Lists the metrics that every image exposes in addition to its own, as a newly started process declares them.
 ///
 /// # Panics
-/// The system gives no thread.
+/// Panics if logging or a tokio runtime cannot be started.
 #[must_use]
 pub fn metrics() -> Vec<Metric> {
     let image = Image {
@@ -52,13 +52,11 @@ pub fn metrics() -> Vec<Metric> {
     };
     let builder = Builder::detached(image, &SharedArgs::defaults(&image));
     let runtime = tokio::runtime::Builder::new_current_thread().build();
-    let (builder, runtime) = (
-        builder.expect("defaults are right"),
-        runtime.expect("a runtime"),
-    );
+    let builder = builder.expect("defaults are right");
+    let runtime = runtime.expect("a runtime");
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (runtime, started) = (runtime.handle().clone(), Instant::now());
-    let core = builder.core(runtime, (nowhere, nowhere), None, started);
+    let addrs = (nowhere, nowhere);
+    let core = builder.core(runtime.handle().clone(), addrs, None, Instant::now());
     let mut families = Families::default();
     own(&core, &mut families);
     families.declared()
@@ -87,7 +85,7 @@ fn own(core: &Core, all: &mut Families) {
 
 fn process(core: &Core, all: &mut Families) {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The command in the second field may hold spaces, so fields count from its end.
+    // The command name in the second field may contain spaces, so split only the text after it.
     let fields: Vec<u64> = stat
         .rsplit(')')
         .next()
@@ -95,7 +93,7 @@ fn process(core: &Core, all: &mut Families) {
         .split_whitespace()
         .map(|field| field.parse().unwrap_or(0))
         .collect();
-    // Numbered from 1 in proc_pid_stat(5), the third being the first after the command.
+    // proc_pid_stat(5) numbers the fields from 1, and field 3 is the first one after the command name.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0);
     let cpu =
         (field(14) + field(15)).number() / rustix::param::clock_ticks_per_second().max(1).number();
@@ -146,17 +144,18 @@ fn process(core: &Core, all: &mut Families) {
 
 fn open_files() -> u64 {
     const FOLDER: &str = "/proc/self/fd";
-    // Since Linux 6.2 the folder has as many bytes as entries, and 0 before. To count ten thousand takes
-    // milliseconds.
+    // Since Linux 6.2 the size of this folder is the number of its entries; older kernels report 0. Prefer the size,
+    // because listing ten thousand entries takes milliseconds.
     match std::fs::metadata(FOLDER).map_or(0, |folder| folder.len()) {
-        // The folder being read is one of them.
+        // Do not count the descriptor that is open for reading the folder.
         0 => std::fs::read_dir(FOLDER).map_or(0, |files| files.count() as u64 - 1),
         files => files,
     }
 }
 
 fn state(core: &Core, all: &mut Families) {
-    let (now, state) = (Instant::now(), core.state());
+    let now = Instant::now();
+    let state = core.state();
     let state = [([state.as_str()], 1.0)];
     all.gauges(
         "mgmt_state",
@@ -258,28 +257,29 @@ fn network(traffic: &[Traffic], all: &mut Families) {
             [(labels("in"), bytes_in), (labels("out"), bytes_out)]
         })
     };
-    let (one, two) = (&["kind", "name"], &["kind", "name", "direction"]);
+    let label_names = &["kind", "name"];
+    let directed_label_names = &["kind", "name", "direction"];
     all.gauges(
         "net_connections_open",
-        one,
+        label_names,
         "Open connections of a listener, or to an upstream server",
         each(|it| it.open),
     );
     all.counters(
         "net_connections_total",
-        one,
+        label_names,
         "Connections that a listener accepted, or that were made to an upstream server",
         each(|it| it.connections),
     );
     let bytes = both(|it| [it.bytes_in, it.bytes_out]);
     let help = "Bytes received (in) and sent (out) by a listener, or in connections to an upstream \
                 server";
-    all.counters("net_bytes_total", two, help, bytes);
+    all.counters("net_bytes_total", directed_label_names, help, bytes);
     let messages = both(|it| [it.messages_in, it.messages_out]);
     let help = "Messages received (in) and sent (out), such as requests and replies, by a listener \
                 or in connections to an upstream server";
-    all.counters("net_messages_total", two, help, messages);
+    all.counters("net_messages_total", directed_label_names, help, messages);
     let help = "Connections that were refused, reset or timed out, and messages that could not be \
                 served";
-    all.counters("net_errors_total", one, help, each(|it| it.errors));
+    all.counters("net_errors_total", label_names, help, each(|it| it.errors));
 }

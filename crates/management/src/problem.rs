@@ -15,7 +15,7 @@ pub struct Problem {
 // === impl Problem ===
 
 impl Problem {
-    /// A problem with its status and one sentence.
+    /// Creates an error answer. `detail` explains the error in one sentence.
     #[must_use]
     pub fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         Self {
@@ -25,19 +25,19 @@ impl Problem {
         }
     }
 
-    /// 400.
+    /// Creates an answer with status 400 Bad Request.
     #[must_use]
     pub fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    /// 409.
+    /// Creates an answer with status 409 Conflict.
     #[must_use]
     pub fn conflict(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, detail)
     }
 
-    /// 422.
+    /// Creates an answer with status 422 Unprocessable Content.
     #[must_use]
     pub fn unprocessable(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
@@ -48,16 +48,17 @@ impl Problem {
         self
     }
 
-    /// Gives an error answer that came without a problem one, and keeps headers such as `Allow`.
+    /// Replaces the body of an error answer with a problem document, unless it is already JSON or HTML. Headers such as
+    /// `Allow` are kept.
     pub(crate) fn wrap(response: Response) -> Response {
         let status = response.status();
         let kind = response.headers().get(header::CONTENT_TYPE);
         let error = status.is_client_error() || status.is_server_error();
         // A failing health check explains itself in JSON, and a browser gets a page.
-        let said = kind.is_some_and(|kind| {
+        let has_explanation = kind.is_some_and(|kind| {
             kind.as_bytes().ends_with(b"json") || kind.as_bytes().starts_with(b"text/html")
         });
-        if !error || said {
+        if !error || has_explanation {
             return response;
         }
         let mut headers = Box::new(response.headers().clone());

@@ -1,4 +1,4 @@
-//! How an image's `main` enters.
+//! The entry point that every image's `main` calls.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -7,20 +7,21 @@ use crate::runtime::StartError;
 use crate::settings::{ConfigError, Invocation, LoadError, Loaded, Subcommand};
 use crate::{Image, healthcheck, settings, signals};
 
-/// Runs the image with the configuration that `load` gives, which is [`crate::load`] with what the
-/// image adds to it; says what went wrong.
+/// Loads the configuration, runs the image and reports any error. `load` calls [`crate::load`] with the image's own
+/// additions.
 ///
-/// The exit code is 0 when asked to stop (or for help), 2 for a wrong configuration (any
-/// [`ConfigError`] in the chain of the error that `run` gives), 1 for every other failure, and
-/// what `run` gives otherwise. `healthcheck` is answered here; `check` and the image's own
-/// subcommands reach `run` in [`Loaded::subcommand`].
+/// The exit code is 0 after `--help` or a requested stop, 2 for a wrong configuration (a [`ConfigError`] anywhere in
+/// the chain of `run`'s error), and 1 for any other error. Otherwise it is the code that `run` returns.
+///
+/// The `healthcheck` subcommand is handled here. `check` and the image's own subcommands reach `run` in
+/// [`Loaded::subcommand`].
 pub fn main<A>(
     image: &Image,
     load: impl FnOnce() -> Result<Invocation<A>, LoadError>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
 ) -> ExitCode {
     if std::process::id() == 1 {
-        // The system does nothing for it by itself, and what comes now would be lost.
+        // The kernel discards signals for process 1 while it has no handler, so keep them pending until then.
         signals::hold();
     }
     match load() {
@@ -28,7 +29,7 @@ pub fn main<A>(
         Ok(Invocation::Healthcheck(request)) => healthcheck::main(image, &request),
         Ok(Invocation::Program(loaded)) => {
             if !matches!(loaded.subcommand, Subcommand::Run) {
-                // It may have nobody who hears signals.
+                // A subcommand may never install signal handlers, so its signals must not stay blocked.
                 signals::release();
             }
             let code = run_checked(*loaded, run).unwrap_or_else(|error| {
@@ -42,7 +43,7 @@ pub fn main<A>(
     }
 }
 
-/// Runs the program. `check` also finds what would only fail when the management interface starts.
+/// Calls `run`. For `check`, first opens the admin token file, which otherwise is only read when management starts.
 fn run_checked<A>(
     loaded: Loaded<A>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
@@ -57,12 +58,13 @@ fn run_checked<A>(
 fn print_known_keys() {
     let mut stdout = std::io::stdout().lock();
     for key in settings::known_keys().into_iter().flatten() {
-        // A reader that left early has what it wanted.
+        // Ignore a closed pipe: the reader does not want more lines.
         let _ = writeln!(stdout, "key {key}");
     }
 }
 
-/// Whether the user is to blame: a transparent [`StartError`] hides what it carries from the chain.
+/// Whether the error comes from a wrong configuration. [`StartError::Config`] is matched separately, because it is
+/// transparent and so hides its [`ConfigError`] from the error chain.
 fn misconfigured(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         let start = cause.downcast_ref::<StartError>();

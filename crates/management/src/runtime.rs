@@ -1,9 +1,8 @@
-//! The management side of a process, started before anything else.
+//! Starts the management interface, which an image does before anything else.
 //!
-//! An image is asked for its health, and asked to end, from its first millisecond on: while it
-//! looks names up or opens a store. So it starts management first, and then hands over what it has
-//! to offer, piece by piece, with its [`Handle`]. Everything here happens on one thread called
-//! `management`.
+//! Probes and stop requests can arrive while an image is still resolving names or opening a store. So the image starts
+//! management first, and then registers its checks, metrics and hooks through its [`Handle`]. The interface runs on one
+//! thread called `management`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -34,7 +33,7 @@ mod handle;
 
 pub use handle::Handle;
 
-/// The memory for the last log lines.
+/// Size of the ring buffer that keeps the last log lines.
 const LOG_RING_BYTES: usize = 1024 * 1024;
 /// A heartbeat older than this makes `/livez` fail.
 const LIVE_STALL: Duration = Duration::from_secs(10);
@@ -52,7 +51,7 @@ pub enum StartError {
         flag: &'static str,
         /// Address or path.
         at: String,
-        /// The system's reason.
+        /// The error from the operating system.
         source: std::io::Error,
     },
     /// The log file could not be opened.
@@ -60,22 +59,22 @@ pub enum StartError {
     LogFile {
         /// The file.
         path: PathBuf,
-        /// The system's reason.
+        /// The error from the operating system.
         source: std::io::Error,
     },
-    /// The thread, its runtime or a signal handler could not be had.
+    /// The management thread, its runtime or a signal handler could not be created.
     #[error("cannot start the management thread")]
     Thread(#[source] std::io::Error),
 }
 
-/// What an image knows of itself before it starts.
+/// Configures and starts the management interface of an image.
 pub struct Builder {
     pub(crate) image: Image,
     pub(crate) shared: SharedArgs,
     pub(crate) logs: Logging,
     pub(crate) effective: Effective,
     pub(crate) live_stall: Duration,
-    /// `None` for the signals of the process.
+    /// A channel that replaces the signals of the process in tests.
     signals: Option<mpsc::UnboundedReceiver<Signal>>,
     detached: bool,
     any_port: bool,
@@ -84,10 +83,11 @@ pub struct Builder {
 // === impl Builder ===
 
 impl Builder {
-    /// Installs the log of the process, and says there what the configuration warned of.
+    /// Creates a builder, installs the global logger and logs the warnings about the configuration.
     ///
     /// # Errors
-    /// [`StartError::Config`] for a log filter that is none; [`crate::load`] has checked it.
+    /// Returns [`StartError::Config`] if the log filter is invalid, which [`crate::load`] has already checked, and
+    /// [`StartError::Thread`] if logging cannot be started.
     pub fn new(image: Image, shared: &SharedArgs) -> Result<Self, StartError> {
         signals::hold();
         let builder = Self::build(image, shared, false)?;
@@ -98,11 +98,11 @@ impl Builder {
         Ok(builder)
     }
 
-    /// For several in one process, as in tests: no log is installed (see [`Builder::dispatch`]),
-    /// no signal handler either, and the process is never ended from here.
+    /// Creates a builder for tests that run several images in one process. It installs no global logger (see
+    /// [`Builder::dispatch`]) and no signal handlers, and it never exits the process.
     ///
     /// # Errors
-    /// As [`Builder::new`].
+    /// Fails for the same reasons as [`Builder::new`].
     pub fn detached(image: Image, shared: &SharedArgs) -> Result<Self, StartError> {
         Self::build(image, shared, true)
     }
@@ -123,23 +123,23 @@ impl Builder {
         })
     }
 
-    /// The log, for use with `tracing::dispatcher::with_default`.
+    /// Returns the logger, for use with `tracing::dispatcher::with_default`.
     #[must_use]
     pub fn dispatch(&self) -> tracing::Dispatch {
         self.logs.dispatch()
     }
 
-    /// What `/mgmt/v1/config` shows.
+    /// Sets the configuration that `/mgmt/v1/config` shows.
     #[must_use]
     pub fn effective(mut self, effective: Effective) -> Self {
         self.effective = effective;
         self
     }
 
-    /// Log to a file instead of standard error; SIGHUP opens it anew.
+    /// Logs to a file instead of standard error. SIGHUP reopens the file.
     ///
     /// # Errors
-    /// [`StartError::LogFile`].
+    /// Returns [`StartError::LogFile`] if the file cannot be opened.
     pub fn log_file(self, path: &Path) -> Result<Self, StartError> {
         let failed = |source| StartError::LogFile {
             path: path.to_owned(),
@@ -149,35 +149,34 @@ impl Builder {
         Ok(self)
     }
 
-    /// The age of a heartbeat from which `/livez` fails; 10 s by default.
+    /// Sets how old a heartbeat may be before `/livez` fails. The default is 10 s.
     #[must_use]
     pub fn live_stall(mut self, stall: Duration) -> Self {
         self.live_stall = stall;
         self
     }
 
-    /// Takes a free port where the probe's or the admin interface's is in use, and says so in the
-    /// log: for an image in the place of a tool that opens no such ports, of which several may stand
-    /// in one pod.
+    /// Falls back to a free port, with a warning, if the probe port or the admin port is in use. This is for an image
+    /// that replaces a tool without such ports, because a pod may run several copies of that tool.
     #[must_use]
     pub fn any_port_if_taken(mut self) -> Self {
         self.any_port = true;
         self
     }
 
-    /// Signals from a channel instead of the system, for tests.
+    /// Reads signals from a channel instead of the operating system, for tests.
     #[must_use]
     pub fn signals(mut self, signals: mpsc::UnboundedReceiver<Signal>) -> Self {
         self.signals = Some(signals);
         self
     }
 
-    /// Binds the listeners, installs signal handlers and starts the management thread. The process
-    /// is not ready before [`Handle::set_ready`]; asked to stop before [`Handle::run`], it ends.
+    /// Binds the listeners, installs signal handlers and starts the management thread. The process is not ready until
+    /// [`Handle::set_ready`] is called. A stop request ends the process even before [`Handle::run`] is called.
     ///
     /// # Errors
-    /// An address in use or refused; an admin address beyond loopback without a token; a token
-    /// file that cannot be used; no thread.
+    /// Fails if an address cannot be bound, if the admin address is not loopback and there is no token file, if the
+    /// token file cannot be used, or if the thread cannot be started.
     pub fn start(mut self) -> Result<Handle, StartError> {
         listener::raise_descriptor_limit();
         self.shared.check(self.effective.location("admin-addr"))?;
@@ -190,20 +189,19 @@ impl Builder {
             .as_deref()
             .map(bind::unix)
             .transpose()?;
-        let addr = |listener: &std::net::TcpListener| listener.local_addr();
-        let addrs = [addr(&probe), addr(&admin)].map(|addr| addr.map_err(StartError::Thread));
-        let [probe_addr, admin_addr] = addrs;
-        let (probe_addr, admin_addr) = (probe_addr?, admin_addr?);
+        let probe_addr = probe.local_addr().map_err(StartError::Thread)?;
+        let admin_addr = admin.local_addr().map_err(StartError::Thread)?;
         let published = healthcheck::publish(&self.image, probe_addr);
 
         let started = Instant::now();
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
-            // Pages, and what an image does that blocks.
+            // These threads render large answers and run blocking calls that the image makes on this runtime.
             .max_blocking_threads(4)
             .build()
             .map_err(StartError::Thread)?;
-        let (signals, detached) = (self.signals.take(), self.detached);
+        let signals = self.signals.take();
+        let detached = self.detached;
         let core = self.core(
             runtime.handle().clone(),
             (probe_addr, admin_addr),
@@ -226,7 +224,7 @@ impl Builder {
             .map_err(StartError::Thread)?
         };
         signals::release();
-        // Before the thread, so that it is the first line of every log.
+        // Log before the thread starts, so that this line comes before all of the thread's lines.
         tracing::info!(
             target: "management",
             image = core.image.name,
@@ -239,20 +237,21 @@ impl Builder {
         std::thread::Builder::new()
             .name("management".to_owned())
             .spawn(move || {
-                // Found by a health check for as long as the probes are served.
+                // The `healthcheck` subcommand can find the probe address as long as this file stays open.
                 let _published = published;
                 let logs = thread_core.logs.clone();
                 let serve = || runtime.block_on(supervisor::run(thread_core, setup));
-                match detached {
-                    true => tracing::dispatcher::with_default(&logs.dispatch(), serve),
-                    false => serve(),
+                if detached {
+                    tracing::dispatcher::with_default(&logs.dispatch(), serve);
+                } else {
+                    serve();
                 }
             })
             .map_err(StartError::Thread)?;
         Ok(Handle::new(core))
     }
 
-    /// What the management thread and every handle share.
+    /// Builds the state that the management thread and every handle share.
     pub(crate) fn core(
         self,
         runtime: runtime::Handle,
@@ -306,7 +305,7 @@ impl Builder {
     }
 }
 
-/// The commit the binary was built from, when the build says so.
+/// Returns the Git commit that the binary was built from, or `unknown` if the build did not set it.
 pub(crate) fn git() -> &'static str {
     option_env!("BUILD_GIT_COMMIT").unwrap_or("unknown")
 }

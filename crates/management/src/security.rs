@@ -1,9 +1,9 @@
 //! Decides which requests may use the admin interface.
 //!
-//! Loopback alone is no protection: a browser on the same machine can be made to send requests
-//! there. So a browser's `Origin` and a foreign `Host` (DNS rebinding) are refused, and what
-//! changes something needs a header that a form cannot set. A token, once there is a file for it,
-//! is needed for everything but the probes. Browsers are asked for it by [`crate::login`].
+//! Listening on loopback is not enough, because a web page can make a browser on the same machine send requests there.
+//! So requests with an `Origin` header or a foreign `Host` (DNS rebinding) are refused, and a request that changes
+//! something needs a header that an HTML form cannot set. If a token file is configured, everything but the probes
+//! needs the token. [`crate::login`] asks browsers for it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::login;
 use crate::problem::Problem;
 use crate::server::Peer;
 
-/// What needs no token: the probes, with their alias.
+/// The paths that need no token: the probes and the metrics.
 const OPEN_PATHS: &[&str] = &["/livez", "/healthz", "/readyz", "/startupz", "/metrics"];
 
-/// The middleware before every admin endpoint.
+/// Middleware that refuses a request to the admin listener unless it meets the rules of this module.
 pub(crate) async fn guard(State(core): State<Arc<Core>>, request: Request, next: Next) -> Response {
     match refusal(&core, &request) {
         Some(refusal) => refusal,
@@ -35,9 +35,10 @@ fn refusal(core: &Core, request: &Request) -> Option<Response> {
     let refuse = |status, detail| Some(Problem::new(status, detail).into_response());
     let loopback = core.admin_addr.ip().is_loopback();
     // People who know the token may use the interface in a browser, so its own pages may send requests.
-    let allowed = match core.token.is_some() && login::is_own_page(headers) {
-        true => refuse_foreign_hosts(headers, loopback),
-        false => refuse_browsers(headers, loopback),
+    let allowed = if core.token.is_some() && login::is_own_page(headers) {
+        refuse_foreign_hosts(headers, loopback)
+    } else {
+        refuse_browsers(headers, loopback)
     };
     if let Err((status, detail)) = allowed {
         return refuse(status, detail);
@@ -48,7 +49,8 @@ fn refusal(core: &Core, request: &Request) -> Option<Response> {
         return None;
     }
     let by_socket = matches!(peer, Some(Peer::Unix));
-    if let (Some(token), false) = (&core.token, by_socket || OPEN_PATHS.contains(&path)) {
+    let needs_token = !by_socket && !OPEN_PATHS.contains(&path);
+    if needs_token && let Some(token) = &core.token {
         let given = bearer(headers);
         let admitted = match given {
             Some(given) => token.admits(given),
@@ -66,11 +68,11 @@ fn refusal(core: &Core, request: &Request) -> Option<Response> {
         }
     }
     let reading = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-    // The alias is for scripts that have always posted without any header; Origin covers browsers.
+    // Existing scripts post to this path without any header. Browsers were already refused by their `Origin`.
     if path == "/quitquitquit" {
-        let near = by_socket || matches!(peer, Some(Peer::Tcp(a)) if a.ip().is_loopback());
+        let is_local = by_socket || matches!(peer, Some(Peer::Tcp(a)) if a.ip().is_loopback());
         let detail = "this endpoint accepts requests from its own machine only";
-        return if near {
+        return if is_local {
             None
         } else {
             refuse(StatusCode::FORBIDDEN, detail)
@@ -84,11 +86,11 @@ fn refusal(core: &Core, request: &Request) -> Option<Response> {
     None
 }
 
-/// Refuses what a page in a browser can send to a port that was meant for this machine: requests
-/// with an `Origin`, and, on a port of `loopback`, those for a `Host` that is not (DNS rebinding).
+/// Refuses requests that a web page can make a browser send to a local port: those with an `Origin` header and, if
+/// `loopback` is set, those whose `Host` does not name this machine (DNS rebinding).
 ///
 /// # Errors
-/// Status and detail of the answer.
+/// Returns the status and the message with which to refuse the request.
 pub fn refuse_browsers(
     headers: &HeaderMap,
     loopback: bool,
@@ -121,7 +123,7 @@ fn refuse_foreign_hosts(
     Ok(())
 }
 
-/// The token that a request shows.
+/// Returns the bearer token from the `Authorization` header, if there is one.
 #[must_use]
 pub fn bearer(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
@@ -129,12 +131,12 @@ pub fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Headers that a form in a browser cannot send without asking first.
+/// Whether the request has a header that a browser sends to another site only after a CORS preflight.
 fn intended(headers: &HeaderMap) -> bool {
     is_json(headers) || headers.get("x-mgmt").is_some_and(|value| value == "1")
 }
 
-/// Whether the body is said to be JSON.
+/// Whether the `Content-Type` is `application/json`.
 pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     let kind = headers
         .get(header::CONTENT_TYPE)
@@ -145,8 +147,8 @@ pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     kind.trim().eq_ignore_ascii_case("application/json")
 }
 
-/// A `Host` that names loopback. Rebinding needs a name of the attacker's, and clients of HTTP/1.0
-/// and of the unix socket may send none.
+/// Whether the `Host` header is `localhost`, a loopback address or missing. A missing header is safe, because DNS
+/// rebinding needs the attacker's host name; HTTP/1.0 clients and clients of the Unix socket may send none.
 fn own_host(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(header::HOST) else {
         return true;

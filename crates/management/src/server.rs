@@ -1,7 +1,7 @@
-//! The HTTP server under both listeners, with its limits.
+//! The HTTP server of the probe and admin listeners, with its limits. Images use it for their own ports too.
 //!
-//! Plain hyper instead of `axum::serve`, which sets no timer and therefore has no limit on the time
-//! a client takes to send its header.
+//! The server uses hyper directly, because `axum::serve` sets no timer and so cannot limit the time that a client takes
+//! to send its header.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -24,25 +24,25 @@ use crate::exchange::FlushedIo;
 use crate::listener::{Listener, Slot};
 use crate::request_line::LenientIo;
 
-/// From the first byte awaited to the end of the header; ends idle connections too.
+/// How long the server waits for a complete request header. This timeout also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest a TLS handshake may take.
+/// How long a TLS handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_BYTES_MAX: usize = 16 * 1024;
-/// For what is under way when a connection's life is over.
+/// Extra time to finish the current answer when a connection has reached its maximum age.
 const LAST_ANSWER: Duration = Duration::from_secs(10);
 
-/// Who is on the other side; an extension of every request.
+/// The client of a connection. Every request to a management listener carries it as an extension.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Peer {
     Tcp(SocketAddr),
-    /// Let in by the mode of the socket.
+    /// A client of the admin socket. The socket's file mode controls access, so this client needs no token.
     Unix,
 }
 
 impl Listener {
-    /// Serves HTTP for ever, as [`serve_connection`] does: over TLS when `tls`, which is asked with
-    /// each connection, gives a configuration.
+    /// Accepts connections for ever and serves each one with [`serve_connection`]. `tls` is called for each connection,
+    /// which uses TLS if the call returns a configuration.
     pub async fn serve_http(
         &self,
         router: Router,
@@ -50,9 +50,12 @@ impl Listener {
         tls: impl Fn() -> Option<Arc<ServerConfig>>,
     ) {
         self.serve(|stream, slot| {
-            let (router, tls, failed) = (router.clone(), tls(), Arc::clone(&self.tls_failed));
+            let router = router.clone();
+            let tls = tls();
+            let failed_handshakes = Arc::clone(&self.tls_failed);
             async move {
-                // Latency of the last, short packet of an answer; a socket that refuses is as good.
+                // `TCP_NODELAY` sends the last, short packet of an answer at once. The connection also works without
+                // it.
                 let _ = stream.set_nodelay(true);
                 let Some(tls) = tls else {
                     return serve_connection(stream, slot, router, life_max).await;
@@ -61,7 +64,7 @@ impl Listener {
                 match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
                     Ok(Ok(stream)) => serve_connection(stream, slot, router, life_max).await,
                     failure => {
-                        failed.fetch_add(1, Ordering::Relaxed);
+                        failed_handshakes.fetch_add(1, Ordering::Relaxed);
                         let error = failure.map(Result::err);
                         tracing::debug!(target: "management", ?error, "TLS handshake failed");
                     }
@@ -72,8 +75,8 @@ impl Listener {
     }
 }
 
-/// Serves one connection with the limits of the probe listener, also one that an image has accepted
-/// itself. It is closed after `life_max`, so that a client that does not read cannot keep a slot.
+/// Serves one connection with the limits of the probe listener. An image may pass a connection that it accepted itself.
+/// The connection is closed after `life_max`, so that a client that does not read cannot keep its slot.
 pub async fn serve_connection<I>(io: I, slot: Slot, router: Router, life_max: Duration)
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -81,7 +84,7 @@ where
     serve(io, slot, None, router, Some(life_max)).await;
 }
 
-/// As [`serve_connection`], with an extension that says who asks.
+/// Serves one connection like [`serve_connection`], and adds `peer` to each request as an extension.
 pub(crate) async fn serve<I>(
     io: I,
     slot: Slot,
@@ -92,7 +95,7 @@ pub(crate) async fn serve<I>(
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let inner = TowerToHyperService::new(router);
-    let served = slot.clone();
+    let connection_slot = slot.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let busy = slot.busy();
         request.extensions_mut().insert(slot.clone());
@@ -110,12 +113,19 @@ pub(crate) async fn serve<I>(
     http.timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(HEADER_BYTES_MAX);
-    serve_requests(&http, LenientIo::new(io), &served, service, life_max).await;
+    serve_requests(
+        &http,
+        LenientIo::new(io),
+        &connection_slot,
+        service,
+        life_max,
+    )
+    .await;
 }
 
-/// Serves one connection with a service and with limits of the image's own. Each request is under way
-/// until the last byte of its answer was written to the client's socket; a shutdown waits for that
-/// once the image has named the listener with [`crate::Handle::add_listener`].
+/// Serves one connection with the image's own service and limits. A request counts as under way until the last byte of
+/// its answer is written to the client's socket. A shutdown waits for such requests if the image has registered the
+/// listener with [`crate::Handle::add_listener`].
 ///
 /// After `life_max` the connection is closed, with ten more seconds for an answer that is being sent.
 pub async fn serve_requests<I, S, B>(
@@ -140,7 +150,7 @@ pub async fn serve_requests<I, S, B>(
     });
     let mut serving = pin!(http.serve_connection(TokioIo::new(io), service));
 
-    // A client that breaks off is no news, whether cleanly or not.
+    // Connection errors are ignored, because it is normal for clients to disconnect at any point.
     let Some(life) = life_max else {
         let _ = serving.await;
         return;

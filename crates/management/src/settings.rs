@@ -1,12 +1,13 @@
 //! Configuration in layers: flags, then environment, then a file, then defaults.
 //!
-//! Every long flag has a variable by rule (`--probe-addr` of `ambassador-proxy` is
-//! `AMBASSADOR_PROXY_PROBE_ADDR`), so no image writes one down. clap's own `env` is not used: it
-//! reads the process environment while the command is built, so that tests could not inject one,
-//! and it knows nothing of a file. Instead what environment and file say is checked value by value
-//! against the flag's own parser, and then handed to clap as if it had been typed.
+//! Every long flag has an environment variable whose name is derived from it: `--probe-addr` of `ambassador-proxy` is
+//! `AMBASSADOR_PROXY_PROBE_ADDR`. Each value from the environment or the file is checked with the flag's own parser,
+//! and then passed to clap as if it were on the command line.
 //!
-//! An empty variable counts as unset, because compose writes `${X:-}`.
+//! clap's `env` feature is not used. It reads the process environment while the command is built, so tests could not
+//! inject their own, and it does not support a file.
+//!
+//! An empty variable counts as unset, because `${X:-}` in a Compose file gives an empty value when `X` is unset.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -48,12 +49,12 @@ pub(crate) use shared::bare_command;
 pub use shared::{LogFormat, SharedArgs};
 pub use spelling::one_of;
 
-/// What the process was started for.
+/// The result of loading the configuration: a health check to make, or a program to run.
 #[derive(Debug)]
 pub enum Invocation<A> {
-    /// `healthcheck`: needs the probe address and nothing else of the configuration.
+    /// The `healthcheck` subcommand, which needs only the probe address.
     Healthcheck(healthcheck::Request),
-    /// Anything else, with everything that was configured.
+    /// A normal run or any other subcommand, with the complete configuration.
     Program(Box<Loaded<A>>),
 }
 
@@ -66,30 +67,29 @@ pub struct Loaded<A> {
     pub shared: SharedArgs,
     /// Every value with its source, for `/mgmt/v1/config`.
     pub effective: Effective,
-    /// What to do.
+    /// The subcommand that was given, or [`Subcommand::Run`] if there was none.
     pub subcommand: Subcommand,
 }
 
-/// What to do with the configuration.
+/// The action that the command line asks for.
 #[derive(Debug)]
 pub enum Subcommand {
     /// Run the image.
     Run,
-    /// Validate the configuration, then exit with 0 or 2; the matches are for what an image adds
-    /// to it.
+    /// Validate the configuration, then exit with code 0 or 2. The matches hold any arguments that the image has added
+    /// to `check`.
     Check(ArgMatches),
     /// A subcommand the image added to its command: its name and matches.
     Other(String, ArgMatches),
 }
 
-/// The command of an image: its own flags, the shared ones, `healthcheck` and `check`.
+/// Builds the clap command of an image, with its own flags, the shared flags, `healthcheck` and `check`.
 ///
-/// Flags may stand before and after a subcommand, unless it has one of that name itself.
+/// Optional flags may come before or after a subcommand, unless the subcommand has a flag of the same name.
 ///
-/// The result is plain clap, so an image changes what it must: `.disable_version_flag(true)` to
-/// own `-V`, `.mut_arg("config", |a| a.short('c').visible_alias("conf-file"))` for a short form
-/// and an alias of a shared flag, `.subcommand(..)` for more. The identifiers of the shared
-/// arguments are their long names.
+/// An image can adjust the result like any clap command: `.disable_version_flag(true)` frees `-V`,
+/// `.mut_arg("config", |a| a.short('c').visible_alias("conf-file"))` gives a shared flag a short form and an alias, and
+/// `.subcommand(..)` adds a subcommand. The ID of each shared argument is its long name.
 #[must_use]
 pub fn command<A: Args>(image: &Image) -> Command {
     let kind = Arg::new("kind")
@@ -124,12 +124,11 @@ pub fn command<A: Args>(image: &Image) -> Command {
 
 /// Reads all layers into a typed configuration.
 ///
-/// `argv` begins with the program's name. `file` is called when a `--config` is in force and hands
-/// back the settings found there, each with its line; an image whose file has more to it than
-/// settings reads the rest itself.
+/// `argv` begins with the program's name. If a configuration file is set, `file` is called with its path and returns
+/// the settings in it, each with its line. An image whose file holds more than settings reads the rest itself.
 ///
 /// # Errors
-/// [`LoadError::Usage`] for what clap reports (including `--help`), [`LoadError::Config`] for a
+/// Returns [`LoadError::Usage`] for anything that clap reports, including `--help`, and [`LoadError::Config`] for a
 /// wrong value from the environment or the file.
 pub fn load<A: Args>(
     image: &Image,
@@ -219,7 +218,7 @@ fn read_home_in_paths(command: Command, env: &dyn Environment) -> Command {
     })
 }
 
-/// The same command without requirements: what is missing may come from another layer.
+/// Returns the command with no argument required, because a missing value may come from the environment or the file.
 fn lenient(command: &Command) -> Command {
     command.clone().mut_args(|arg| arg.required(false))
 }
@@ -240,7 +239,7 @@ fn default_value(command: &Command, id: &str) -> Option<String> {
     )
 }
 
-/// The configuration file in force: typed, from its variable, or the image's default.
+/// Returns the path of the configuration file: from the flag, else from its variable, else the image's default.
 fn config_path(
     image: &Image,
     command: &Command,
@@ -253,14 +252,14 @@ fn config_path(
                 .filter(|value| !value.is_empty())
         })
         .or_else(|| default_value(command, "config"))
-        // The flag's own parser reports a text that is no path.
+        // An invalid path is kept as it is here; the flag's own parser reports it later.
         .map(|text| {
             let home = env.get("HOME");
             path::parse(&text, home.as_deref()).unwrap_or_else(|_| PathBuf::from(text))
         })
 }
 
-/// Flags are visible to every process of the machine, so a secret may not be typed.
+/// Refuses secrets on the command line, which every process on the machine can read.
 fn refuse_typed_secrets(
     image: &Image,
     command: &Command,
@@ -283,8 +282,8 @@ fn refuse_typed_secrets(
     Ok(())
 }
 
-/// Works with what is at hand: a health check must not need the image's own configuration, which
-/// the engine that runs it may not have given.
+/// Builds the request of `healthcheck` from the probe address alone. The rest of the configuration is not validated,
+/// because the container engine may run the check without it.
 fn healthcheck_request<A>(
     image: &Image,
     command: &Command,

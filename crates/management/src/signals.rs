@@ -1,4 +1,4 @@
-//! Signals, received here and nowhere else.
+//! Receives the Unix signals of the process. Images install no handlers of their own.
 
 use nix::sys::signal::{self, SigSet};
 use tokio::signal::unix::{SignalKind, signal};
@@ -9,31 +9,31 @@ use tokio_util::task::TaskTracker;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Signal {
-    /// Stop. Not for images: it is the shutdown sequence.
+    /// SIGTERM starts the shutdown sequence. An image cannot replace this action.
     Term,
-    /// Stop, from a terminal.
+    /// SIGINT (Ctrl-C) starts the shutdown sequence. An image cannot replace this action.
     Int,
-    /// By default: open the log file anew.
+    /// SIGHUP reopens the log file by default.
     Hup,
-    /// By default: nothing.
+    /// SIGUSR1 is ignored by default.
     Usr1,
-    /// By default: nothing.
+    /// SIGUSR2 is ignored by default.
     Usr2,
-    /// By default: log one level more.
+    /// SIGTTIN makes the log one level more verbose by default.
     Ttin,
-    /// By default: log one level less.
+    /// SIGTTOU makes the log one level less verbose by default.
     Ttou,
 }
 
-/// Keeps what ends a process waiting, for this thread and those that it starts, until [`release`]. What
-/// comes while a handler is being installed would be lost, and process 1 of a container loses all that
-/// come before.
+/// Blocks SIGTERM, SIGINT and SIGXFSZ until [`release`], in this thread and in the threads that it starts. Otherwise a
+/// signal would be lost while its handler is being installed, and process 1 of a container would also lose every signal
+/// that arrives earlier.
 pub(crate) fn hold() {
-    // Fails for no signal that there is.
+    // Blocking valid signals cannot fail.
     let _ = ending().thread_block();
 }
 
-/// Delivers what has come meanwhile.
+/// Unblocks the signals that [`hold`] has blocked in this thread. Pending signals are then delivered.
 pub(crate) fn release() {
     let _ = ending().thread_unblock();
 }
@@ -48,10 +48,10 @@ fn ending() -> SigSet {
     .collect()
 }
 
-/// Sends every signal of the process on; each is installed, so none of them kills.
+/// Installs a handler for every [`Signal`], so that none of them kills the process, and forwards them to a channel.
 ///
 /// # Errors
-/// The system refuses a handler.
+/// Fails if a handler cannot be installed.
 pub(crate) fn listen(tasks: &TaskTracker) -> std::io::Result<mpsc::UnboundedReceiver<Signal>> {
     // The system sends SIGXFSZ when a file has reached the size limit of the process (`ulimit -f`). With a
     // handler, the process lives on and the write fails, as on a full disk. The handler stays installed.
@@ -76,7 +76,8 @@ pub(crate) fn listen(tasks: &TaskTracker) -> std::io::Result<mpsc::UnboundedRece
         ),
     ];
     for (name, kind) in kinds {
-        let (mut stream, sender) = (signal(kind)?, sender.clone());
+        let mut stream = signal(kind)?;
+        let sender = sender.clone();
         tasks.spawn(async move {
             while stream.recv().await.is_some() {
                 if sender.send(name).is_err() {

@@ -1,4 +1,4 @@
-//! The management thread: serves, samples, receives signals and drives the lifecycle.
+//! Runs the management thread, which serves HTTP, samples heartbeats, receives signals and drives the lifecycle.
 
 use std::io;
 use std::net;
@@ -20,24 +20,24 @@ use crate::server::{Peer, serve};
 use crate::signals::{self, Signal};
 use crate::{api, logging, network_loss};
 
-/// Connections of each listener.
+/// The most connections that each management listener keeps open.
 const CONNECTIONS_MAX: usize = 128;
-/// Probes are short: a connection that lives longer is given a fresh one. Log streams, on the admin
-/// listener, may run for ever.
+/// How long a connection to the probe listener may stay open. The admin listener has no such limit, because clients
+/// follow the log there.
 const PROBE_LIFE_MAX: Duration = Duration::from_mins(1);
-/// The least time `main` has to end after it was told how.
+/// The minimum time that `main` gets to return after it has received the exit reason.
 const LAST_RESORT: Duration = Duration::from_secs(1);
-/// For the answer to who asked for an end at once.
+/// The pause before an immediate exit, so that the client that requested it still gets its answer.
 const LAST_ANSWER: Duration = Duration::from_millis(50);
 
-/// The sockets of the interface, bound.
+/// The bound sockets of the management interface.
 pub(crate) struct Listeners {
     pub(crate) probe: net::TcpListener,
     pub(crate) admin: net::TcpListener,
     pub(crate) socket: Option<unix::net::UnixListener>,
 }
 
-/// Everything registered with the runtime, ready to run.
+/// The sockets and the signal channel of the management thread, registered with its runtime.
 pub(crate) struct Setup {
     probe: TcpListener,
     admin: TcpListener,
@@ -49,7 +49,7 @@ pub(crate) struct Setup {
 // === impl Setup ===
 
 impl Setup {
-    /// Needs the context of the runtime.
+    /// Registers the sockets and signal handlers. The caller must have entered the management runtime.
     pub(crate) fn new(
         core: &Arc<Core>,
         listeners: Listeners,
@@ -71,7 +71,7 @@ impl Setup {
     }
 }
 
-/// Runs until the process ends.
+/// Runs the management interface until the process ends.
 pub(crate) async fn run(core: Arc<Core>, setup: Setup) {
     let Setup {
         probe,
@@ -105,11 +105,11 @@ pub(crate) async fn run(core: Arc<Core>, setup: Setup) {
     if let Some(socket) = socket {
         unix_socket(&core, socket, slots("admin socket", Some(2)), admin_api);
     }
-    let sampling = Arc::clone(&core);
-    core.tasks.spawn(async move { sample(&sampling).await });
-    let connected = Arc::clone(&core);
+    let sample_core = Arc::clone(&core);
+    core.tasks.spawn(async move { sample(&sample_core).await });
+    let network_core = Arc::clone(&core);
     core.tasks
-        .spawn(async move { network_loss::watch(&connected).await });
+        .spawn(async move { network_loss::watch(&network_core).await });
     let logs = core.logs.clone();
     core.tasks.spawn(async move { logs.expire().await });
     if let Some(signals) = signals {
@@ -121,10 +121,10 @@ pub(crate) async fn run(core: Arc<Core>, setup: Setup) {
     let reason = drive(&core).await;
     core.finish(&reason);
     if detached {
-        // Probes of an ended process stay readable for a test.
+        // Keep serving, so that a test can still read the probes after the shutdown.
         return std::future::pending().await;
     }
-    // An end that was asked for at once comes at once, as does one from before `main` served anything.
+    // Do not wait for `main` after an abort, or if it has not set a drain and so is probably still starting.
     if reason == ExitReason::Aborted || lock(&core.drain).is_none() {
         tokio::time::sleep(LAST_ANSWER).await;
     } else {
@@ -173,17 +173,19 @@ fn unix_socket(core: &Arc<Core>, socket: UnixListener, slots: Arc<Slots>, router
     });
 }
 
-/// Follows the machine to its end.
+/// Carries out the steps of the lifecycle state machine until it gives an exit reason.
 async fn drive(core: &Core) -> ExitReason {
     loop {
         let mut load = core.load();
         let in_flight = load.in_flight;
         if !core.with_machine(|machine, _| machine.accepting()) {
-            // Probes come all the time, and must not prolong the time in which work is accepted.
+            // Management's own requests count only once work is refused. Probes arrive all the time, and must not
+            // prolong the time in which work is accepted.
             load.in_flight += core.own_in_flight();
         }
         let step = core.with_machine(|machine, now| machine.next(now, load));
-        // Read after the step, so that a drain brought meanwhile is told by one side or the other.
+        // Read the drain after the step. If the image sets it at the same time, either this loop or `Core::set_drain`
+        // then tells it to stop accepting.
         let drain = lock(&core.drain).clone();
         match step {
             Step::Wait(None) => core.changed.notified().await,
@@ -202,11 +204,11 @@ async fn drive(core: &Core) -> ExitReason {
                 let result = drain.as_ref().map_or(Ok(()), |drain| drain.undrain());
                 core.with_machine(|machine, now| machine.undrained(now, result.is_ok()));
                 let error = result.err();
-                let before = std::mem::replace(&mut *lock(&core.in_the_way), error.clone());
+                let previous_error = std::mem::replace(&mut *lock(&core.in_the_way), error.clone());
                 match error {
                     None => tracing::info!(target: "management", "new work is accepted again"),
-                    // Said once, not at each attempt.
-                    Some(_) if error == before => {}
+                    // The same error is logged once, not at each retry.
+                    Some(_) if error == previous_error => {}
                     Some(error) => {
                         tracing::warn!(
                             target: "management",
@@ -231,7 +233,7 @@ async fn drive(core: &Core) -> ExitReason {
     }
 }
 
-/// Says what is cut off, as the grace is over.
+/// Logs the work that is abandoned because the grace period is over.
 fn abandon(core: &Core, in_flight: u64) {
     tracing::warn!(target: "management", in_flight, "the grace is over: unfinished work is given up");
     for (listener, requests) in core.open_requests() {
@@ -244,7 +246,7 @@ fn abandon(core: &Core, in_flight: u64) {
     }
 }
 
-/// Notes heartbeats and looks after watched threads.
+/// Samples the heartbeats at intervals, and checks whether a watched thread has ended.
 async fn sample(core: &Core) {
     loop {
         moment(core.started, core.heartbeats.interval()).await;
@@ -252,7 +254,7 @@ async fn sample(core: &Core) {
         let watched = std::mem::take(&mut *lock(&core.watched));
         let alive: Vec<_> = watched
             .into_iter()
-            .filter_map(|mut one| one.alive(core).then_some(one))
+            .filter_map(|mut thread| thread.alive(core).then_some(thread))
             .collect();
         lock(&core.watched).extend(alive);
     }
@@ -262,7 +264,7 @@ async fn receive(core: &Core, mut signals: mpsc::UnboundedReceiver<Signal>) {
     while let Some(signal) = signals.recv().await {
         tracing::info!(target: "management", ?signal, "signal received");
         if matches!(signal, Signal::Term | Signal::Int) {
-            // Taken in every state.
+            // `Request::StopSignal` is allowed in every state, so there is no error to handle.
             let _ = core.request(Request::StopSignal);
         } else if let Some(action) = core.action(signal) {
             action();
@@ -289,7 +291,7 @@ fn by_default(core: &Core, signal: Signal) {
     }
 }
 
-/// Ends the process from here: `main` is stuck, or was never needed.
+/// Flushes the log and exits the process without waiting for `main` to return.
 #[expect(clippy::exit, reason = "the grace was promised to the orchestrator")]
 fn end(reason: &ExitReason) -> ! {
     logging::flush();

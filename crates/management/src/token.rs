@@ -9,14 +9,14 @@ use ring::hmac;
 use crate::health::lock;
 use crate::secret::Secret;
 
-/// The token of the admin interface, read anew when its file changes.
+/// The token of the admin interface, which is read again when its file changes.
 #[derive(Debug)]
 pub(crate) struct TokenFile {
     path: PathBuf,
     cached: Mutex<(Fingerprint, Secret)>,
 }
 
-/// Changes when a file is rewritten, replaced or relinked.
+/// A file's device, inode, size and modification time. They change when the file is rewritten, replaced or relinked.
 type Fingerprint = (u64, u64, u64, i64, i64);
 
 // === impl TokenFile ===
@@ -30,12 +30,12 @@ impl TokenFile {
         })
     }
 
-    /// Whether this is the token. Without a readable file, no token is accepted.
+    /// Whether `given` is the token. While the file cannot be read, no token is accepted.
     pub(crate) fn admits(&self, given: &str) -> bool {
         self.current().is_some_and(|token| token.matches(given))
     }
 
-    /// The code that a browser shows instead of the token, which cannot be computed from the code.
+    /// Returns the code that a browser keeps in its cookie. It is an HMAC, so the token cannot be computed from it.
     pub(crate) fn code(&self) -> Option<String> {
         let token = self.current()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, token.expose().as_bytes());
@@ -48,7 +48,7 @@ impl TokenFile {
         )
     }
 
-    /// Whether this is the code of the token.
+    /// Whether `given` is the cookie code of the current token.
     pub(crate) fn admits_code(&self, given: &str) -> bool {
         self.code()
             .is_some_and(|code| Secret::from(code).matches(given))
@@ -57,15 +57,15 @@ impl TokenFile {
     /// The token, read again if its file has changed.
     fn current(&self) -> Option<Secret> {
         let mut cached = lock(&self.cached);
-        let now = fingerprint(&self.path).ok()?;
-        if now != cached.0 {
-            *cached = (now, read(&self.path).ok()?);
+        let on_disk = fingerprint(&self.path).ok()?;
+        if on_disk != cached.0 {
+            *cached = (on_disk, read(&self.path).ok()?);
         }
         Some(cached.1.clone())
     }
 }
 
-/// Reads the token. Spaces around it are no part of it, because HTTP removes them from headers.
+/// Reads the token from its file and trims whitespace, because HTTP also removes it around header values.
 fn read(path: &Path) -> std::io::Result<Secret> {
     let file = Secret::read(path)?;
     let token = file.expose().trim();

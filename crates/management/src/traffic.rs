@@ -1,30 +1,31 @@
-//! Network message statistics: what an image counts per listener and upstream.
+//! Network statistics that an image counts for each listener and each upstream server.
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// An image's counters. Called on the management thread for `/mgmt/v1/network` and `/metrics`.
+/// Provides an image's traffic counters for `/mgmt/v1/network` and `/metrics`. The management interface calls it from
+/// its own threads.
 pub trait TrafficSource: Send + Sync {
-    /// A reading of every listener and upstream.
+    /// Returns the current counters of every listener and upstream.
     fn snapshot(&self) -> Vec<Traffic>;
 }
 
-/// Which side of the image.
+/// Whether traffic counters belong to a listener or to an upstream server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TrafficKind {
-    /// Where clients come in.
+    /// A socket on which the image accepts clients.
     Listener,
-    /// Where the image goes.
+    /// A server to which the image connects.
     Upstream,
 }
 
 /// The counters of one listener or upstream, since the start of the process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Traffic {
-    /// Which side.
+    /// Whether the counters belong to a listener or to an upstream server.
     pub kind: TrafficKind,
-    /// Its name in the image's configuration; few values, it becomes a label.
+    /// The name in the image's configuration. It becomes a metric label, so there should be few different names.
     pub name: String,
     /// Address listened on or connected to.
     pub address: String,
@@ -44,7 +45,8 @@ pub struct Traffic {
     pub errors: u64,
 }
 
-/// Queue overflows and retransmissions of this network namespace, which no process counter shows.
+/// Reads the kernel's TCP counters for this network namespace, such as listen queue overflows and retransmissions. The
+/// counters of the process cannot show these events.
 pub(crate) fn host() -> Value {
     let text = std::fs::read_to_string("/proc/net/netstat").unwrap_or_default();
     let read = |name| counter(&text, "TcpExt:", name);
@@ -56,10 +58,11 @@ pub(crate) fn host() -> Value {
     })
 }
 
-/// One counter of a file of header and value lines.
+/// Finds a counter in the text of `/proc/net/netstat`, where each group has a line of names and a line of values.
 fn counter(text: &str, group: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().filter(|line| line.starts_with(group));
-    let (names, values) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let values = lines.next()?;
     let index = names.split_whitespace().position(|word| word == name)?;
     values.split_whitespace().nth(index)?.parse().ok()
 }

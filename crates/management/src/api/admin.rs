@@ -23,7 +23,7 @@ use crate::security::is_json;
 use crate::timestamp::rfc3339;
 use crate::{API_VERSION, duration, traffic};
 
-/// What this version of the contract can do; later parts add their word.
+/// The features of the management interface, as listed in `/mgmt/v1/info`.
 const CAPABILITIES: &[&str] = &[
     "config",
     "lifecycle",
@@ -33,7 +33,7 @@ const CAPABILITIES: &[&str] = &[
     "network",
 ];
 
-/// `PUT /mgmt/v1/log-level`.
+/// The JSON body of `PUT /mgmt/v1/log-level`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LevelChange {
@@ -80,8 +80,8 @@ async fn config(
     State(core): ApiState,
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
-    let read = Arc::clone(&core);
-    let read = move || read.config().to_string().into_bytes();
+    let shared = Arc::clone(&core);
+    let read = move || shared.config().to_string().into_bytes();
     let page = core.config_pages.page(slot, read).await?;
     Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
 }
@@ -112,20 +112,21 @@ async fn set_level(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<Value>, Problem> {
-    let change = match is_json(&headers) {
-        true => serde_json::from_slice(&body).map_err(|error| {
+    let change = if is_json(&headers) {
+        serde_json::from_slice(&body).map_err(|error| {
             let expected = r#"{"filter":"debug","for":"10m"}"#;
             Problem::bad_request(format!("expected a body such as {expected}: {error}"))
-        })?,
-        false => LevelChange {
+        })?
+    } else {
+        LevelChange {
             filter: String::from_utf8_lossy(&body).trim().to_owned(),
             stays: None,
-        },
+        }
     };
-    let stays = change.stays.as_deref().map(duration::parse).transpose();
-    let stays = stays.map_err(|error| Problem::bad_request(format!("for: {error}")))?;
+    let lifetime = change.stays.as_deref().map(duration::parse).transpose();
+    let lifetime = lifetime.map_err(|error| Problem::bad_request(format!("for: {error}")))?;
     core.logs
-        .set_level(&change.filter, stays)
+        .set_level(&change.filter, lifetime)
         .map_err(|error| Problem::bad_request(error.to_string()))?;
     Ok(Json(level_json(&core)))
 }

@@ -1,4 +1,4 @@
-//! The lifecycle, downward: drain, undrain, shutdown.
+//! Admin endpoints that show the state of the process and that drain, undrain or shut it down.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::lifecycle::{Applied, Request};
 use crate::problem::Problem;
 use crate::timestamp::rfc3339;
 
-/// `POST /mgmt/v1/lifecycle/shutdown`; the body may be empty.
+/// The optional body of `POST /mgmt/v1/lifecycle/shutdown`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Shutdown {
@@ -52,24 +52,23 @@ async fn quit(State(core): ApiState) -> Answer {
 }
 
 async fn shutdown(State(core): ApiState, body: Bytes) -> Answer {
-    let wanted: Shutdown = match body.trim_ascii() {
+    let options: Shutdown = match body.trim_ascii() {
         b"" => Shutdown::default(),
         body => serde_json::from_slice(body).map_err(|error| {
             let expected = r#"{"force":true}"#;
             Problem::bad_request(format!("expected no body, or {expected}: {error}"))
         })?,
     };
-    ask(
-        &core,
-        if wanted.force {
-            Request::Force
-        } else {
-            Request::Shutdown
-        },
-    )
+    let request = if options.force {
+        Request::Force
+    } else {
+        Request::Shutdown
+    };
+    ask(&core, request)
 }
 
-/// 202 when it changes something, 200 when it was so already, 409 when it makes no sense.
+/// Applies a lifecycle request. The status is 202 if it changed something, 200 if it was already in effect, and 409 if
+/// the current state does not allow it.
 fn ask(core: &Core, request: Request) -> Answer {
     let status = match core.request(request) {
         Ok(Applied::Now) => StatusCode::ACCEPTED,
@@ -80,8 +79,8 @@ fn ask(core: &Core, request: Request) -> Answer {
 }
 
 fn state(core: &Core) -> Value {
-    let (mut shown, since) = core.with_machine(|machine, _| (machine.to_json(), machine.since()));
-    shown["since"] = json!(rfc3339(core.started_at + since));
-    shown["in_flight"] = json!(core.load().in_flight);
-    shown
+    let (mut body, since) = core.with_machine(|machine, _| (machine.to_json(), machine.since()));
+    body["since"] = json!(rfc3339(core.started_at + since));
+    body["in_flight"] = json!(core.load().in_flight);
+    body
 }

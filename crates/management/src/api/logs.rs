@@ -1,7 +1,7 @@
-//! `GET /mgmt/v1/logs`: the ring read out, and followed.
+//! Serves `GET /mgmt/v1/logs`: the last log lines from the ring buffer and, on request, new lines as they are written.
 //!
-//! A reader never holds up a writer: one that is too slow is overtaken in the ring and gets
-//! `{"dropped":n}` in place of what it missed.
+//! A slow client never blocks logging. When lines are overwritten before the client has read them, it gets
+//! `{"dropped":n}` in their place.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use crate::logging::parse_filter;
 use crate::logging::ring::{Cursor, Next, Ring};
 use crate::problem::Problem;
 
-/// Streams that may follow at once.
+/// How many clients may follow the log at the same time.
 pub(crate) const LOG_STREAMS_MAX: usize = 8;
-/// An answer that is not followed; the ring, and what is written meanwhile.
+/// Size limit of an answer without `follow`. It fits the ring buffer and lines that are written while it is read.
 const ANSWER_BYTES_MAX: usize = 2 * 1024 * 1024;
 const TAIL_DEFAULT: usize = 200;
 /// Lines are sent together up to this many bytes.
@@ -59,61 +59,60 @@ pub(super) fn routes() -> Router<Arc<Core>> {
 async fn logs(
     State(core): ApiState,
     Extension(slot): Extension<Slot>,
-    Query(wanted): Query<Wanted>,
+    Query(query): Query<Wanted>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let filter = wanted.filter.as_deref().map(targets).transpose();
+    let filter = query.filter.as_deref().map(targets).transpose();
     let filter = filter.map_err(|error| Problem::bad_request(format!("filter: {error}")))?;
-    let follow = match wanted.follow.as_deref() {
+    let follow = match query.follow.as_deref() {
         None | Some("0" | "false") => false,
         Some("" | "1" | "true") => true,
         Some(_) => return Err(Problem::bad_request("follow: expected 1 or 0")),
     };
-    let events = headers
+    let wants_events = headers
         .get(ACCEPT)
         .is_some_and(|accept| String::from_utf8_lossy(accept.as_bytes()).contains("event-stream"));
-    let (framing, kind) = match events {
-        true => (Framing::Events, "text/event-stream"),
-        false => (Framing::Lines, "application/x-ndjson"),
+    let (framing, content_type) = if wants_events {
+        (Framing::Events, "text/event-stream")
+    } else {
+        (Framing::Lines, "application/x-ndjson")
     };
     let ring = Arc::clone(&core.logs.ring);
-    let mut cursor = ring.tail(wanted.tail.unwrap_or(TAIL_DEFAULT), filter);
-    let body = match follow {
-        true => {
-            let permit = Arc::clone(&core.log_streams)
-                .try_acquire_owned()
-                .map_err(|_| {
-                    let detail = format!(
-                        "{LOG_STREAMS_MAX} clients follow the log already, which is the limit; \
+    let mut cursor = ring.tail(query.tail.unwrap_or(TAIL_DEFAULT), filter);
+    let body = if follow {
+        let permit = Arc::clone(&core.log_streams)
+            .try_acquire_owned()
+            .map_err(|_| {
+                let detail = format!(
+                    "{LOG_STREAMS_MAX} clients follow the log already, which is the limit; \
                          try again later"
-                    );
-                    Problem::new(StatusCode::TOO_MANY_REQUESTS, detail).header(RETRY_AFTER, "5")
-                })?;
-            // One chunk in hand, one waiting: what a slow reader holds beyond the ring.
-            let (sender, receiver) = mpsc::channel(1);
-            core.tasks.spawn(async move {
-                stream(&ring, cursor, framing, &sender).await;
-                drop(permit);
-            });
-            Body::new(Chunks {
-                lines: receiver,
-                _busy: slot.busy(),
-                _waiting: slot.wait_for_news(),
-            })
+                );
+                Problem::new(StatusCode::TOO_MANY_REQUESTS, detail).header(RETRY_AFTER, "5")
+            })?;
+        // A slow client holds little memory outside the ring: one chunk in the channel and one waiting to enter it.
+        let (sender, receiver) = mpsc::channel(1);
+        core.tasks.spawn(async move {
+            stream(&ring, cursor, framing, &sender).await;
+            drop(permit);
+        });
+        Body::new(Chunks {
+            lines: receiver,
+            _busy: slot.busy(),
+            _waiting: slot.wait_for_news(),
+        })
+    } else {
+        let mut all = Vec::new();
+        // Without a limit this loop might never end, because lines can be written faster than they are read.
+        while all.len() < ANSWER_BYTES_MAX {
+            let Some(chunk) = chunk(&ring, &mut cursor, framing) else {
+                break;
+            };
+            all.extend_from_slice(&chunk);
         }
-        false => {
-            let mut all = Vec::new();
-            // Bounded, for writers may be faster than this reader.
-            while all.len() < ANSWER_BYTES_MAX {
-                let Some(chunk) = chunk(&ring, &mut cursor, framing) else {
-                    break;
-                };
-                all.extend_from_slice(&chunk);
-            }
-            Body::from(core.log_pages.send(all, slot))
-        }
+        Body::from(core.log_pages.send(all, slot))
     };
-    Ok(([(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store")], body).into_response())
+    let response_headers = [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-store")];
+    Ok((response_headers, body).into_response())
 }
 
 fn targets(text: &str) -> Result<Targets, String> {
@@ -121,10 +120,11 @@ fn targets(text: &str) -> Result<Targets, String> {
     text.parse().map_err(|error: ParseError| error.to_string())
 }
 
-/// Sends what comes, until the reader goes.
+/// Sends log lines to the channel as they are written, until the client disconnects.
 async fn stream(ring: &Ring, mut cursor: Cursor, framing: Framing, to: &mpsc::Sender<Bytes>) {
     loop {
-        // Announced before the ring is looked at, or a line in between would be slept over.
+        // Register for the notification before reading the ring, so that a line written in between still wakes this
+        // task.
         let mut written = std::pin::pin!(ring.written.notified());
         written.as_mut().enable();
         match chunk(ring, &mut cursor, framing) {
@@ -141,7 +141,7 @@ async fn stream(ring: &Ring, mut cursor: Cursor, framing: Framing, to: &mpsc::Se
     }
 }
 
-/// The next lines, `None` when there are none.
+/// Reads and frames the next lines from the ring buffer. Returns `None` if there are no new lines.
 fn chunk(ring: &Ring, cursor: &mut Cursor, framing: Framing) -> Option<Bytes> {
     let mut bytes = Vec::new();
     while bytes.len() < CHUNK_BYTES {
@@ -170,7 +170,7 @@ fn frame(bytes: &mut Vec<u8>, framing: Framing, line: &str) {
     bytes.extend_from_slice(end);
 }
 
-/// A body fed by a channel.
+/// A response body that streams log lines from a channel.
 struct Chunks {
     lines: mpsc::Receiver<Bytes>,
     /// A client that follows the log is not idle, however quiet the log is.

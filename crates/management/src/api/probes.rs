@@ -1,4 +1,4 @@
-//! `/livez`, `/readyz`, `/startupz`, `/metrics`.
+//! The read-only endpoints `/livez`, `/readyz`, `/startupz` and `/metrics`.
 
 use std::sync::Arc;
 
@@ -30,9 +30,10 @@ pub(super) fn routes() -> Router<Arc<Core>> {
 
 async fn livez(State(core): ApiState) -> Response {
     let stalled = core.stalled(Instant::now());
-    match stalled.is_empty() {
-        true => answer(true, json!({"status": "pass"})),
-        false => answer(false, json!({"status": "fail", "errors": stalled})),
+    if stalled.is_empty() {
+        answer(true, json!({"status": "pass"}))
+    } else {
+        answer(false, json!({"status": "fail", "errors": stalled}))
     }
 }
 
@@ -75,8 +76,8 @@ async fn metrics(
         .into_response())
 }
 
-fn answer(good: bool, body: Value) -> Response {
-    let status = if good {
+fn answer(passes: bool, body: Value) -> Response {
+    let status = if passes {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE

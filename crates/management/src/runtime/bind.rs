@@ -1,4 +1,4 @@
-//! Sockets of the interface, bound before anything is served.
+//! Binds the sockets of the management interface.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::StartError;
 use crate::listener::bind;
 
-/// Binds the address, or any port of it if that is wanted and the port is taken.
+/// Binds `addr`. If its port is in use and `any_port` is set, binds a free port of the same IP address instead.
 pub(super) fn tcp(
     flag: &'static str,
     addr: SocketAddr,
@@ -34,8 +34,7 @@ pub(super) fn tcp(
     })
 }
 
-/// Binds beside the path and renames, so that the socket is never there with another mode than
-/// 0600.
+/// Binds a Unix socket at a temporary path and then renames it, so that `path` never has another mode than 0600.
 pub(super) fn unix(path: &Path) -> Result<UnixListener, StartError> {
     let failed = |source| StartError::Bind {
         flag: "admin-socket",
@@ -43,13 +42,13 @@ pub(super) fn unix(path: &Path) -> Result<UnixListener, StartError> {
         source,
     };
     bind::ensure_path_is_free(path).map_err(failed)?;
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(format!(".{}", std::process::id()));
-    let beside = PathBuf::from(beside);
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(format!(".{}", std::process::id()));
+    let temporary = PathBuf::from(temporary);
     let bind = || {
-        let listener = UnixListener::bind(&beside)?;
-        std::fs::set_permissions(&beside, std::fs::Permissions::from_mode(0o600))?;
-        std::fs::rename(&beside, path)?;
+        let listener = UnixListener::bind(&temporary)?;
+        std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o600))?;
+        std::fs::rename(&temporary, path)?;
         listener.set_nonblocking(true)?;
         Ok(listener)
     };

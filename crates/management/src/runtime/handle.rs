@@ -22,13 +22,13 @@ use crate::signals::Signal;
 use crate::traffic::TrafficSource;
 use crate::{Endpoint, Listener};
 
-/// The image's side of management. Cheap to clone; any thread may use it.
+/// The image's handle to the management interface. It is cheap to clone, and any thread may use it.
 #[derive(Clone)]
 pub struct Handle {
     pub(crate) core: Arc<Core>,
 }
 
-/// Reports when it is dropped: at the end of a task or thread, also by panic or abort.
+/// Reports the end of a watched task or thread when it is dropped, which also happens on a panic or an abort.
 struct Guard {
     core: Arc<Core>,
     what: String,
@@ -41,26 +41,26 @@ impl Handle {
         Self { core }
     }
 
-    /// Where the probes are served.
+    /// Returns the address of the probe listener.
     #[must_use]
     pub fn probe_addr(&self) -> SocketAddr {
         self.core.probe_addr
     }
 
-    /// Where the admin interface is served.
+    /// Returns the address of the admin listener.
     #[must_use]
     pub fn admin_addr(&self) -> SocketAddr {
         self.core.admin_addr
     }
 
-    /// Where the image's metrics are registered, at any time.
+    /// Returns the registry for the image's metrics. Metrics may be registered at any time.
     #[must_use]
     pub fn registry(&self) -> &Registry {
         &self.core.registry
     }
 
-    /// A check, asked every `interval` on the management thread; it must not block, and an answer
-    /// that takes longer than `timeout` counts as a failure. `Err` says what is wrong.
+    /// Registers a health check. `ask` is called every `interval` on the management thread and must not block. The
+    /// check fails if `ask` returns `Err` with a reason, or takes longer than `timeout`.
     pub fn check<F, A>(
         &self,
         name: &str,
@@ -88,44 +88,47 @@ impl Handle {
         self.core.tasks.spawn_on(run, &self.core.runtime);
     }
 
-    /// The image's own metrics, read anew for each page. Said once.
+    /// Sets the callback that reads the image's metrics each time `/metrics` is rendered. Only the first call has an
+    /// effect.
     pub fn set_metrics(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
-        // A registry refuses a second one alone.
+        // Registering fails only if a callback is already set.
         let _ = self.core.registry.register(Box::new(Reader(read)));
     }
 
-    /// The counters of listeners and upstreams.
+    /// Sets the source of the traffic counters that `/mgmt/v1/network` and `/metrics` show.
     pub fn set_network(&self, network: Arc<dyn TrafficSource>) {
         *lock(&self.core.network) = Some(network);
     }
 
-    /// Admin endpoints of the image's own, with paths below `/mgmt/v1` (`/reload`). They stand
-    /// under the same security rules and are listed in `GET /mgmt/v1`; a router cannot be asked
-    /// for its paths, hence `endpoints`, whose paths are full.
+    /// Adds admin endpoints of the image. The same security rules apply to them as to the built-in endpoints.
+    ///
+    /// The paths in `routes` are relative to `/mgmt/v1`, such as `/reload`. A router cannot list its paths, so
+    /// `endpoints` describes them for `GET /mgmt/v1`, with full paths.
     pub fn add_admin_routes(&self, routes: Router, endpoints: &[Endpoint]) {
         let mut own = lock(&self.core.own);
         own.0.extend_from_slice(endpoints);
         own.1 = std::mem::take(&mut own.1).merge(Router::new().nest("/mgmt/v1", routes));
     }
 
-    /// The state of the process.
+    /// Returns the lifecycle state of the process.
     #[must_use]
     pub fn state(&self) -> State {
         self.core.state()
     }
 
-    /// The state of the process, for who is to act when it changes.
+    /// Returns a receiver that is notified when the lifecycle state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<State> {
         self.core.state.subscribe()
     }
 
-    /// Starts the image's main runtime: single-threaded, on a watched thread called `name`, with a
-    /// heartbeat of its own. Calls that block have `blocking_threads_max` threads, by default
-    /// tokio's 512. It runs until the process ends; enter it to [`Handle::spawn`] there.
+    /// Starts the image's main runtime on a watched thread called `name`. The runtime is single-threaded, has its own
+    /// heartbeat and runs until the process ends. Enter it before calling [`Handle::spawn`].
+    ///
+    /// `blocking_threads_max` limits the threads for blocking calls; `None` keeps tokio's default of 512.
     ///
     /// # Errors
-    /// The system gives no thread or no descriptors.
+    /// Fails if the thread or the runtime's file descriptors cannot be created.
     pub fn start_runtime(
         &self,
         name: &str,
@@ -137,16 +140,17 @@ impl Handle {
         }
         let start = Instant::now();
         let runtime = builder.enable_all().build()?;
-        let (tasks, beat) = (runtime.handle().clone(), self.heartbeat(name));
+        let runtime_handle = runtime.handle().clone();
+        let heartbeat = self.heartbeat(name);
         self.spawn_thread(name, move || {
             runtime.block_on(async {
                 loop {
-                    beat.beat();
+                    heartbeat.beat();
                     moment(start, Heartbeat::PAUSE_MAX).await;
                 }
             });
         })?;
-        Ok(tasks)
+        Ok(runtime_handle)
     }
 
     /// Registers a heartbeat; `/livez` fails when it stops for 10 s. Beat at least every
@@ -156,23 +160,24 @@ impl Handle {
         self.core.heartbeats.register(name, Instant::now())
     }
 
-    /// The image's own word on readiness. The first `true` also ends the starting state; until
-    /// then the process is not ready.
+    /// Declares whether the image is ready. The process is not ready before the first `true`, which also ends the
+    /// starting state.
     pub fn set_ready(&self, ready: bool) {
         self.core.set_ready(ready);
     }
 
-    /// The image's own word on liveness, asked with each `/livez`: `Err` says why it fails. For an
-    /// image that stands for its application, and wants that restarted; its own dependencies belong
-    /// in checks.
+    /// Sets an extra liveness check, which is called for each `/livez` and returns `Err` with a reason to fail it.
+    ///
+    /// This is for an image that answers probes on behalf of an application and wants that application restarted. For
+    /// the image's own dependencies, use [`Handle::check`].
     pub fn set_liveness(&self, ask: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
         *lock(&self.core.liveness) = Some(Arc::new(ask));
     }
 
-    /// What `/livez` answers, for an image that is asked for it on a port of its own.
+    /// Checks liveness as `/livez` does, for an image that also answers this probe on one of its own ports.
     ///
     /// # Errors
-    /// What keeps the process from being alive.
+    /// Returns the reasons why the process is not alive, separated by commas.
     pub fn live(&self) -> Result<(), String> {
         let stalled = self.core.stalled(Instant::now());
         if stalled.is_empty() {
@@ -182,11 +187,11 @@ impl Handle {
         }
     }
 
-    /// Spawns a watched task on the runtime of the caller: if it ends before the process was asked
-    /// to stop, the process ends with 1 and an error in the log that names it.
+    /// Spawns a watched task on the caller's runtime. If the task ends before the process was asked to stop, the
+    /// process logs an error with the task's name and exits with code 1.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if it is called outside a tokio runtime.
     pub fn spawn<F>(&self, name: &str, future: F) -> tokio::task::JoinHandle<()>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -201,10 +206,10 @@ impl Handle {
         })
     }
 
-    /// Starts a watched thread: as [`Handle::spawn`].
+    /// Starts a watched thread. If it ends before the process was asked to stop, the process exits with code 1.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// Fails if the operating system cannot create the thread.
     pub fn spawn_thread(
         &self,
         name: &str,
@@ -222,7 +227,8 @@ impl Handle {
             })
     }
 
-    /// Watches a thread that exists already. Its end is noticed within a tenth of the stall, 1 s.
+    /// Watches a thread that is already running, like one from [`Handle::spawn_thread`]. Its end is noticed within a
+    /// tenth of the heartbeat limit, which is 1 s by default.
     pub fn watch<T: Send + 'static>(&self, name: &str, thread: JoinHandle<T>) {
         let mut thread = Some(thread);
         let poll = move || {
@@ -240,14 +246,14 @@ impl Handle {
         lock(&self.core.watched).push(watched);
     }
 
-    /// Gives up: the process ends with 1, and the reason is logged.
+    /// Logs `reason` and makes the process exit with code 1.
     pub fn fail(&self, reason: impl Into<String>) {
         self.core.fail(reason.into());
     }
 
-    /// Asks for the shutdown sequence, as SIGTERM does.
+    /// Starts the shutdown sequence, as SIGTERM does.
     pub fn shutdown(&self) {
-        // Taken in every state.
+        // `Request::Shutdown` is allowed in every state, so there is no error to handle.
         let _ = self.core.request(Request::Shutdown);
     }
 
@@ -257,42 +263,41 @@ impl Handle {
         self.core.on_signal(signal, Arc::new(action));
     }
 
-    /// Opens the log file anew, as SIGHUP does by default.
+    /// Reopens the log file, as SIGHUP does by default.
     ///
     /// # Errors
-    /// The file cannot be opened; lines go on into the old one.
+    /// Fails if the file cannot be opened. Logging then continues in the old file.
     pub fn reopen_log(&self) -> io::Result<()> {
         self.core.logs.reopen()
     }
 
-    /// Shows what the image has in force beside its flags in `/mgmt/v1/config`; read anew for each
-    /// answer, so that it is true after a reload.
+    /// Adds an entry `name` to `/mgmt/v1/config`, for settings that are not flags. `read` is called for each answer, so
+    /// the entry stays correct after a reload.
     pub fn show(&self, name: &'static str, read: impl Fn() -> Value + Send + Sync + 'static) {
         lock(&self.core.shown).push((name, Arc::new(read)));
     }
 
-    /// Names a port on which the image serves HTTP. Its requests count as work of the image: a
-    /// shutdown waits until their answers were written to the last byte, but not for event streams
-    /// and requests that [`crate::Slot::wait_for_news`]. While the process drains, each answer asks
-    /// the client to close its connection.
+    /// Registers a listener on which the image serves HTTP. A shutdown waits until the last byte of each answer is
+    /// written, except for event streams and requests that called [`crate::Slot::wait_for_news`]. While the process
+    /// drains, each answer asks the client to close its connection.
     pub fn add_listener(&self, listener: &Listener) {
         self.core.add_listener(listener.requests());
     }
 
-    /// Brings the drain before [`Handle::run`] does: a shutdown that the image asks for itself would
-    /// otherwise find nothing to wait for.
+    /// Sets the drain before [`Handle::run`] is called. Without it, a shutdown that starts earlier, such as one that
+    /// the image requests itself, would not know which work to wait for.
     pub fn set_drain(&self, drain: Arc<dyn Drain>) {
         self.core.set_drain(drain);
     }
 
-    /// Waits for the request to stop (SIGTERM, SIGINT, `POST /mgmt/v1/lifecycle/shutdown`) or a
-    /// failure, and runs the shutdown sequence. Blocks the calling thread; the sequence itself,
-    /// and every call of `drain`, is on the management thread. Return the reason from `main` as
-    /// [`std::process::ExitCode`]: should `main` not come to its end within the margin of the
-    /// grace (at least 1 s), the process is ended from here.
+    /// Blocks until a stop request (SIGTERM, SIGINT, `POST /mgmt/v1/lifecycle/shutdown`) or a failure has ended the
+    /// lifecycle. The shutdown sequence runs on the management thread and calls `drain` from there.
+    ///
+    /// Return the result from `main` as [`std::process::ExitCode`]. If `main` does not return within the margin of the
+    /// grace period (at least 1 s), the management thread exits the process.
     ///
     /// # Panics
-    /// Inside an async context.
+    /// Panics if it is called inside an async context.
     pub fn run(&self, drain: Arc<dyn Drain>) -> ExitReason {
         self.core.set_drain(drain);
         let gone = |_| ExitReason::Failed("the management thread ended unexpectedly".to_owned());

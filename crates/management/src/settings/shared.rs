@@ -16,10 +16,10 @@ use crate::{Image, duration};
 pub(super) const ADDRESS_EXPECTED: &str =
     "an address and a port, such as 127.0.0.1:9600 or [::1]:9600";
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Plain text for people to read.
     #[default]
     Plain,
     /// One JSON object a line.
@@ -29,31 +29,31 @@ pub enum LogFormat {
 /// The shared flags, typed and checked against each other.
 #[derive(Clone, Debug)]
 pub struct SharedArgs {
-    /// The configuration file in force.
+    /// The path of the configuration file in use.
     pub config: Option<PathBuf>,
     /// Where the open, read-only probes are served.
     pub probe_addr: SocketAddr,
     /// Where the admin interface is served.
     pub admin_addr: SocketAddr,
-    /// A unix socket for the admin interface beside it, mode 0600.
+    /// A Unix socket with mode 0600 on which the admin interface is served too.
     pub admin_socket: Option<PathBuf>,
     /// File with the bearer token of the admin interface.
     pub admin_token_file: Option<PathBuf>,
     /// Log filter: a level, or directives such as `info,hyper=warn`.
     pub log: String,
-    /// Form of log lines.
+    /// The format of log lines.
     pub log_format: LogFormat,
-    /// From the request to stop to the end of the process.
+    /// The longest time from a stop request to the end of the process.
     pub grace: Duration,
-    /// How long work is still accepted after the request to stop, for others to notice; `None` for
-    /// what suits the place (see [`crate::lifecycle::Plan::new`]).
+    /// How long work is still accepted after a stop request, so that load balancers can notice. With `None`, the
+    /// default depends on whether the process runs in Kubernetes (see [`crate::lifecycle::Plan::new`]).
     pub pre_drain: Option<Duration>,
     /// Whether this process runs in Kubernetes, where an endpoint is still sent traffic for some
     /// seconds after the request to stop.
     pub kubernetes: bool,
     /// Whether colour is unwanted (`NO_COLOR`).
     pub no_color: bool,
-    /// Said in the log once there is one, such as an unknown variable.
+    /// Warnings about the configuration, such as an unknown variable. They are logged once logging has started.
     pub warnings: Vec<String>,
 }
 
@@ -129,7 +129,7 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
         )
         .value_parser(clap::value_parser!(LogFormat))
         .default_value("plain"),
-        // Below the 30 s that Kubernetes gives a pod.
+        // The default stays below the 30 s that Kubernetes gives a pod to stop.
         flag(
             "grace",
             "DURATION",
@@ -148,7 +148,7 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
     ]
 }
 
-// === impl Shared ===
+// === impl SharedArgs ===
 
 impl SharedArgs {
     /// The shared flags of an image at their defaults, outside Kubernetes.
@@ -178,19 +178,22 @@ impl SharedArgs {
     ) -> Result<Self, ConfigError> {
         let path = |name: &str| matches.get_one::<PathBuf>(name).cloned();
         let addr = |name: &str| matches.get_one::<SocketAddr>(name).copied();
-        let own = Self::defaults(image);
+        let defaults = Self::defaults(image);
         let shared = Self {
             config: effective.file.clone(),
-            probe_addr: addr("probe-addr").unwrap_or(own.probe_addr),
-            admin_addr: addr("admin-addr").unwrap_or(own.admin_addr),
+            probe_addr: addr("probe-addr").unwrap_or(defaults.probe_addr),
+            admin_addr: addr("admin-addr").unwrap_or(defaults.admin_addr),
             admin_socket: path("admin-socket"),
             admin_token_file: path("admin-token-file"),
-            log: matches.get_one::<String>("log").cloned().unwrap_or(own.log),
+            log: matches
+                .get_one::<String>("log")
+                .cloned()
+                .unwrap_or(defaults.log),
             log_format: matches.get_one("log-format").copied().unwrap_or_default(),
             grace: matches
                 .get_one::<Duration>("grace")
                 .copied()
-                .unwrap_or(own.grace),
+                .unwrap_or(defaults.grace),
             pre_drain: matches.get_one("pre-drain").copied(),
             kubernetes: env.get("KUBERNETES_SERVICE_HOST").is_some(),
             no_color: env.get("NO_COLOR").is_some_and(|value| !value.is_empty()),
@@ -200,10 +203,10 @@ impl SharedArgs {
         Ok(shared)
     }
 
-    /// Opens the file with the token of the admin interface, if there is to be one.
+    /// Opens the token file of the admin interface, if one is configured.
     ///
     /// # Errors
-    /// The file cannot be used.
+    /// Fails if the file cannot be read or does not hold a valid token.
     pub(crate) fn admin_token(
         &self,
         effective: &Effective,
@@ -222,7 +225,7 @@ impl SharedArgs {
     /// Refuses values that do not fit together.
     ///
     /// # Errors
-    /// An admin address beyond loopback without a token file.
+    /// Fails if the admin address is not a loopback address and no token file is configured.
     pub(crate) fn check(&self, admin_addr: Location) -> Result<(), ConfigError> {
         if self.admin_addr.ip().is_loopback() || self.admin_token_file.is_some() {
             return Ok(());
@@ -248,18 +251,17 @@ fn filter(text: &str) -> Result<String, String> {
     crate::logging::parse_filter(text).map(|_| text.to_owned())
 }
 
-/// Under a tenth of a second nothing could be drained; over an hour nobody waits.
+/// Parses `--grace`. Less than 100 ms is too short to drain anything, and more than an hour is longer than anyone
+/// waits.
 fn grace(text: &str) -> Result<Duration, String> {
     let grace = duration::parse(text).map_err(|error| error.to_string())?;
-    match grace {
-        grace if grace < Duration::from_millis(100) || grace > Duration::from_hours(1) => {
-            Err("expected a duration from 100ms to 1h".to_owned())
-        }
-        grace => Ok(grace),
+    if grace < Duration::from_millis(100) || grace > Duration::from_hours(1) {
+        return Err("expected a duration from 100ms to 1h".to_owned());
     }
+    Ok(grace)
 }
 
-/// Only so that a table of the shared flags alone can be rendered.
+/// Builds a command with only the shared flags, from which their table in the docs is rendered.
 pub(crate) fn bare_command(image: &Image) -> Command {
     Command::new(image.name).args(arguments(image))
 }
