@@ -1,7 +1,7 @@
-//! Numbers of bytes: `65536`, `64K`, `64MB`, `1.5 GiB`.
+//! Reads and writes numbers of bytes, such as `65536`, `64K`, `64MB` and `1.5 GiB`.
 //!
-//! A unit is a power of 1024 in any spelling: `64M`, `64MB`, `64 MiB`. So a configuration means the same
-//! whichever program its author knows.
+//! Every unit is a power of 1024, however it is spelled: `64M`, `64MB` and `64 MiB` are the same. Users can therefore
+//! keep the spelling that they know from other programs.
 
 use std::ops::RangeInclusive;
 
@@ -10,10 +10,10 @@ mod tests;
 
 const UNITS: [(&str, u32); 5] = [("", 0), ("K", 10), ("M", 20), ("G", 30), ("T", 40)];
 
-/// More digits after the point would exceed 64 bits.
+/// Limit of digits after the decimal point. With more, the computation could overflow 64 bits.
 const FRACTION_DIGITS_MAX: usize = 6;
 
-/// Reads a number of bytes; `None` if the text is no number with a known unit, or beyond 64 bits.
+/// Reads a number of bytes. Returns `None` if the text is not a number, has an unknown unit, or exceeds 64 bits.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let text = text.trim();
@@ -27,7 +27,7 @@ pub fn parse(text: &str) -> Option<u64> {
     let Some((whole, fraction)) = number.split_once('.') else {
         return number.parse::<u64>().ok()?.checked_mul(1 << shift);
     };
-    // Half a byte is a mistake.
+    // A fraction needs a unit larger than a byte.
     if shift == 0 || fraction.len() > FRACTION_DIGITS_MAX {
         return None;
     }
@@ -55,7 +55,7 @@ fn shift(unit: &str) -> Option<u32> {
     if let Some((_, shift)) = words.iter().find(|(name, _)| *name == word) {
         return Some(*shift);
     }
-    // `i` is for binary, and only stands behind a letter.
+    // The `i` of `Mi` or `MiB` is valid only after the letter of a unit.
     let short = unit.strip_suffix('b').unwrap_or(&unit);
     let letter = match short.strip_suffix('i') {
         Some("") => return None,
@@ -68,7 +68,7 @@ fn shift(unit: &str) -> Option<u32> {
     known.map(|(_, shift)| *shift)
 }
 
-/// Writes a number of bytes so that [`parse`] reads it back, with the largest unit that is whole.
+/// Writes a number of bytes with the largest unit that needs no fraction. [`parse`] can read the result.
 #[must_use]
 pub fn format(bytes: u64) -> String {
     let whole = UNITS
@@ -80,7 +80,7 @@ pub fn format(bytes: u64) -> String {
     })
 }
 
-/// A parser for clap that takes what lies within bounds:
+/// Returns a parser for clap that accepts a number of bytes within `range`:
 /// `value_parser = management::bytes::within(1 << 20..=1 << 40)`.
 pub fn within(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| {

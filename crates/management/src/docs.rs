@@ -1,7 +1,7 @@
-//! Tables for READMEs, rendered from the code they describe.
+//! Generates the tables of READMEs from the code that they describe.
 //!
-//! An image renders its tables, and a test compares the README with [`splice`] of itself, so a
-//! table cannot drift.
+//! Each image writes its tables into its README with [`splice`]. A test fails if that would change the README, so the
+//! tables cannot become outdated.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -20,10 +20,10 @@ mod tests;
 
 pub use offered::offered;
 
-/// Marks where [`offered`] goes in a text that has this marker; no README has it.
+/// Name of the marker for the list that [`offered`] returns. Only tests use this marker; READMEs do not have it.
 const OFFERED: &str = "offered";
 
-/// Why a table could not be put in place.
+/// The error for a page that lacks the markers of a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the page has no place for the table `{0}`: add the lines <!-- generated:{0} --> and \
@@ -31,7 +31,7 @@ const OFFERED: &str = "offered";
 )]
 pub struct MarkerError(String);
 
-/// The hidden subcommand `docs README [--check]` of an image; its matches go to [`run`].
+/// The hidden subcommand `docs README [--check]` of an image. [`run`] executes it.
 #[must_use]
 pub fn subcommand() -> Command {
     Command::new("docs")
@@ -45,10 +45,10 @@ pub fn subcommand() -> Command {
         .arg(Arg::new("check").long("check").action(ArgAction::SetTrue))
 }
 
-/// Writes the README anew with the tables that `splice_all` puts in, or only compares.
+/// Updates the tables of a README with `splice_all`. With `--check`, only checks that they are up to date.
 ///
 /// # Errors
-/// The README cannot be read or written, lacks a marker, or is stale where it should be compared.
+/// The README cannot be read or written, or lacks a marker. With `--check`, an outdated table is an error too.
 pub fn run(
     matches: &ArgMatches,
     splice_all: impl Fn(&str) -> Result<String, MarkerError>,
@@ -71,7 +71,7 @@ pub fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Puts in what the README of every image has: flags, the image's own endpoints and metrics.
+/// Updates the tables that the README of every image has: its flags, its own endpoints and its own metrics.
 ///
 /// # Errors
 /// The text lacks a marker.
@@ -96,13 +96,14 @@ pub fn readme(
     }
     let text = splice(&text, "endpoints", &own)?;
     let text = splice(&text, "metrics", &metrics_table(metrics))?;
-    match text.contains(&format!("<!-- generated:{OFFERED} -->")) {
-        true => splice(&text, OFFERED, &offered(image, command, endpoints, metrics)),
-        false => Ok(text),
+    if text.contains(&format!("<!-- generated:{OFFERED} -->")) {
+        splice(&text, OFFERED, &offered(image, command, endpoints, metrics))
+    } else {
+        Ok(text)
     }
 }
 
-/// Every long flag with its short form, variable, default and meaning.
+/// Renders a table of all visible long flags, with short form, variable, default and meaning.
 #[must_use]
 pub fn flags_table(image: &Image, command: &Command) -> String {
     let rows = settable(command)
@@ -123,9 +124,10 @@ pub fn flags_table(image: &Image, command: &Command) -> String {
                 .iter()
                 .map(|value| value.to_string_lossy())
                 .collect();
-            let default = match (arg.get_action().takes_values(), defaults.is_empty()) {
-                (true, false) => format!("`{}`", defaults.join(",")),
-                _ => String::new(),
+            let default = if arg.get_action().takes_values() && !defaults.is_empty() {
+                format!("`{}`", defaults.join(","))
+            } else {
+                String::new()
             };
             let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
             vec![
@@ -138,7 +140,7 @@ pub fn flags_table(image: &Image, command: &Command) -> String {
     table(&["Flag", "Variable", "Default", "Meaning"], rows)
 }
 
-/// Endpoints with method, path and meaning.
+/// Renders a table of endpoints, with method, path and meaning.
 #[must_use]
 pub fn endpoints_table(endpoints: &[Endpoint]) -> String {
     if endpoints.is_empty() {
@@ -151,7 +153,7 @@ pub fn endpoints_table(endpoints: &[Endpoint]) -> String {
     table(&["Method", "Path", "Meaning"], rows)
 }
 
-/// Metrics with kind, labels and meaning.
+/// Renders a table of metrics, with kind, labels and meaning.
 #[must_use]
 pub fn metrics_table(metrics: &[Metric]) -> String {
     let rows = metrics.iter().map(|metric| {
@@ -171,7 +173,7 @@ pub fn metrics_table(metrics: &[Metric]) -> String {
     table(&["Metric", "Kind", "Labels", "Meaning"], rows)
 }
 
-/// Puts what every image has into `docs/management.md`: endpoints, flags, metrics.
+/// Updates the tables in the text of `docs/management.md`: the endpoints, flags and metrics that all images share.
 ///
 /// # Errors
 /// The text lacks a marker.
@@ -184,7 +186,7 @@ pub fn management_page(text: &str) -> Result<String, MarkerError> {
         probe_port: 0,
         admin_port: 0,
     };
-    // Each image has ports of its own.
+    // The default ports differ between images, so the page shows a placeholder.
     let flags = flags_table(&image, &bare_command(&image)).replace(":0`", ":PORT`");
     let text = splice(text, "probes", &endpoints_table(PROBES))?;
     let text = splice(&text, "admin", &endpoints_table(ADMIN))?;
@@ -198,16 +200,14 @@ pub fn management_page(text: &str) -> Result<String, MarkerError> {
 /// The text lacks the markers, or has them in the wrong order.
 pub fn splice(text: &str, marker: &str, table: &str) -> Result<String, MarkerError> {
     let missing = || MarkerError(marker.to_owned());
-    let (open, close) = (
-        format!("<!-- generated:{marker} -->"),
-        format!("<!-- /generated:{marker} -->"),
-    );
+    let open = format!("<!-- generated:{marker} -->");
+    let close = format!("<!-- /generated:{marker} -->");
     let (head, rest) = text.split_once(&open).ok_or_else(missing)?;
     let (_, tail) = rest.split_once(&close).ok_or_else(missing)?;
     Ok(format!("{head}{open}\n{}\n{close}{tail}", table.trim_end()))
 }
 
-/// A table of Markdown.
+/// Renders a Markdown table.
 #[must_use]
 pub fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut text = format!(

@@ -1,15 +1,14 @@
-//! Durations with their unit: `150ms`, `2s`, `1m30s`, `60 s`, `1 min`, `2 weeks`, and also `01:30:00` and `PT90S`.
+//! Reads and writes durations, such as `150ms`, `2s`, `1m30s`, `60 s`, `1 min`, `2 weeks`, `01:30:00` and `PT90S`.
 //!
-//! A number alone is refused: `30` is read as seconds by one reader and milliseconds by the next. Only `0` means
-//! the same to all.
-//! [`parse`] is a `value_parser` of clap.
+//! A number without a unit is refused, except for `0`: `30` could mean seconds or milliseconds. [`parse`] can be used
+//! as a `value_parser` of clap.
 
 use std::time::Duration;
 
 #[cfg(test)]
 mod tests;
 
-/// What was expected where a duration should have been.
+/// The error for a text that is not a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a duration with its unit, such as 150ms, 2s or 1m")]
 pub struct DurationError;
@@ -24,7 +23,7 @@ const UNITS: [(&str, u64); 7] = [
     ("w", 604_800_000_000),
 ];
 
-/// Other names of units.
+/// Other spellings of units, each with its name in [`UNITS`].
 const MORE_UNITS: [(&str, &str); 29] = [
     ("µs", "us"),
     ("μs", "us"),
@@ -60,8 +59,7 @@ const MORE_UNITS: [(&str, &str); 29] = [
 /// Reads a duration such as `150ms`, `1.5s`, `1m30s`, `1 min`, `2 weeks`, `01:30:00` or `PT90S`.
 ///
 /// # Errors
-/// [`DurationError`] when a unit is missing or unknown, or the value leaves 64 bits of
-/// microseconds.
+/// A unit is missing or unknown, a number is malformed, or the number of microseconds exceeds 64 bits.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let text = text.trim();
     if text == "0" {
@@ -92,7 +90,8 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
     Ok(Duration::from_micros(total))
 }
 
-/// Reads hours, minutes and seconds, as in `01:30:00`. Two numbers could also be minutes and seconds.
+/// Reads hours, minutes and seconds, as in `01:30:00`. `01:30` is refused, because it could begin with hours or with
+/// minutes.
 fn clock(text: &str) -> Option<Duration> {
     let parts: Vec<&str> = text.split(':').collect();
     let [hours, minutes, seconds] = parts[..] else {
@@ -110,7 +109,8 @@ fn clock(text: &str) -> Option<Duration> {
     ))
 }
 
-/// A duration of ISO 8601 without its marks: `PT1H30M` becomes `1h30m`. Months and years have no fixed length.
+/// Converts an ISO 8601 duration to the usual form: `PT1H30M` becomes `1h30m`. Returns `None` for other texts, and
+/// for months and years, which have no fixed length.
 fn iso_8601(text: &str) -> Option<String> {
     let text = text.strip_prefix('P')?;
     let (days, time) = text.split_once('T').unwrap_or((text, ""));
@@ -120,7 +120,7 @@ fn iso_8601(text: &str) -> Option<String> {
 
 /// How many microseconds a unit has.
 fn scale(unit: &str) -> Option<u64> {
-    // A month to some, a minute to others.
+    // `M` could mean a month or a minute.
     if unit == "M" {
         return None;
     }
@@ -131,7 +131,7 @@ fn scale(unit: &str) -> Option<u64> {
     known.map(|(_, scale)| *scale)
 }
 
-/// Whole milliseconds, as times are written where they are numbers.
+/// Returns the whole milliseconds of a duration, or `u64::MAX` if there are more.
 #[must_use]
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -145,7 +145,7 @@ pub fn format(duration: Duration) -> String {
         return "0s".to_owned();
     }
     let mut text = String::new();
-    // Seven days are seven days: not all readers of this text know weeks.
+    // Weeks are written as days, because not every program that reads this text knows weeks.
     for (unit, scale) in UNITS.iter().rev().filter(|(unit, _)| *unit != "w") {
         let count = left / scale;
         if count > 0 {
@@ -156,7 +156,7 @@ pub fn format(duration: Duration) -> String {
     text
 }
 
-/// `1.5` times `scale`, exactly, without floating point.
+/// Multiplies a decimal number such as `1.5` by `scale`, without the rounding errors of floating point.
 fn scaled(number: &str, scale: u64) -> Result<u64, DurationError> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if number.is_empty() || whole.is_empty() || (number.contains('.') && fraction.is_empty()) {

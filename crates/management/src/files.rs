@@ -1,4 +1,4 @@
-//! Files that others may replace while the process runs.
+//! Reads text files that other programs may replace while the process runs, and checks folders before they are used.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -9,11 +9,12 @@ use rustix::fs::{Access, OFlags};
 
 mod encoding;
 
-/// Reads a regular file of at most `bytes_max` bytes. Anything else that stands in its place, such as
-/// a pipe, would have to be waited for.
+/// Reads a text file of at most `bytes_max` bytes. Only a regular file is accepted, because reading a named pipe, for
+/// example, could block for ever.
 ///
 /// # Errors
-/// The file cannot be read; `InvalidData` if it is not a regular file or not text; `FileTooLarge`.
+/// The file cannot be read. The kind of the error is `InvalidData` if it is not a regular file or not text, and
+/// `FileTooLarge` if it exceeds the limit.
 pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
     let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let file = File::options()
@@ -39,10 +40,10 @@ pub fn file_in_place_of_folder(folder: &Path) -> Option<&Path> {
     folder.ancestors().find(|ancestor| ancestor.is_file())
 }
 
-/// Returns the reason why this process may not write to a folder, or may not create it if it is missing.
+/// Checks that this process may write to a folder, or may create the folder if it is missing.
 ///
 /// # Errors
-/// The reason, such as missing permission or a file system that is read-only.
+/// The process lacks the permission, or the file system is read-only, for example.
 pub fn ensure_writable(folder: &Path) -> io::Result<()> {
     let existing = folder.ancestors().find(|ancestor| ancestor.exists());
     // A relative path without an existing part begins in the working directory.
@@ -53,8 +54,7 @@ pub fn ensure_writable(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Decodes the text of a file without its byte-order mark. Notepad and PowerShell write UTF-16, everything
-/// else UTF-8.
+/// Decodes a file as UTF-8 or UTF-16, and removes its byte order mark. Notepad and PowerShell may write UTF-16.
 pub(crate) fn decode(bytes: Vec<u8>) -> io::Result<String> {
     let (unit, mark): (fn([u8; 2]) -> u16, _) = match bytes[..] {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
@@ -63,7 +63,7 @@ pub(crate) fn decode(bytes: Vec<u8>) -> io::Result<String> {
         }
         [0xff, 0xfe, ..] => (u16::from_le_bytes, 2),
         [0xfe, 0xff, ..] => (u16::from_be_bytes, 2),
-        // Without a mark, the zero in the first character tells (YAML 1.2, section 5.2).
+        // Without a byte order mark, the zero byte of the first character shows the order (YAML 1.2, section 5.2).
         [first, 0, ..] if first != 0 => (u16::from_le_bytes, 0),
         [0, second, ..] if second != 0 => (u16::from_be_bytes, 0),
         _ => {
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_windows_are_read() {
+    fn utf_8_and_utf_16_are_read_with_and_without_a_byte_order_mark() {
         let text = "grace: 5s # für später\r\n";
         let with_mark = format!("\u{feff}{text}");
         let little = |text: &str| {

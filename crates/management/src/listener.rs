@@ -1,9 +1,10 @@
-//! Listening sockets whose crowds cannot lock anybody out.
+//! Accepts connections up to a limit, in a way that idle clients cannot lock other clients out.
 //!
-//! A listener that is full closes the connection that has been idle for longest and takes the new
-//! one; only when every one of them is busy is the new one refused. So a client that opens
-//! connections and says nothing, on purpose or not, costs others a connection and never an answer.
-//! While it is drained a listener is closed, so that clients go elsewhere at once.
+//! At its limit, a listener closes the oldest idle connection to make room for a new one. It refuses the new
+//! connection only if all others are busy. So clients that connect and send nothing may cause other idle connections
+//! to be closed, but never interrupt a request.
+//!
+//! A listener can be closed during a drain, so that new clients are refused at once and try another server.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,21 +31,21 @@ pub(crate) mod bind;
 #[cfg(test)]
 mod tests;
 
-/// After an accept that failed, and after many in a row.
+/// First pause after `accept` has failed. It doubles with each further failure, up to [`ACCEPT_PAUSE_MAX`].
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Between two log lines about connections that could not be taken.
+/// Shortest time between two log lines about refused connections.
 const TELL_EVERY: Duration = Duration::from_mins(1);
-/// Descriptors that an image's ports leave to the management interface, or a quarter where there are
-/// few. Half of them its admin port leaves to the probes.
+/// Number of file descriptors that the ports of an image leave free for the management interface, but at most a
+/// quarter of the limit. The admin port leaves half of them free for the probe port.
 const DESCRIPTORS_RESERVED: u64 = 32;
 
-/// Where an image takes TCP connections. Closed and opened again from any thread, served on one.
+/// A TCP port of an image. Any thread may close and reopen it while one task serves it.
 #[derive(Debug)]
 pub struct Listener {
     name: &'static str,
     addr: SocketAddr,
-    /// `None` while it is closed.
+    /// The listening socket, or `None` while the listener is closed.
     socket: watch::Sender<Option<Arc<TcpListener>>>,
     slots: Arc<Slots>,
     /// Reply to clients that are refused because too many are connected. Empty for no reply.
@@ -52,22 +53,23 @@ pub struct Listener {
     pub(crate) tls_failed: Arc<AtomicU64>,
 }
 
-/// The connections of one listener, at most so many.
+/// The open connections of one listener, and their limit.
 #[derive(Debug)]
 pub(crate) struct Slots {
     max: usize,
-    /// Of the reserved descriptors, this part is left to others: one in so many, or none.
+    /// Which part of [`DESCRIPTORS_RESERVED`] this listener leaves free: all with `Some(1)`, half with `Some(2)`, and
+    /// none with `None`.
     leaves: Option<u64>,
     next: AtomicU64,
-    /// In the order of their coming.
+    /// The open connections by their ids, so the oldest comes first.
     open: Mutex<BTreeMap<u64, Slot>>,
     accepted: AtomicU64,
     refused: AtomicU64,
     requests: Arc<Requests>,
 }
 
-/// A connection's slot among those of its listener. Requests that [`crate::serve_connection`]
-/// serves have it among their extensions.
+/// The place of one connection in its listener. [`crate::serve_connection`] adds it to the extensions of each
+/// request.
 #[derive(Clone, Debug)]
 pub struct Slot(Arc<Occupied>);
 
@@ -79,29 +81,29 @@ struct Occupied {
     exchanges: Arc<Exchanges>,
 }
 
-/// Keeps a connection from being taken for an idle one.
+/// Marks a connection as busy until it is dropped. A busy connection is not closed to make room for a new one.
 #[derive(Debug)]
 pub struct Busy(Arc<Occupied>);
 
-/// What a listener has counted.
+/// The numbers of connections of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connections {
-    /// Open now.
+    /// Connections that are open now.
     pub open: u64,
-    /// Accepted since the start.
+    /// Connections that were accepted since the start.
     pub accepted: u64,
-    /// Closed at once, because all others were busy or descriptors ran out.
+    /// Connections that were closed at once, because a limit was reached and all other connections were busy.
     pub refused: u64,
 }
 
 // === impl Listener ===
 
 impl Listener {
-    /// Listens at `[HOST]:PORT`; without a host at every address of both families. See
-    /// [`Listener::new`].
+    /// Listens at `[HOST]:PORT`. Without a host, listens at all IPv4 and IPv6 addresses. See [`Listener::new`] for
+    /// the other arguments.
     ///
     /// # Errors
-    /// The address cannot be had; says which.
+    /// The address cannot be resolved or bound. The message names the listener and the address.
     pub fn bind(name: &'static str, listen: &str, connections_max: usize) -> io::Result<Self> {
         bind::name(listen)
             .and_then(|socket| Self::new(name, socket, connections_max))
@@ -111,11 +113,11 @@ impl Listener {
             })
     }
 
-    /// Listens with a socket that is bound, for at most `connections_max` clients at a time; `name`
-    /// is for the log.
+    /// Listens on a bound socket, for at most `connections_max` clients at a time. `name` identifies the listener in
+    /// the log.
     ///
     /// # Errors
-    /// The socket does not listen.
+    /// The system refuses to listen on the socket.
     pub fn new(
         name: &'static str,
         socket: TcpListener,
@@ -139,20 +141,20 @@ impl Listener {
         self
     }
 
-    /// Where it listens, or did until it was closed.
+    /// The address of the listener. It stays the same while the listener is closed.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// What it has counted.
+    /// The numbers of open, accepted and refused connections.
     #[must_use]
     pub fn connections(&self) -> Connections {
         self.slots.count()
     }
 
-    /// Requests under way, and all that have come. A request is under way until the last byte of its
-    /// answer was written to the client's socket.
+    /// The numbers of requests in progress and of all requests so far. A request is in progress until the last byte
+    /// of its response was written to the client's socket.
     #[must_use]
     pub fn load(&self) -> Load {
         self.slots.requests.load()
@@ -163,7 +165,7 @@ impl Listener {
         (self.name, Arc::clone(&self.slots.requests))
     }
 
-    /// Connections of [`Listener::serve_http`] whose TLS failed or took too long.
+    /// Number of connections of [`Listener::serve_http`] whose TLS handshake failed or timed out.
     #[must_use]
     pub fn tls_failed(&self) -> u64 {
         self.tls_failed.load(Ordering::Relaxed)
@@ -178,7 +180,7 @@ impl Listener {
     /// Listens again, at the same address.
     ///
     /// # Errors
-    /// It is taken by somebody else, or the socket that was closed is still open for a moment.
+    /// Another program has taken the address, or the closed socket has not been released yet. A retry may succeed.
     pub fn reopen(&self) -> io::Result<()> {
         if self.socket.borrow().is_some() {
             return Ok(());
@@ -188,16 +190,17 @@ impl Listener {
         Ok(())
     }
 
-    /// Serves every connection with a task of its own, for ever. All of them end when this is dropped.
+    /// Accepts connections for ever, and runs `connection` for each in a task of its own. Dropping the returned
+    /// future ends all these connections.
     pub async fn serve<F>(&self, connection: impl Fn(TcpStream, Slot) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let tasks = TaskTracker::new();
-        let _all = Evicting(&self.slots);
+        let _close_all_on_drop = Evicting(&self.slots);
         let mut sockets = self.socket.subscribe();
         loop {
-            // The sender is in `self`.
+            // This cannot fail, because `self` keeps the sender alive.
             let open = sockets.wait_for(Option::is_some).await;
             let Ok(Some(original)) = open.map(|it| it.clone()) else {
                 return;
@@ -206,7 +209,7 @@ impl Listener {
                 .try_clone()
                 .and_then(tokio::net::TcpListener::from_std);
             let Ok(socket) = socket else {
-                // No descriptor is left.
+                // The process has no free file descriptor, so it tries again later.
                 tokio::time::sleep(ACCEPT_PAUSE_MAX).await;
                 continue;
             };
@@ -236,7 +239,7 @@ impl Listener {
     }
 }
 
-/// Accepts a connection that waits, without asking the runtime, which may not know of the connection yet.
+/// Accepts a waiting connection directly from the socket. The runtime may not have noticed the connection yet.
 fn accept_now(socket: &TcpListener) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
     match socket.accept() {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
@@ -250,7 +253,8 @@ fn accept_now(socket: &TcpListener) -> Poll<io::Result<(TcpStream, SocketAddr)>>
     }
 }
 
-/// Serves whatever `accept` gives, for ever.
+/// Accepts connections for ever, and runs `serve` for each in a task of its own. Clients for which there is no slot
+/// get the reply `refusal`.
 pub(crate) async fn accept_all<S, F>(
     name: &'static str,
     accept: impl Fn(&mut Context<'_>) -> Poll<io::Result<S>>,
@@ -263,11 +267,11 @@ pub(crate) async fn accept_all<S, F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let mut pause = ACCEPT_PAUSE;
-    let mut told: Option<Instant> = None;
-    let mut tell = |error: &dyn std::fmt::Display| {
-        // In a crowd this happens all the time.
-        if told.is_none_or(|at| at.elapsed() > TELL_EVERY) {
-            told = Some(Instant::now());
+    let mut last_warning: Option<Instant> = None;
+    let mut warn_of_refusal = |error: &dyn std::fmt::Display| {
+        // Under overload, a line for each refused connection would flood the log.
+        if last_warning.is_none_or(|at| at.elapsed() > TELL_EVERY) {
+            last_warning = Some(Instant::now());
             tracing::warn!(
                 target: "management",
                 listener = name,
@@ -286,11 +290,14 @@ pub(crate) async fn accept_all<S, F>(
                     tokio::task::yield_now().await;
                 }
                 let Some(slot) = slots.take(&stream) else {
-                    tell(&"too many connections are busy, or too few file descriptors are left");
+                    warn_of_refusal(
+                        &"too many connections are busy, or too few file descriptors are left",
+                    );
                     stream.refuse(refusal);
                     continue;
                 };
-                let (serving, slots) = (serve(stream, slot.clone()), Arc::clone(slots));
+                let serving = serve(stream, slot.clone());
+                let slots = Arc::clone(slots);
                 tasks.spawn(async move {
                     tokio::select! {
                         () = serving => {}
@@ -300,9 +307,10 @@ pub(crate) async fn accept_all<S, F>(
                 });
             }
             Err(error) => {
-                tell(&error);
-                // One that goes leaves its descriptor, the likeliest thing to be missing. The system
-                // says so before anybody comes, so the only one may just have been let in.
+                warn_of_refusal(&error);
+                // The most likely cause is a lack of file descriptors, and closing a connection frees one. `accept`
+                // reports that lack even if no client waits, so a single connection stays open: it may have been
+                // accepted a moment ago.
                 if slots.count().open > 1 {
                     slots.evict();
                 }
@@ -313,7 +321,7 @@ pub(crate) async fn accept_all<S, F>(
     }
 }
 
-/// What `accept` gives: a stream, with or without its peer.
+/// A connection that `accept` has returned.
 pub(crate) trait Accepted {
     fn descriptor(&self) -> RawFd;
 
@@ -357,18 +365,19 @@ impl Slots {
         &self.requests
     }
 
-    /// Whether a new connection costs an old one its slot.
+    /// Whether the limit of connections is reached.
     fn are_full(&self) -> bool {
         lock(&self.open).len() >= self.max
     }
 
-    /// A slot for a new connection, at the cost of an idle one if need be.
+    /// Returns a slot for a new connection. If slots or file descriptors have run out, closes an idle connection
+    /// first, and returns `None` if all are busy.
     fn take(&self, stream: &impl Accepted) -> Option<Slot> {
         let full = self.are_full();
-        let scarce = self
+        let lacks_descriptors = self
             .leaves
             .is_some_and(|part| !leaves(stream.descriptor(), part));
-        if (full || scarce) && !self.evict() {
+        if (full || lacks_descriptors) && !self.evict() {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }
@@ -391,7 +400,7 @@ impl Slots {
         slot.0.exchanges.flushed();
     }
 
-    /// Ends the oldest idle connection; false when there is none.
+    /// Closes the oldest idle connection. Returns false if all connections are busy.
     fn evict(&self) -> bool {
         let mut open = lock(&self.open);
         let idle = |slot: &&Slot| slot.0.busy.load(Ordering::Relaxed) == 0;
@@ -412,7 +421,7 @@ impl Slots {
     }
 }
 
-/// Ends all connections when it is dropped.
+/// Closes all connections of a listener when it is dropped.
 struct Evicting<'a>(&'a Slots);
 
 impl Drop for Evicting<'_> {
@@ -424,15 +433,16 @@ impl Drop for Evicting<'_> {
 // === impl Slot ===
 
 impl Slot {
-    /// Keeps the connection from being closed for a new one until the result is dropped.
+    /// Marks the connection as busy until the returned guard is dropped, so that it is not closed to make room for a
+    /// new one.
     #[must_use]
     pub fn busy(&self) -> Busy {
         self.0.busy.fetch_add(1, Ordering::Relaxed);
         Busy(Arc::clone(&self.0))
     }
 
-    /// Says that the present request of this connection waits for news that may never come, as a long
-    /// poll or a followed log does. A shutdown does not wait for it until the result is dropped.
+    /// Marks the current request as one that may wait for ever, such as a long poll or a followed log. While the
+    /// returned guard exists, a shutdown does not wait for this request.
     #[must_use]
     pub fn wait_for_news(&self) -> WaitingForNews {
         self.0.exchanges.wait_for_news()
@@ -457,24 +467,26 @@ impl Drop for Busy {
 
 // === Descriptors ===
 
-/// Whether a descriptor that was just given may be kept by anybody but the probes.
+/// Whether a newly opened file descriptor can be kept without using those that are reserved for the management
+/// interface.
 ///
-/// The system gives the lowest number that is free, so a high one says that nearly all are taken:
-/// no count of open files is needed, whoever opened them.
+/// The kernel always assigns the lowest free number. A high number therefore shows that nearly all descriptors are in
+/// use, and open files need not be counted.
 #[must_use]
 pub fn is_spare(descriptor: impl AsRawFd) -> bool {
     leaves(descriptor.as_raw_fd(), 1)
 }
 
+/// Whether a descriptor is low enough to leave the reserved descriptors free, or half of them if `part` is 2.
 fn leaves(descriptor: RawFd, part: u64) -> bool {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     u64::try_from(descriptor).unwrap_or(0) < limit - DESCRIPTORS_RESERVED.min(limit / 4) / part
 }
 
-/// Takes as many descriptors as the system allows: each connection costs one.
+/// Raises the limit of open files to the hard limit, because each connection needs a file descriptor.
 pub(crate) fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // Less is no error.
+    // If this fails, the process works with the lower limit.
     let _ = setrlimit(Resource::Nofile, limit);
 }

@@ -1,10 +1,10 @@
-//! Logging: events to standard error (or a file), and the last mebibyte of them in memory.
+//! Writes the log to standard error or a file, and keeps its latest lines in memory for the admin interface.
 //!
-//! A thread that logs writes to memory and never waits; another one writes the lines out.
+//! A thread that logs only writes to a ring buffer, so a slow reader of the log never blocks it. A separate thread
+//! writes the lines out.
 //!
-//! The filter is one [`EnvFilter`] behind a reload handle, and only the filter is ever exchanged:
-//! replacing a layer that carries its own filter is known to panic. Standard output stays free for
-//! data.
+//! The filter is one [`EnvFilter`] behind a reload handle. Only the filter is ever replaced, because replacing a
+//! layer that has its own filter is known to panic. Standard output stays free for data.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal, Write};
@@ -33,19 +33,19 @@ use ring::{Ring, RingSink};
 pub(crate) const REOPEN_FAILED: &str =
     "opening the log file again failed; lines go on into the old file";
 
-/// From least to most.
+/// The log levels, from the quietest to the most verbose.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-/// How long a changed level may stay before it reverts.
+/// Longest time for which a temporary log level can be set.
 const EXPIRY_MAX: Duration = Duration::from_hours(24);
-/// Lines for people that wait to be written.
+/// Size of the buffer for lines in the plain format that wait to be written.
 const PLAIN_BYTES_MAX: usize = 256 * 1024;
-/// How long the end of the process waits for whoever reads its log.
+/// How long an ending process waits until its last log lines are written.
 const LAST_LINES: Duration = Duration::from_millis(500);
 
-/// What the process logs to, for its last lines.
+/// The output of the installed log, which [`flush`] waits for.
 static INSTALLED: OnceLock<Arc<Output>> = OnceLock::new();
 
-/// The log of this process: its output, its ring and its level. Clones share all three.
+/// The log of this process: its output, its ring buffer and its level. Clones share all three.
 #[derive(Clone)]
 pub(crate) struct Logging {
     pub(crate) ring: Arc<Ring>,
@@ -54,7 +54,7 @@ pub(crate) struct Logging {
     dispatch: Dispatch,
 }
 
-/// The level in force. Shared by the admin interface, signals and the expiry task.
+/// The current log level. The admin interface, signals and [`Logging::expire`] change it.
 struct Level {
     reload: reload::Handle<EnvFilter, Registry>,
     configured: String,
@@ -82,10 +82,10 @@ pub(crate) enum LevelError {
 // === impl Logging ===
 
 impl Logging {
-    /// Builds the log; nothing is written through it before [`Logging::install`].
+    /// Creates the log. It receives the events of the process only after [`Logging::install`].
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// The thread that writes the log cannot be started.
     pub(crate) fn new(
         shared: &SharedArgs,
         filter: EnvFilter,
@@ -93,8 +93,8 @@ impl Logging {
     ) -> io::Result<Self> {
         let (filter, reload) = reload::Layer::new(filter);
         let ring = Arc::new(Ring::new(ring_bytes));
-        // The ring always holds JSON, so that it can be followed by a program whatever a terminal
-        // shows; where the output is JSON too, it is written from there.
+        // This ring always holds JSON, so that programs can follow the log whatever `--log-format` is. If that format
+        // is JSON too, the output is written from the same ring.
         let json = fmt::layer().json().flatten_event(true).with_ansi(false);
         let json = json.with_writer(RingSink(Arc::clone(&ring)));
         let lines = match shared.log_format {
@@ -127,14 +127,14 @@ impl Logging {
         })
     }
 
-    /// Makes it the log of the process, also for panics. A second log in one process stays unused.
+    /// Makes this the log of the process, and sends panics to it. Has no effect if the process has a log already.
     pub(crate) fn install(&self) {
         if tracing::dispatcher::set_global_default(self.dispatch.clone()).is_err() {
             tracing::debug!("the process has a log already; this second one stays unused");
             return;
         }
         let _ = INSTALLED.set(Arc::clone(&self.output));
-        // The library's own hook writes to standard error, which may never be read.
+        // The default hook writes to standard error directly, and would block if that is not being read.
         std::panic::set_hook(Box::new(|panic| {
             let trace = Backtrace::capture();
             let trace = (trace.status() == BacktraceStatus::Captured).then(|| trace.to_string());
@@ -152,17 +152,17 @@ impl Logging {
         self.output.to_file(path)
     }
 
-    /// Opens the log file anew, after a rotation; nothing when lines go to standard error.
+    /// Opens the log file again after a rotation. Does nothing if the log goes to standard error.
     pub(crate) fn reopen(&self) -> io::Result<()> {
         self.output.reopen()
     }
 
-    /// Lines that were never written, as nobody read them or the disk was full.
+    /// Number of lines that were lost, because the log was read too slowly or the disk was full.
     pub(crate) fn lost(&self) -> u64 {
         self.output.lost()
     }
 
-    /// The filter in force, and how long it stays.
+    /// Returns the current filter and, if it is temporary, the time until it expires.
     pub(crate) fn level(&self) -> (String, Option<Duration>) {
         let current = lock(&self.level.current).clone();
         let left = |at: Instant| at.saturating_duration_since(Instant::now());
@@ -173,13 +173,13 @@ impl Logging {
         &self.level.configured
     }
 
-    /// Sets the filter, for a time or until told otherwise.
+    /// Sets the filter. With a duration, the configured filter returns after that time.
     pub(crate) fn set_level(
         &self,
         filter: &str,
-        stays: Option<Duration>,
+        lifetime: Option<Duration>,
     ) -> Result<(), LevelError> {
-        if stays.is_some_and(|stays| stays > EXPIRY_MAX) {
+        if lifetime.is_some_and(|lifetime| lifetime > EXPIRY_MAX) {
             return Err(LevelError::TooLong);
         }
         let parsed = parse_filter(filter).map_err(LevelError::Filter)?;
@@ -187,7 +187,7 @@ impl Logging {
             .reload
             .reload(parsed)
             .map_err(|_| LevelError::Gone)?;
-        let expires = stays.map(|stays| Instant::now() + stays);
+        let expires = lifetime.map(|lifetime| Instant::now() + lifetime);
         *lock(&self.level.current) = Current {
             filter: filter.to_owned(),
             expires,
@@ -196,19 +196,20 @@ impl Logging {
         Ok(())
     }
 
-    /// Back to the configured filter.
+    /// Restores the configured filter.
     pub(crate) fn reset_level(&self) -> Result<(), LevelError> {
         let configured = self.level.configured.clone();
         self.set_level(&configured, None)
     }
 
-    /// One level more (positive) or less of everything that has no directive of its own.
+    /// Makes the log `step` levels more verbose, or quieter if `step` is negative. Targets with a directive of their
+    /// own keep their level.
     pub(crate) fn step_level(&self, step: i8) -> Result<(), LevelError> {
         let (filter, _) = self.level();
         self.set_level(&stepped(&filter, step), None)
     }
 
-    /// Reverts a level when its time is over; for ever.
+    /// Restores the configured filter whenever a temporary one expires. Runs as long as the log exists.
     pub(crate) async fn expire(&self) {
         loop {
             let expires = lock(&self.level.current).expires;
@@ -223,7 +224,7 @@ impl Logging {
                             "the log level is the configured one again"
                         );
                     }
-                    // Only when the log itself is gone: then there is no level to revert.
+                    // This fails only if the log is closed, so there is no level left to restore.
                     Err(_) => return,
                 },
                 Some(at) => tokio::select! {
@@ -235,10 +236,10 @@ impl Logging {
     }
 }
 
-/// Reads a filter strictly.
+/// Parses a log filter. Unlike [`EnvFilter`], refuses an empty filter and a word that is not a level.
 ///
 /// # Errors
-/// A sentence on what was expected.
+/// The filter is invalid. The message says what was expected.
 pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, String> {
     let expected = || {
         "expected a log level (off, error, warn, info, debug, trace) or directives \
@@ -248,7 +249,7 @@ pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, String> {
     if text.trim().is_empty() {
         return Err(expected());
     }
-    // A lone word that is no level would silently be taken for a target with every level on.
+    // `EnvFilter` would read a misspelled level as a target, and enable all levels for that target.
     let known =
         |part: &str| part.contains('=') || part.contains('[') || named_level(part).is_some();
     if !text.split(',').all(|part| known(part.trim())) {
@@ -257,14 +258,14 @@ pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, String> {
     EnvFilter::builder().parse(text).map_err(|_| expected())
 }
 
-/// Gives the last lines of the process a moment to get out.
+/// Waits until all lines are written, but at most for [`LAST_LINES`]. Call it before the process ends.
 pub(crate) fn flush() {
     if let Some(output) = INSTALLED.get() {
         output.flush(LAST_LINES);
     }
 }
 
-/// Says an error that ends the process: through the log once there is one, else on standard error.
+/// Reports an error that ends the process: in the log if one is installed, and otherwise on standard error.
 pub fn last_words(image: &str, error: &anyhow::Error) {
     if tracing::dispatcher::has_been_set() {
         tracing::error!(
@@ -273,28 +274,29 @@ pub fn last_words(image: &str, error: &anyhow::Error) {
             "the process ends because of an error"
         );
     } else {
-        // A closed stream is no reason to fail in another way.
+        // If standard error is closed, there is no other place to report the error.
         let _ = writeln!(io::stderr(), "{image}: {error:#}");
     }
 }
 
-/// A level by its name; not by number, nor empty, as the library would take it.
+/// Returns the index of a level in [`LEVELS`]. Unlike `tracing`, accepts neither a number nor an empty text.
 fn named_level(part: &str) -> Option<usize> {
     LEVELS
         .iter()
         .position(|level| part.eq_ignore_ascii_case(level))
 }
 
+/// Moves the general level of a filter by `step` places in [`LEVELS`], and keeps its other directives.
 fn stepped(filter: &str, step: i8) -> String {
     let mut parts: Vec<&str> = filter.split(',').map(str::trim).collect();
-    let bare = parts.iter().position(|part| named_level(part).is_some());
-    let index = bare.unwrap_or_else(|| {
-        // What has no directive logs errors.
+    let general_level = parts.iter().position(|part| named_level(part).is_some());
+    let index = general_level.unwrap_or_else(|| {
+        // A filter without a general level is treated as if that level were `error`.
         parts.insert(0, "error");
         0
     });
-    let now = named_level(parts[index]).unwrap_or_default();
-    let next = now.saturating_add_signed(isize::from(step));
+    let current = named_level(parts[index]).unwrap_or_default();
+    let next = current.saturating_add_signed(isize::from(step));
     parts[index] = LEVELS[next.min(LEVELS.len() - 1)];
     parts.join(",")
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where the limits of containers are.
+/// The folder in which Linux shows control groups (cgroups) and their limits.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
 /// How much memory this process and those that it starts may use together, in bytes.
@@ -23,15 +23,15 @@ fn memory_in(proc: &Path, cgroups: &Path) -> u64 {
 
     let own = fs::read_to_string(proc.join("self/cgroup")).unwrap_or_default();
     let limits = limit_files(&own, cgroups).into_iter().filter_map(|file| {
-        // Version 2 writes `max` if there is no limit.
+        // cgroup v2 writes `max` if there is no limit.
         fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()
     });
-    // Sums of several commands must not overflow.
+    // If no limit is known, the result is huge but leaves room, so that sums of it do not overflow.
     limits.chain(total).min().unwrap_or(u64::MAX / 1024)
 }
 
-/// The files with the limits of a process, from the text of `/proc/self/cgroup`. Each group above its own
-/// one has a limit as well.
+/// Returns the files with the memory limits of a process, given the text of `/proc/self/cgroup`. The limits of all
+/// parent groups apply too.
 fn limit_files(own: &str, cgroups: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for line in own.lines() {
@@ -64,7 +64,7 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    /// The memory on a machine with 8 GiB and these files.
+    /// Returns the memory limit on a machine with 8 GiB and these cgroup files.
     fn memory(own: &str, files: &[(&str, &str)]) -> u64 {
         let folder = tempfile::tempdir().unwrap();
         let write = |path: &Path, text: &str| {

@@ -24,10 +24,10 @@ pub(crate) const NETWORK_LOST: &str = "this container has lost its network, prob
     container whose network it uses was restarted or replaced; to connect this container again, \
     create it anew: docker compose up -d --force-recreate SERVICE";
 
-/// Pause between two looks at the interfaces.
+/// Time between two checks of the interfaces.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// How long all interfaces must be missing. A container that is connected to another network has
-/// none for a moment.
+/// How long all interfaces must be missing before the network counts as lost. A container that is being moved to
+/// another network has none for a moment.
 const MISSING_FOR: Duration = Duration::from_secs(10);
 
 /// The network interfaces of this process: two lines of headings, then a line for each interface.
@@ -42,7 +42,7 @@ const ALWAYS_THERE: [&str; 10] = [
     "ip6gre0",
 ];
 
-/// Decides from repeated looks at the interfaces whether the network is lost.
+/// Decides from repeated checks of the interfaces whether the network is lost.
 #[derive(Debug, Default)]
 struct NetworkLoss {
     /// Whether there was ever an interface. A container with `--network none` never has one, and
@@ -63,7 +63,7 @@ pub(crate) async fn watch(core: &Core) {
 
     let mut loss = NetworkLoss::default();
     loop {
-        // If the interfaces cannot be read, nothing is known of a loss.
+        // If the interfaces cannot be read, the network is assumed to be there.
         let connected = is_connected().unwrap_or(true);
         let is_lost = loss.update(connected, Instant::now());
         let was_lost = core.network_lost.swap(is_lost, Ordering::Relaxed);
@@ -98,7 +98,7 @@ fn has_interface(table: impl BufRead) -> io::Result<bool> {
 // === impl NetworkLoss ===
 
 impl NetworkLoss {
-    /// Takes what was seen `now`, and returns whether the network is lost.
+    /// Records the result of a check at the time `now`, and returns whether the network is lost.
     fn update(&mut self, connected: bool, now: Instant) -> bool {
         if connected {
             self.was_connected = true;

@@ -1,8 +1,8 @@
-//! Large answers: made one at a time, away from the thread that answers others, and sent to few.
+//! Builds and sends large responses, called pages, with limited memory and without blocking other requests.
 //!
-//! An image may have thousands of upstreams, and a page of metrics then takes seconds and megabytes.
-//! Those who ask while it is made share the next one. Those who ask and do not read cost at most so
-//! much memory: the connections with the oldest page are closed.
+//! With thousands of upstreams, a metrics page takes seconds to build and has megabytes. So pages are built one at a
+//! time on another thread, and requests that arrive meanwhile share the next page. Clients that do not read their
+//! page cannot fill the memory: if too many pages are unsent, the connections with the oldest one are closed.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -15,42 +15,42 @@ use crate::health::lock;
 use crate::listener::Slot;
 use crate::problem::Problem;
 
-/// Pages that are not wholly sent.
+/// Limit of pages that have not been sent completely.
 const SENDING_MAX: usize = 4;
 
-/// The pages of one kind.
+/// Builds and sends the pages of one kind, such as the metrics page.
 #[derive(Debug, Default)]
 pub struct Pages {
-    /// Held by whoever makes one.
+    /// The latest page, while requests wait for it. The lock is held while a page is built.
     latest: Arc<tokio::sync::Mutex<Option<Page>>>,
-    /// How many were begun.
+    /// Number of pages whose building has begun.
     begun: AtomicU64,
-    /// How many requests wait for one.
+    /// Number of requests that wait for a page.
     waiting: AtomicUsize,
     sending: Mutex<VecDeque<Sending>>,
 }
 
-/// A page that is there until it is sent, and the connections it is sent on.
+/// A page that is being sent, and the connections that get it. The page is freed when all of them have sent it.
 type Sending = (Weak<Vec<u8>>, Vec<Slot>);
 
 /// A page, with its number.
 #[derive(Clone, Debug)]
 struct Page(u64, Arc<Vec<u8>>);
 
-/// The body of an answer.
+/// Lets several response bodies share the bytes of one page.
 struct Body(Arc<Vec<u8>>);
 
-/// Somebody waits.
+/// Counts a request as waiting until this value is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 // === impl Pages ===
 
 impl Pages {
-    /// The body of an answer on the connection of `slot`: made by `make`, on a thread where it may
-    /// take its time, unless one was begun since this was called.
+    /// Returns a fresh page as the body of a response on the connection of `slot`. `make` builds the page on a thread
+    /// that may block. If another request has begun a page after this call, that page is shared instead.
     ///
     /// # Errors
-    /// 500 when `make` panics.
+    /// `make` has panicked. The error has status 500.
     pub async fn page(
         &self,
         slot: Slot,
@@ -65,7 +65,7 @@ impl Pages {
         {
             let number = self.begun.fetch_add(1, Ordering::AcqRel) + 1;
             let making = tokio::task::spawn_blocking(move || {
-                // The lock goes with the work, which goes on when who asked has gone.
+                // This thread holds the lock, because it keeps working even if the client disconnects.
                 *latest = None;
                 *latest = Some(Page(number, Arc::new(make())));
                 latest
@@ -77,14 +77,19 @@ impl Pages {
             latest = making.await.map_err(failed)?;
         }
         drop(waiting);
-        // Nobody else will want it, and it may be large.
-        let alone = self.waiting.load(Ordering::Acquire) == 0;
-        let page = if alone { latest.take() } else { latest.clone() };
+        // The page may be large, so it is kept only if another request waits for it.
+        let is_last_request = self.waiting.load(Ordering::Acquire) == 0;
+        let page = if is_last_request {
+            latest.take()
+        } else {
+            latest.clone()
+        };
         let Page(_, page) = page.expect("it was made above, or is new enough");
         Ok(self.share(page, slot))
     }
 
-    /// The body of an answer that is made already.
+    /// Turns a finished page into the body of a response on the connection of `slot`. The page counts towards the
+    /// limit of unsent pages.
     pub fn send(&self, page: Vec<u8>, slot: Slot) -> Bytes {
         self.share(Arc::new(page), slot)
     }

@@ -1,19 +1,21 @@
-//! How far something has come, on standard error: on a terminal all the time, elsewhere now and then.
+//! Shows the progress of a long command on standard error: five times a second on a terminal, and otherwise every 10
+//! seconds.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-/// Counts up to a total.
+/// Counts finished steps, and prints them with their total from time to time.
 #[derive(Debug)]
 pub struct Progress {
     what: &'static str,
     total: usize,
     done: usize,
+    /// When the progress was last printed, or when counting began.
     told: Instant,
 }
 
 impl Progress {
-    /// `what` completes the line "3/10 …".
+    /// Starts to count at 0. `what` is the text after the numbers, as in "3/10 files".
     #[must_use]
     pub fn new(what: &'static str, total: usize) -> Self {
         Self {
@@ -24,15 +26,17 @@ impl Progress {
         }
     }
 
-    /// So many more are done.
+    /// Adds `more` finished steps.
     pub fn step(&mut self, more: usize) {
         self.reach(self.done + more, self.total);
     }
 
-    /// So many are done, of a total that may have changed.
+    /// Sets the number of finished steps and the total, which may have changed.
     pub fn reach(&mut self, done: usize, total: usize) {
-        let moved = (done, total) != (self.done, self.total);
-        (self.done, self.total) = (done, total);
+        let moved = done != self.done || total != self.total;
+        self.done = done;
+        self.total = total;
+
         let terminal = io::stderr().is_terminal();
         let pause = Duration::from_millis(if terminal { 200 } else { 10_000 });
         let last = terminal && moved && done == total;
@@ -40,12 +44,11 @@ impl Progress {
             return;
         }
         self.told = Instant::now();
-        let (begin, end) = if terminal {
-            ("\r", if last { "\n" } else { "" })
-        } else {
-            ("", "\n")
-        };
-        // Nobody may be there to read it.
+
+        // On a terminal, each line overwrites the previous one.
+        let begin = if terminal { "\r" } else { "" };
+        let end = if terminal && !last { "" } else { "\n" };
+        // The command goes on even if standard error is closed.
         let _ = write!(io::stderr(), "{begin}{done}/{total} {}{end}", self.what);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// Most reasons that are remembered. Further ones are not logged.
+/// Limit of remembered reasons. Further reasons are not logged.
 const REASONS_MAX: usize = 16;
 
 /// The reasons for a failure that were logged since the last success.

@@ -1,8 +1,7 @@
-//! A configuration that is read again while the process runs: by request, by signal, or because its
-//! file has changed.
+//! Reloads the configuration while the process runs: on request, on a signal, or when its file has changed.
 //!
-//! All of them come to one task, so that reloads happen one after the other. What a start would
-//! refuse changes nothing, and neither does what the image refuses; the log says why.
+//! One task runs all reloads, one after the other. If the new configuration is invalid or the image refuses it, the
+//! old one stays in use and the log says why.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -27,10 +26,10 @@ use crate::{
     Endpoint, Handle, Invocation, LoadError, Loaded, Problem, Signal, duration, logging, settings,
 };
 
-/// Requests for a reload that may wait.
+/// How many requests for a reload may wait.
 const QUEUE: usize = 16;
 
-/// A longer file is not looked at for changes.
+/// Size limit of a configuration file that is checked for changes.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The endpoint of images that can read their configuration again.
@@ -41,19 +40,19 @@ pub const RELOAD: Endpoint = Endpoint {
             accepts a change that is refused as too large",
 };
 
-/// What asks for a reload beside `POST /mgmt/v1/reload` and [`Handle::reload`].
+/// What triggers a reload besides `POST /mgmt/v1/reload` and [`Handle::reload`], and how long a reload may take.
 #[derive(Clone, Copy, Debug)]
 pub struct ReloadOn {
-    /// This signal; SIGHUP opens the log anew first, as it does by default.
+    /// The signal that triggers a reload. SIGHUP also reopens the log file first, as it does in every image.
     pub signal: Signal,
-    /// A change of the configuration file, which is looked at so often; zero for never.
+    /// How often the configuration file is checked for changes. Zero turns the check off.
     pub look_every: Duration,
     /// Longest time that a reload may take. One that hangs, for example because a file system does not
     /// answer, is given up then, and the next reload begins.
     pub limit: Duration,
 }
 
-/// SIGHUP alone, and 15 seconds for a reload.
+/// By default, SIGHUP triggers a reload, the file is not watched, and a reload may take 15 seconds.
 impl Default for ReloadOn {
     fn default() -> Self {
         Self {
@@ -64,16 +63,17 @@ impl Default for ReloadOn {
     }
 }
 
-/// What an image has taken up.
+/// What an image reports after it has applied a new configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Reloaded {
-    /// The answer to who asked; also in the log.
+    /// The body of the response to the reload request. It is also logged.
     pub report: Value,
-    /// What was changed beside flags, and comes into force with a restart only.
+    /// Changed settings that take effect only after a restart. Changed flags need not be listed; they are added
+    /// automatically.
     pub needs_restart: Vec<String>,
 }
 
-/// How often the configuration was read again, and the way to have that done.
+/// The numbers of reloads, and the queue of the task that runs them.
 #[derive(Debug, Default)]
 pub(crate) struct Reloads {
     succeeded: AtomicU64,
@@ -88,6 +88,7 @@ struct Request {
     reply: Option<oneshot::Sender<Result<Value, String>>>,
 }
 
+/// The query of `POST /mgmt/v1/reload`.
 #[derive(Debug, Default, Deserialize)]
 struct Asked {
     #[serde(default, deserialize_with = "flag_value")]
@@ -102,7 +103,7 @@ fn flag_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Err
 // === impl Reloads ===
 
 impl Reloads {
-    /// By outcome.
+    /// The numbers of reloads by outcome.
     pub(crate) fn counts(&self) -> [(&'static str, u64); 2] {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         [
@@ -123,13 +124,16 @@ impl Reloads {
 }
 
 impl Handle {
-    /// Lets the configuration be read again. `load` reads it as `main` did; `take_up` puts it in
-    /// force or says why not, and hears whether that was asked for however much changes. Runs on
-    /// the runtime of the caller. What `/mgmt/v1/config` shows follows; flags that have changed are
-    /// named in the log, as they need a restart.
+    /// Enables reloads, and starts their task on the runtime of the caller.
+    ///
+    /// `load` reads the configuration in the same way as at the start. `take_up` applies it, or returns why it is
+    /// refused. Its second argument is `force`: whether even a very large change is to be accepted.
+    ///
+    /// Flags whose values have changed need a restart. The log names them, and `/mgmt/v1/config` keeps showing their
+    /// old values.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// This function is called outside a tokio runtime.
     pub fn on_reload<A, F>(
         &self,
         on: ReloadOn,
@@ -140,7 +144,7 @@ impl Handle {
         F: Future<Output = Result<Reloaded, String>> + Send + 'static,
     {
         let (sender, requests) = mpsc::channel(QUEUE);
-        // Set once: an image has one configuration.
+        // An image has one configuration, so only the first call sets the queue.
         let _ = self.core.reloads.requests.set(sender);
         let handle = self.clone();
         self.on_signal(on.signal, move || {
@@ -150,7 +154,7 @@ impl Handle {
                 warn!(target: "management", %error, "{}", logging::REOPEN_FAILED);
             }
             let cause = format!("SIG{:?}", on.signal).to_uppercase();
-            // One more than can wait is dropped: those before it will read the same file.
+            // If the queue is full, the signal can be ignored: the waiting reloads will read the same file.
             let _ = handle.core.reloads.ask(Request {
                 cause,
                 force: false,
@@ -164,14 +168,15 @@ impl Handle {
         let core = Arc::clone(&self.core);
         let take_up = Arc::new(take_up);
         self.spawn("reload", async move {
-            let mut asked = Asking::new(requests, on.look_every, &core);
+            let mut triggers = Asking::new(requests, on.look_every, &core);
             while let Some(Request {
                 cause,
                 force,
                 reply,
-            }) = asked.next().await
+            }) = triggers.next().await
             {
-                let (take_up, reloading) = (Arc::clone(&take_up), Arc::clone(&core));
+                let take_up = Arc::clone(&take_up);
+                let reloading = Arc::clone(&core);
                 let attempt =
                     async move { again(&reloading, load, |loaded| take_up(loaded, force)).await };
                 let result = within(on.limit, attempt).await;
@@ -197,11 +202,11 @@ impl Handle {
         });
     }
 
-    /// Has the configuration read again, after those who asked before, and gives what
-    /// `POST /mgmt/v1/reload` answers.
+    /// Reloads the configuration after all reloads that are waiting. Returns the same report as
+    /// `POST /mgmt/v1/reload`. `cause` appears in the log.
     ///
     /// # Errors
-    /// Why nothing has changed.
+    /// The reload failed, was refused, or could not be queued. The message says why.
     pub async fn reload(&self, cause: &str, force: bool) -> Result<Value, String> {
         let (reply, answer) = oneshot::channel();
         self.core.reloads.ask(Request {
@@ -214,7 +219,7 @@ impl Handle {
             .unwrap_or_else(|_| Err("the process is ending".to_owned()))
     }
 
-    /// Reloads by outcome, `success` and `failure`.
+    /// The numbers of reloads by outcome: `success` and `failure`.
     #[must_use]
     pub fn reloads(&self) -> [(&'static str, u64); 2] {
         self.core.reloads.counts()
@@ -273,7 +278,7 @@ fn refuse_emptied(core: &Core) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads everything, has it taken up, and notes what is in force now.
+/// Runs one reload: reads the configuration, lets the image apply it, and updates the effective configuration.
 async fn again<A, F>(
     core: &Core,
     load: fn() -> Result<Invocation<A>, LoadError>,
@@ -311,17 +316,17 @@ where
     Ok(report)
 }
 
-// === Who asks ===
+// === Triggers of reloads ===
 
-/// Requests, and the file as one who asks when it has changed.
+/// Waits for the next reason to reload: a request, or a change of the configuration file.
 struct Asking {
     requests: mpsc::Receiver<Request>,
     look: tokio::time::Interval,
-    /// `None` when nobody looks.
+    /// The watched file, or `None` if no file is watched.
     file: Option<PathBuf>,
-    /// What was loaded, or refused, last.
+    /// Fingerprint of the file at the start or at the last reload, even if that reload failed.
     known: Option<u64>,
-    /// What was there at the last look.
+    /// Fingerprint of the file at the last check.
     seen: Option<u64>,
 }
 
@@ -348,27 +353,29 @@ impl Asking {
             tokio::select! {
                 request = self.requests.recv() => break request,
                 _ = self.look.tick(), if self.file.is_some() => {
-                    let now = self.file.as_deref().and_then(fingerprint);
-                    // Taken up when it has been seen twice alike, not while it is being written.
-                    let due = now.is_some() && now != self.known && now == self.seen;
-                    self.seen = now;
-                    if due {
+                    let current = self.file.as_deref().and_then(fingerprint);
+                    // The file may be half written, so two checks in a row must see the same content.
+                    let has_changed = current.is_some() && current != self.known && current == self.seen;
+                    self.seen = current;
+                    if has_changed {
                         let cause = "file changed".to_owned();
                         break Some(Request { cause, force: false, reply: None });
                     }
                 }
             }
         };
-        // Before it is read: what is written meanwhile is another change.
+        // The fingerprint is taken before the reload reads the file, so that a write in between triggers another
+        // reload.
         self.known = self.file.as_deref().and_then(fingerprint);
         self.seen = self.known;
         request
     }
 }
 
-/// Of the content, as the links of a Kubernetes `ConfigMap` change with whatever else is in it.
-/// `None` when there is no such file. Read where it is asked for: it is small, and nothing else
-/// that may be there, such as a pipe, is waited for.
+/// Returns a hash of a file's content, or `None` if the file is unreadable, too large or not a regular file.
+///
+/// Metadata would not do: the links of a Kubernetes `ConfigMap` also change when its other files change. The file is
+/// read on the caller's thread, because it is small and a named pipe is never opened.
 pub(crate) fn fingerprint(file: &Path) -> Option<u64> {
     content(file).as_deref().map(hash)
 }

@@ -1,7 +1,7 @@
-//! Accepts URLs with characters that belong escaped, such as `/search?q="needle"`.
+//! Accepts URLs with characters that should have been percent-encoded, such as `/search?q="needle"`.
 //!
-//! curl and many scripts send them, and nginx, Go, Node and Python understand them. hyper answers with status 400
-//! and without a word, so they are escaped before it reads them.
+//! curl and many scripts send such URLs, and nginx, Go, Node and Python understand them. hyper would answer with
+//! status 400 and no explanation, so these characters are encoded before hyper reads them.
 
 use std::io;
 use std::pin::Pin;
@@ -42,13 +42,13 @@ impl<I: AsyncRead + Unpin> AsyncRead for LenientIo<I> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
+        let previous_length = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(context, buffer))?;
         if std::mem::take(&mut self.is_between_requests)
-            && let Some(escaped) = escaped(&buffer.filled()[before..])
-            && escaped.len() <= buffer.capacity() - before
+            && let Some(escaped) = escaped(&buffer.filled()[previous_length..])
+            && escaped.len() <= buffer.capacity() - previous_length
         {
-            buffer.set_filled(before);
+            buffer.set_filled(previous_length);
             buffer.put_slice(&escaped);
         }
         Poll::Ready(Ok(()))
@@ -87,8 +87,8 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for LenientIo<I> {
     }
 }
 
-/// The bytes of a client with an escaped URL. `None` if they begin with no request line, or nothing in it has to be
-/// escaped.
+/// Percent-encodes the refused characters in the URL of a request. Returns `None` if the bytes do not begin with a
+/// complete request line, or if nothing has to be encoded.
 fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
     let line_end = bytes.iter().position(|byte| *byte == b'\n')?;
     let (line, rest) = bytes.split_at(line_end);

@@ -1,6 +1,8 @@
-//! Secrets: redacted by type first, by name and shape as a second net.
+//! Keeps secrets out of logs, error messages and responses.
 //!
-//! Redacting by name alone always misses one; a typed secret cannot be printed by accident.
+//! The main protection is the type [`Secret`], which cannot be printed by accident. Values whose names suggest a
+//! secret, and passwords in URLs, are redacted too. That alone would not be enough, because a list of names always
+//! misses one.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -15,12 +17,12 @@ use crate::read_text;
 #[cfg(test)]
 mod tests;
 
-/// What is shown in place of a secret inside a longer text.
+/// The text that is shown in place of a secret.
 pub const REDACTED: &str = "***";
 
 const SECRET_BYTES_MAX: u64 = 64 * 1024;
 
-/// A secret value: prints as `***`, serialises to `{"set":true}`.
+/// A secret value. It prints as `***` and serialises to `{"set":true}`.
 #[derive(Clone, Default, Deserialize, PartialEq, Eq)]
 #[serde(transparent)]
 pub struct Secret(String);
@@ -29,7 +31,7 @@ impl Secret {
     /// Reads a secret from a file, without its trailing line end.
     ///
     /// # Errors
-    /// Those of [`read_text`], with at most 64 KiB, and `InvalidData` when it is empty.
+    /// [`read_text`] fails, or the file is larger than 64 KiB. An empty file gives `InvalidData`.
     pub fn read(path: &Path) -> io::Result<Self> {
         let text = read_text(path, SECRET_BYTES_MAX)?;
         let text = text.trim_end_matches(['\r', '\n']);
@@ -39,16 +41,18 @@ impl Secret {
         Ok(Self(text.to_owned()))
     }
 
-    /// The secret itself; the only way to it, so that uses can be searched for.
+    /// Returns the secret itself. This is the only way to get it, so a search for `expose` finds all uses.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// Whether `given` is this secret, in time that depends on `given` alone.
+    /// Whether `given` equals this secret. The time of the comparison depends only on `given`, which prevents timing
+    /// attacks. An empty secret matches nothing.
     #[must_use]
     pub fn matches(&self, given: &str) -> bool {
-        let (ours, given) = (self.0.as_bytes(), given.as_bytes());
+        let ours = self.0.as_bytes();
+        let given = given.as_bytes();
         if ours.is_empty() {
             return false;
         }
@@ -115,7 +119,8 @@ pub fn check_token(token: &str) -> Result<(), String> {
     ))
 }
 
-/// Whether a name speaks of a secret. The path of a secret's file is none.
+/// Whether a name suggests that its value is a secret, as `api-token` does. Names of paths, such as `token-file`, do
+/// not.
 #[must_use]
 pub fn secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
@@ -128,20 +133,20 @@ pub fn secret_name(name: &str) -> bool {
 
 /// Hides the user information of every URL in a text: `redis://u:p@h` gives `redis://***@h`.
 ///
-/// A password may hold characters that end an authority or a word (`u:pa/ss@h`), so where what
-/// stands before them is not simply a host, everything up to the last `@` is hidden. Rather too much
-/// than too little.
+/// A password may contain characters that normally end the host part or the URL, as in `u:pa/ss@h`. So if the URL
+/// begins like `user:password`, everything up to its last `@` is hidden. Hiding too much is better than showing a
+/// part of a password.
 #[must_use]
 pub fn redact_text(text: &str) -> String {
     redact(text, &[' ', '\n', '"', '\'', '`'])
 }
 
-/// As [`redact_text`], for a text that is one value: nothing in it ends a URL.
+/// Like [`redact_text`], for a text that is a single value. Spaces and quotes do not end a URL there.
 pub(crate) fn redact_one(text: &str) -> String {
     redact(text, &[])
 }
 
-/// A URL ends before any of `ends`.
+/// Hides the user information of every URL in a text. Each of the characters in `ends` ends a URL.
 fn redact(text: &str, ends: &[char]) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -158,11 +163,11 @@ fn redact(text: &str, ends: &[char]) -> String {
     out
 }
 
-/// Where the user information ends in what follows `://`.
+/// Returns the position of the `@` that ends the user information. `tail` is the text after `://`.
 fn user_information(tail: &str, ends: &[char]) -> Option<usize> {
     let until = |end: &dyn Fn(char) -> bool| &tail[..tail.find(end).unwrap_or(tail.len())];
     let word = until(&|it| ends.contains(&it));
-    // A blank may be one of a password.
+    // A space may be part of a password.
     let line = until(&|it| it != ' ' && ends.contains(&it));
     let authority = word.split(['/', '?', '#']).next().unwrap_or_default();
     let port = authority.rsplit_once(':').map(|(_, port)| port);
@@ -175,7 +180,7 @@ fn user_information(tail: &str, ends: &[char]) -> Option<usize> {
     }
 }
 
-/// Redacts a value of any shape: members with a secret's name, and user information in URLs.
+/// Redacts a JSON value at any depth: members whose names suggest a secret, and user information in URLs.
 #[must_use]
 pub fn redact_value(value: Value) -> Value {
     match value {
@@ -185,9 +190,10 @@ pub fn redact_value(value: Value) -> Value {
             members
                 .into_iter()
                 .map(|(name, value)| {
-                    let value = match secret_name(&name) && !value.is_null() {
-                        true => serde_json::json!({"set": true}),
-                        false => redact_value(value),
+                    let value = if secret_name(&name) && !value.is_null() {
+                        serde_json::json!({"set": true})
+                    } else {
+                        redact_value(value)
                     };
                     (name, value)
                 })

@@ -1,4 +1,4 @@
-//! Spellings taken and refused.
+//! Tests which spellings of sizes are accepted and which are refused.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn all_spellings_of_a_unit_mean_the_same() {
 }
 
 #[test]
-fn what_is_no_size_is_refused() {
+fn invalid_sizes_are_refused() {
     for text in [
         "",
         "M",

@@ -10,7 +10,8 @@ use crate::api::{ADMIN, PROBES};
 use crate::settings::settable;
 use crate::{Endpoint, Image, Metric};
 
-/// One line for each subcommand, flag, value that a flag names, variable, route and metric.
+/// Lists what an image offers, with one line for each subcommand, flag, possible value of a flag, variable, route and
+/// metric.
 #[must_use]
 pub fn offered(
     image: &Image,
@@ -37,7 +38,7 @@ pub fn offered(
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
-/// Adds a command with its flags, and everything below it.
+/// Adds the flags of a command, and all its subcommands with their flags.
 fn add_command(lines: &mut BTreeSet<String>, path: &str, command: &Command) {
     for arg in command.get_arguments() {
         add_argument(lines, path, arg);

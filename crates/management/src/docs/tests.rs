@@ -1,4 +1,4 @@
-//! Tables as they appear.
+//! Tests the generated tables, and how they are put into a page.
 
 use clap::Args;
 use expect_test::expect;
@@ -65,7 +65,6 @@ fn metrics_and_endpoints_have_tables() {
         metrics.contains("| `mgmt_state` | gauge | `state` |"),
         "{metrics}"
     );
-    let (probes, admin) = (PROBES, ADMIN);
-    assert!(endpoints_table(probes).contains("| GET | `/readyz` |"));
-    assert!(endpoints_table(admin).contains("| POST | `/mgmt/v1/lifecycle/shutdown` |"));
+    assert!(endpoints_table(PROBES).contains("| GET | `/readyz` |"));
+    assert!(endpoints_table(ADMIN).contains("| POST | `/mgmt/v1/lifecycle/shutdown` |"));
 }

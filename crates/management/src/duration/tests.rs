@@ -1,4 +1,4 @@
-//! Forms taken and refused.
+//! Tests which spellings of durations are accepted and which are refused.
 
 use super::*;
 
@@ -40,7 +40,7 @@ fn reads_units_and_sums() {
 }
 
 #[test]
-fn refuses_what_has_no_unit_or_no_sense() {
+fn malformed_and_ambiguous_durations_are_refused() {
     for text in [
         "",
         "5",

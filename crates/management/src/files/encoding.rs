@@ -1,6 +1,6 @@
-//! Says in which encoding or format a file probably is that cannot be read as text.
+//! Guesses the encoding or format of a file that is not valid UTF-8, for the error message.
 
-/// Files that are no text, by their first bytes.
+/// The first bytes of common binary formats, each with its description.
 const FORMATS: [(&[u8], &str); 5] = [
     (b"\x1f\x8b", "compressed with gzip"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd"),
@@ -12,7 +12,7 @@ const FORMATS: [(&[u8], &str); 5] = [
     (b"%PDF", "a PDF document"),
 ];
 
-/// Explains why bytes are not UTF-8, of which the first `valid` are.
+/// Explains why a file is not UTF-8. Its first `valid` bytes are valid UTF-8.
 pub(super) fn explain(bytes: &[u8], valid: usize) -> String {
     let format = FORMATS.iter().find(|(start, _)| bytes.starts_with(start));
     if let Some((_, format)) = format {
@@ -29,7 +29,8 @@ pub(super) fn explain(bytes: &[u8], valid: usize) -> String {
         .count()
         + 1;
     let encoding = match &bytes[valid..] {
-        // Western languages have single letters beyond ASCII. In other encodings, such bytes stand in groups.
+        // In Western languages, a byte beyond ASCII usually stands alone. In other encodings, such bytes come in
+        // groups.
         [byte @ 0xa0..=0xff, next, ..] if next.is_ascii() => {
             format!(
                 "probably in Windows-1252 or ISO 8859-1, where this is {}",

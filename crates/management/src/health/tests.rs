@@ -1,9 +1,10 @@
-//! Under a paused clock.
+//! Tests heartbeats and health checks with a paused clock.
 
 use super::*;
 
 fn check(name: &str, critical: Critical, ask: impl Fn() -> CheckFuture + Send + 'static) -> Check {
-    let (interval, timeout) = (Duration::from_secs(5), Duration::from_secs(1));
+    let interval = Duration::from_secs(5);
+    let timeout = Duration::from_secs(1);
     Check {
         name: name.to_owned(),
         critical,
@@ -16,10 +17,8 @@ fn check(name: &str, critical: Critical, ask: impl Fn() -> CheckFuture + Send + 
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_that_stops_is_named_after_the_stall() {
     let beats = Heartbeats::new(Duration::from_secs(10));
-    let (good, bad) = (
-        beats.register("good", Instant::now()),
-        beats.register("bad", Instant::now()),
-    );
+    let good = beats.register("good", Instant::now());
+    let bad = beats.register("bad", Instant::now());
     bad.beat();
     for _ in 0..11 {
         good.beat();
@@ -39,23 +38,23 @@ async fn a_heartbeat_that_stops_is_named_after_the_stall() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hanging_check_fails_alone() {
+async fn a_hanging_check_times_out_and_does_not_delay_other_checks() {
     let outcomes = Outcomes::default();
     let hangs = check("hangs", Critical::No, || Box::pin(std::future::pending()));
     let works = check("works", Critical::Yes, || Box::pin(async { Ok(()) }));
     outcomes.set("hangs", Critical::No, None);
     outcomes.set("works", Critical::Yes, None);
     assert_eq!(outcomes.status(), Status::Fail);
-    let until = |seconds| tokio::time::sleep(Duration::from_millis(seconds));
+    let sleep_ms = |millis| tokio::time::sleep(Duration::from_millis(millis));
     tokio::select! {
         () = hangs.run(&outcomes, Instant::now()) => {}
         () = works.run(&outcomes, Instant::now()) => {}
-        () = until(500) => assert_eq!(outcomes.status(), Status::Pass),
+        () = sleep_ms(500) => assert_eq!(outcomes.status(), Status::Pass),
     }
     let hangs = check("hangs", Critical::No, || Box::pin(std::future::pending()));
     tokio::select! {
         () = hangs.run(&outcomes, Instant::now()) => {}
-        () = until(1_500) => {}
+        () = sleep_ms(1_500) => {}
     }
     assert_eq!(outcomes.status(), Status::Warn);
     let shown = outcomes.to_json(Instant::now());

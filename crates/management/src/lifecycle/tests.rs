@@ -1,4 +1,4 @@
-//! Every order of requests, signals and deadlines.
+//! Tests the lifecycle state machine with requests, signals and deadlines in different orders.
 
 use super::*;
 
@@ -19,8 +19,8 @@ fn running(grace: u64, kubernetes: bool) -> Machine {
     machine
 }
 
-/// Follows the steps of a process that waits for the end of its work, and has none from `now` on. Returns
-/// the first step that is not to wait, and its time.
+/// Advances the time of a process that has no work from `now` on. Returns the first step other than a timed wait, and
+/// the time of that step.
 fn idle_from(machine: &mut Machine, mut now: Duration) -> (Step, Duration) {
     loop {
         match machine.next(now, Load::default()) {
@@ -31,7 +31,7 @@ fn idle_from(machine: &mut Machine, mut now: Duration) -> (Step, Duration) {
 }
 
 #[test]
-fn the_plan_comes_from_one_number() {
+fn the_grace_is_split_into_pre_drain_drain_and_margin() {
     let shown = |grace, kubernetes| {
         let plan = Plan::new(ms(grace), None, kubernetes);
         assert_eq!(plan.grace(), ms(grace));
@@ -182,7 +182,7 @@ fn accepting_again_is_tried_until_it_succeeds() {
 }
 
 #[test]
-fn what_makes_no_sense_is_a_conflict() {
+fn requests_that_do_not_fit_the_state_are_conflicts() {
     let mut machine = running(30_000, false);
     let error = machine.apply(ms(0), Request::Undrain).unwrap_err();
     assert_eq!(
@@ -226,7 +226,7 @@ fn a_request_that_is_read_late_is_awaited() {
     assert_eq!(machine.next(ms(60), busy(1)), Step::Wait(Some(ms(80))));
     assert_eq!(machine.next(ms(500), busy(1)), Step::Wait(Some(ms(520))));
 
-    // Another request was answered between two looks.
+    // Another request was answered between two checks of the load.
     let answered = Load {
         in_flight: 0,
         taken: 2,
@@ -250,7 +250,7 @@ fn started_while_drained_counts_when_the_drain_is_undone() {
 }
 
 #[test]
-fn force_and_failure_end_at_once_and_the_first_end_stands() {
+fn force_and_failure_end_at_once_and_the_first_reason_is_kept() {
     let mut machine = running(30_000, true);
     machine
         .apply(ms(0), Request::Fail("worker-0 ended".to_owned()))
@@ -272,14 +272,14 @@ fn a_client_that_keeps_asking_does_not_hold_up_the_end() {
     let mut machine = running(30_000, false);
     machine.apply(ms(0), Request::Shutdown).unwrap();
     assert_eq!(machine.next(ms(0), busy(0)), Step::StopAccepting);
-    let asked = |taken, in_flight| Load { in_flight, taken };
+    let load = |taken, in_flight| Load { in_flight, taken };
     for look in 1..=50 {
         let now = look * 20;
-        let step = machine.next(ms(now), asked(look, 0));
+        let step = machine.next(ms(now), load(look, 0));
         assert_eq!(step, Step::Wait(Some(ms(now + 20))), "after {now} ms");
     }
-    let step = machine.next(ms(1_020), asked(51, 1));
+    let step = machine.next(ms(1_020), load(51, 1));
     assert_eq!(step, Step::Wait(Some(ms(1_040))), "a request is under way");
     let closed = Step::Close { in_flight: 0 };
-    assert_eq!(machine.next(ms(1_040), asked(52, 0)), closed);
+    assert_eq!(machine.next(ms(1_040), load(52, 0)), closed);
 }

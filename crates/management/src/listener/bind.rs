@@ -1,4 +1,4 @@
-//! Where to listen.
+//! Binds listening sockets.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
@@ -8,25 +8,26 @@ use std::path::Path;
 
 use socket2::{Domain, Socket, Type};
 
-/// Connections that wait to be accepted; the system may allow fewer.
+/// How many connections may wait to be accepted. The system may have a lower limit.
 const BACKLOG: i32 = 4096;
 
-/// Binds `[HOST]:PORT`; without a host, every address of both families.
+/// Binds `[HOST]:PORT`. Without a host, binds all IPv4 and IPv6 addresses.
 pub(super) fn name(listen: &str) -> io::Result<TcpListener> {
-    first(match listen.strip_prefix(':') {
-        Some(port) => (
-            Ipv6Addr::UNSPECIFIED,
-            port.parse::<u16>().map_err(io::Error::other)?,
-        )
-            .to_socket_addrs()?
-            .collect(),
+    let addresses: Vec<SocketAddr> = match listen.strip_prefix(':') {
+        Some(port) => {
+            let port = port.parse::<u16>().map_err(io::Error::other)?;
+            (Ipv6Addr::UNSPECIFIED, port).to_socket_addrs()?.collect()
+        }
         None => listen.to_socket_addrs()?.collect(),
-    })
+    };
+    first(addresses)
 }
 
-/// Binds the first address that can be had. Those of IPv4 come first: clients of `localhost` that
-/// know no other would find nobody. One that somebody else has ends the search, as two processes
-/// would share a name and neither would know.
+/// Binds the first of these addresses that can be bound. IPv4 addresses are tried first, because some clients of
+/// `localhost` use only IPv4.
+///
+/// An address that is in use ends the search with an error. Otherwise two processes could listen under the same host
+/// name and port without noticing.
 pub(super) fn first(mut addresses: Vec<SocketAddr>) -> io::Result<TcpListener> {
     addresses.sort_by_key(SocketAddr::is_ipv6);
     let mut failure = io::Error::new(ErrorKind::NotFound, "the host name has no address");
@@ -39,8 +40,8 @@ pub(super) fn first(mut addresses: Vec<SocketAddr>) -> io::Result<TcpListener> {
     Err(failure)
 }
 
-/// `[::]` is every address of both families, whatever the system's default is; on a system without
-/// IPv6 it is every address of the other.
+/// Binds one address. `[::]` means all IPv4 and IPv6 addresses, whatever the system's default is. On a system without
+/// IPv6, it means all IPv4 addresses.
 pub(crate) fn address(at: SocketAddr) -> io::Result<TcpListener> {
     let both_families = || {
         let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
@@ -61,11 +62,11 @@ pub(crate) fn address(at: SocketAddr) -> io::Result<TcpListener> {
     prepared(TcpListener::bind(at)?)
 }
 
-/// Looks whether a Unix socket may take the place of what is at a path: of nothing, or of a socket
-/// that a dead process has left.
+/// Checks that a Unix socket may be created at a path: nothing is there, or only a socket that a dead process has
+/// left behind.
 ///
 /// # Errors
-/// Any other file is somebody's, and so is a socket at which somebody answers.
+/// The path has a file that is not a socket, or a socket on which a process listens.
 pub fn ensure_path_is_free(path: &Path) -> io::Result<()> {
     if std::fs::symlink_metadata(path).is_ok_and(|it| !it.file_type().is_socket()) {
         let message = "the path is taken by a file that is not a socket";
@@ -78,10 +79,10 @@ pub fn ensure_path_is_free(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Accepts without blocking, with a backlog that holds a crowd.
+/// Makes a socket non-blocking, and lets it listen with a backlog of [`BACKLOG`] connections.
 pub(super) fn prepared(socket: TcpListener) -> io::Result<TcpListener> {
     socket.set_nonblocking(true)?;
-    // Once more, as the library's backlog is 128.
+    // The standard library listens with a backlog of only 128. A second call of `listen` raises it.
     rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket)
 }

@@ -1,4 +1,4 @@
-//! Who goes and who stays in a crowd; a listener that is closed and opened again.
+//! Tests which connections a full listener closes or refuses, how addresses are bound, and closing and reopening.
 
 use std::net::{Ipv6Addr, TcpStream as Client};
 
@@ -79,10 +79,10 @@ async fn a_closed_listener_refuses_until_it_is_opened_again() {
 }
 
 #[test]
-fn of_the_addresses_of_a_name_ipv4_is_bound_first_and_then_what_can_be() {
+fn ipv4_is_bound_first_and_an_address_in_use_is_an_error() {
     let v4 = SocketAddr::from(([127, 0, 0, 1], 0));
     let v6 = SocketAddr::from((Ipv6Addr::LOCALHOST, 0));
-    // For documentation: nobody has it.
+    // This address is reserved for documentation (RFC 5737), so it cannot be bound.
     let nowhere = SocketAddr::from(([192, 0, 2, 1], 0));
     for addresses in [vec![v6, v4], vec![v4, v6], vec![nowhere, v6, v4]] {
         let bound = bind::first(addresses.clone())

@@ -1,8 +1,7 @@
 //! The thread that writes log lines, so that no other thread waits for a slow reader.
 //!
-//! It is a reader of a [`Ring`] like any other: a pipe that nobody reads, or a full disk, makes it
-//! late, it is overtaken, and says later how many lines were lost. The last lines are the ones that
-//! stay.
+//! The thread reads the lines from a [`Ring`]. If it is blocked, for example by a pipe that is not being read, new
+//! lines replace the oldest unwritten ones. When it can write again, it logs how many lines were lost.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -18,23 +17,23 @@ use rustix::fs::OFlags;
 use super::ring::{Next, Ring};
 use crate::health::lock;
 
-/// Where lines go: standard error, or a file that can be opened anew after a rotation.
+/// The destination of the log: standard error, or a file that can be opened again after a rotation.
 #[derive(Debug)]
 pub(super) struct Output {
     ring: Arc<Ring>,
     path: Mutex<Option<PathBuf>>,
-    /// Where the lines from a number on go, in their order.
+    /// Files that the thread has yet to switch to, in their order. Each comes with the number of its first line.
     files: Mutex<VecDeque<(u64, File)>>,
     progress: Mutex<Progress>,
     changed: Condvar,
 }
 
-/// How far the thread has come.
+/// How many lines the thread has handled.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     /// The number of the line that comes next.
     next: u64,
-    /// Lines passed over, or that could not be written.
+    /// Number of lines that left the ring before they were written, or whose writing failed.
     lost: u64,
 }
 
@@ -43,10 +42,11 @@ struct Progress {
 impl Output {
     /// Starts the thread, which writes the lines of `ring` to standard error.
     pub(super) fn start(ring: Arc<Ring>) -> io::Result<Arc<Self>> {
-        // A handle of its own: the library's has a lock, which others would wait for with us.
+        // The thread uses a copy of the descriptor. `io::stderr()` has a lock, so a blocked write would also block
+        // other threads that use it.
         let stderr = match io::stderr().as_fd().try_clone_to_owned() {
             Ok(stderr) => File::from(stderr),
-            // It was closed before we came.
+            // Standard error was closed before the process started.
             Err(_) => OpenOptions::new().write(true).open("/dev/null")?,
         };
         let output = Arc::new(Self {
@@ -66,7 +66,7 @@ impl Output {
     fn run(&self, mut file: File) {
         let mut cursor = self.ring.tail(usize::MAX, None);
         let mut line = Vec::new();
-        let mut told = 0;
+        let mut reported = 0;
         loop {
             let mut lost = 0;
             match self.ring.next(&mut cursor) {
@@ -86,22 +86,22 @@ impl Output {
             let mut progress = lock(&self.progress);
             progress.next = cursor.position();
             progress.lost += lost;
-            let untold = progress.lost - told;
+            let unreported = progress.lost - reported;
             drop(progress);
             self.changed.notify_all();
-            // Once somebody reads again.
-            if lost == 0 && untold > 0 {
-                told += untold;
+            // Losses are reported only when writing works again, or the report could be lost too.
+            if lost == 0 && unreported > 0 {
+                reported += unreported;
                 tracing::warn!(
                     target: "management",
-                    lines = untold,
+                    lines = unreported,
                     "log lines were lost: standard error was read too slowly, or the disk was full"
                 );
             }
         }
     }
 
-    /// Lines that were never written, and those that the thread will find gone.
+    /// Number of lost lines, including those that have left the ring while the thread is blocked.
     pub(super) fn lost(&self) -> u64 {
         let progress = *lock(&self.progress);
         progress.lost + self.ring.first().saturating_sub(progress.next)
@@ -114,7 +114,7 @@ impl Output {
         Ok(())
     }
 
-    /// Opens the log file anew, after a rotation; nothing when lines go to standard error.
+    /// Opens the log file again after a rotation. Does nothing if the log goes to standard error.
     pub(super) fn reopen(&self) -> io::Result<()> {
         let path = lock(&self.path).clone();
         path.map_or(Ok(()), |path| self.to_file(&path))
@@ -132,7 +132,7 @@ impl Output {
     }
 }
 
-/// A pipe without a reader is an error instead of a wait.
+/// Opens a log file for appending. For a named pipe without a reader, this fails instead of blocking.
 fn append(path: &Path) -> io::Result<File> {
     let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new()
@@ -140,7 +140,7 @@ fn append(path: &Path) -> io::Result<File> {
         .append(true)
         .custom_flags(nonblocking)
         .open(path)?;
-    // From here on its own thread may wait.
+    // This clears `NONBLOCK`. Only the log thread writes to the file, and that thread may block.
     rustix::fs::fcntl_setfl(&file, OFlags::APPEND)?;
     Ok(file)
 }

@@ -1,7 +1,7 @@
-//! The last lines of the log, bounded in bytes.
+//! A ring buffer with the latest lines of the log, limited in bytes.
 //!
-//! Readers keep a cursor and take no part in writing: a slow one is overtaken and told how many
-//! lines it lost, and never holds up the process.
+//! Each reader has its own cursor, and writers never wait for it. A reader that is too slow misses the oldest lines,
+//! and learns how many.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -15,21 +15,22 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::health::lock;
 
-/// Book-keeping of a line beside its text.
+/// Bytes that are counted for each line in addition to its text.
 const LINE_OVERHEAD: usize = 64;
 
-/// The ring: written by every thread that logs, read by the admin interface.
+/// The latest log lines. Every thread that logs writes here. The admin interface and the log thread read the lines.
 #[derive(Debug)]
 pub(crate) struct Ring {
     bytes_max: usize,
     inner: Mutex<Inner>,
-    /// For readers on a runtime.
+    /// Wakes asynchronous readers when a line was added.
     pub(crate) written: Notify,
-    /// For the one reader that has a thread.
+    /// Wakes the log thread when a line was added.
     arrived: Condvar,
-    /// Events by level, from error to trace.
+    /// Numbers of logged events by level, from error to trace.
     events: [AtomicU64; 5],
-    /// Lines that readers of `/mgmt/v1/logs` were too slow for; counted by those.
+    /// Number of lines that clients of `/mgmt/v1/logs` have missed because they read too slowly. The handlers of
+    /// these requests add to it.
     pub(crate) dropped: AtomicU64,
 }
 
@@ -37,7 +38,7 @@ pub(crate) struct Ring {
 struct Inner {
     lines: VecDeque<Line>,
     bytes: usize,
-    /// The number of the first line held; lines are numbered from 0.
+    /// The number of the oldest line in the ring. Lines are numbered from 0.
     first: u64,
 }
 
@@ -52,13 +53,13 @@ struct Line {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     Line(Arc<str>),
-    /// The reader was overtaken by this many lines.
+    /// This many lines have left the ring before the reader got them.
     Dropped(u64),
-    /// Nothing new.
+    /// The reader has got all lines so far.
     Idle,
 }
 
-/// A reader's place.
+/// The position of a reader in the ring, and its filter.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     next: u64,
@@ -79,7 +80,7 @@ impl Ring {
         }
     }
 
-    /// Events so far, by level name.
+    /// The numbers of events so far, each with the name of its level.
     pub(crate) fn events(&self) -> [(&'static str, u64); 5] {
         let names = ["error", "warn", "info", "debug", "trace"];
         std::array::from_fn(|index| (names[index], self.events[index].load(Ordering::Relaxed)))
@@ -95,7 +96,7 @@ impl Ring {
         }
     }
 
-    /// A place `tail` matching lines before the end.
+    /// Returns a cursor that begins with the last `tail` lines that match the filter.
     pub(crate) fn tail(&self, tail: usize, filter: Option<Targets>) -> Cursor {
         let inner = lock(&self.inner);
         let mut next = inner.end();
@@ -127,7 +128,7 @@ impl Ring {
         Next::Idle
     }
 
-    /// Waits until there is a line that the reader has not had.
+    /// Blocks until the ring has a line that the cursor has not passed.
     pub(super) fn wait(&self, cursor: &Cursor) {
         let idle = |inner: &mut Inner| cursor.next >= inner.end();
         drop(
@@ -137,12 +138,12 @@ impl Ring {
         );
     }
 
-    /// The number of the first line held.
+    /// The number of the oldest line in the ring.
     pub(super) fn first(&self) -> u64 {
         lock(&self.inner).first
     }
 
-    /// The number of the next line to come.
+    /// The number that the next new line will get.
     pub(super) fn end(&self) -> u64 {
         lock(&self.inner).end()
     }
@@ -158,9 +159,10 @@ impl Ring {
         self.events[index].fetch_add(1, Ordering::Relaxed);
         let text = String::from_utf8_lossy(line.trim_ascii_end());
         // One line must not push out all others.
-        let text: Arc<str> = match text.len() > self.bytes_max / 4 {
-            true => Arc::from(format!(r#"{{"oversize_bytes":{}}}"#, text.len())),
-            false => Arc::from(text.as_ref()),
+        let text: Arc<str> = if text.len() > self.bytes_max / 4 {
+            Arc::from(format!(r#"{{"oversize_bytes":{}}}"#, text.len()))
+        } else {
+            Arc::from(text.as_ref())
         };
         let mut inner = lock(&self.inner);
         inner.bytes += text.len() + LINE_OVERHEAD;
@@ -229,7 +231,7 @@ impl Write for RingWriter<'_> {
     }
 }
 
-/// The ring as the writer of a layer.
+/// Lets a formatting layer of `tracing` write into a ring.
 pub(crate) struct RingSink(pub(crate) Arc<Ring>);
 
 // === impl RingSink ===

@@ -1,4 +1,4 @@
-//! Ring, filters and expiry, under a paused clock.
+//! Tests the ring buffer, log filters, the expiry of temporary levels, and log rotation.
 
 use super::ring::Next;
 use super::*;
@@ -14,7 +14,7 @@ fn logging(filter: &str, ring_bytes: usize) -> Logging {
     };
     let mut shared = SharedArgs::defaults(&image);
     shared.log = filter.to_owned();
-    // JSON to a file nobody reads keeps the test's own output clean.
+    // The log goes to `/dev/null`, so that it does not clutter the output of the test.
     let logging = Logging::new(&shared, parse_filter(filter).unwrap(), ring_bytes).unwrap();
     logging.to_file(Path::new("/dev/null")).unwrap();
     logging
@@ -53,7 +53,9 @@ fn the_ring_is_read_by_tail_and_filter() {
 fn an_overtaken_reader_is_told_how_many_it_lost() {
     let logging = logging("info", 4096);
     let mut cursor = logging.ring.tail(0, None);
-    let (mut written, mut read, mut lost) = (0, 0, 0);
+    let mut written = 0;
+    let mut read = 0;
+    let mut lost = 0;
     tracing::dispatcher::with_default(&logging.dispatch(), || {
         for number in 0..1000 {
             tracing::info!(number, "line");
@@ -77,7 +79,7 @@ fn an_overtaken_reader_is_told_how_many_it_lost() {
 }
 
 #[test]
-fn stepping_changes_the_bare_level_alone() {
+fn stepping_changes_only_the_general_level() {
     let cases = [
         ("info", 1, "debug"),
         ("info,hyper=warn", -1, "warn,hyper=warn"),
@@ -92,7 +94,7 @@ fn stepping_changes_the_bare_level_alone() {
 }
 
 #[test]
-fn filters_are_strict() {
+fn empty_filters_and_unknown_levels_are_refused() {
     for good in ["info", "INFO", "info,hyper=warn", "a::b=trace", "off"] {
         assert!(parse_filter(good).is_ok(), "{good}");
     }
@@ -141,7 +143,8 @@ async fn a_level_reverts_when_its_time_is_over() {
 #[test]
 fn a_rotated_file_is_opened_anew() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, old) = (directory.path().join("log"), directory.path().join("log.1"));
+    let path = directory.path().join("log");
+    let old = directory.path().join("log.1");
     let logging = logging("info", 4096);
     logging.to_file(&path).unwrap();
     let say = |text: &str| {
@@ -153,10 +156,8 @@ fn a_rotated_file_is_opened_anew() {
     logging.reopen().unwrap();
     say("third");
     logging.output.flush(Duration::from_secs(20));
-    let (old, new) = (
-        std::fs::read_to_string(&old).unwrap(),
-        std::fs::read_to_string(&path).unwrap(),
-    );
+    let old = std::fs::read_to_string(&old).unwrap();
+    let new = std::fs::read_to_string(&path).unwrap();
     assert!(old.contains("first") && old.contains("second") && !old.contains("third"));
     assert!(new.contains("third") && !new.contains("second"));
 }

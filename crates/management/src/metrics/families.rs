@@ -1,4 +1,4 @@
-//! Metrics that are declared where their values are read.
+//! Collects metrics. Each metric is declared in the same call that reports its value.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,14 +6,14 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Counter, Gauge, LabelPair, Metric as Sample, MetricFamily, MetricType};
 use prometheus::{Encoder, TextEncoder};
 
-/// The metrics of one moment: each value beside its name, meaning and labels.
+/// A snapshot of metrics: the name, help text, labels and values of each.
 ///
-/// Nothing else lists them. A reading of parts that have counted nothing gives their
-/// documentation, as a family without samples is declared all the same.
+/// There is no separate list of metrics. The documentation is generated from a snapshot of components that have
+/// counted nothing yet, which works because a metric without samples is still declared.
 #[derive(Debug, Default)]
 pub struct Families(Vec<(Metric, MetricFamily)>);
 
-/// A metric, as documented.
+/// The description of a metric, without its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
     /// Full name.
@@ -22,13 +22,13 @@ pub struct Metric {
     pub kind: &'static str,
     /// Label names.
     pub labels: &'static [&'static str],
-    /// What it says, without a full stop.
+    /// Help text, without a full stop.
     pub help: &'static str,
 }
 
-/// What may be the value of a sample.
+/// A type that can be the value of a sample.
 pub trait Number {
-    /// Prometheus knows doubles alone.
+    /// Converts the value to `f64`, the only type of number in Prometheus.
     fn number(self) -> f64;
 }
 
@@ -38,17 +38,17 @@ pub(crate) struct Reader<F>(pub(crate) F);
 // === impl Families ===
 
 impl Families {
-    /// A counter without labels.
+    /// Adds a counter without labels.
     pub fn counter(&mut self, name: &'static str, help: &'static str, value: impl Number) {
         self.counters(name, &[], help, [([""; 0], value)]);
     }
 
-    /// A gauge without labels.
+    /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: impl Number) {
         self.gauges(name, &[], help, [([""; 0], value)]);
     }
 
-    /// A counter for each set of labels.
+    /// Adds a counter with one sample for each set of label values.
     pub fn counters<const N: usize>(
         &mut self,
         name: &'static str,
@@ -67,7 +67,7 @@ impl Families {
         );
     }
 
-    /// A gauge for each set of labels.
+    /// Adds a gauge with one sample for each set of label values.
     pub fn gauges<const N: usize>(
         &mut self,
         name: &'static str,
@@ -86,16 +86,16 @@ impl Families {
         );
     }
 
-    /// A metric that is declared elsewhere, with its samples.
+    /// Adds a counter or a gauge that a [`Metric`] describes, with its samples.
     pub fn put<const N: usize>(
         &mut self,
         metric: Metric,
         samples: impl IntoIterator<Item = ([impl Into<String>; N], impl Number)>,
     ) {
-        let counts = metric.kind == "counter";
+        let is_counter = metric.kind == "counter";
         let samples = samples.into_iter().map(|(values, value)| {
             let mut sample = Sample::from_label(pairs(metric.labels, values));
-            if counts {
+            if is_counter {
                 let mut counter = Counter::default();
                 counter.set_value(value.number());
                 sample.set_counter(counter);
@@ -109,7 +109,7 @@ impl Families {
         let mut family = MetricFamily::default();
         family.set_name(metric.name.to_owned());
         family.set_help(metric.help.to_owned());
-        family.set_field_type(if counts {
+        family.set_field_type(if is_counter {
             MetricType::COUNTER
         } else {
             MetricType::GAUGE
@@ -118,18 +118,18 @@ impl Families {
         self.0.push((metric, family));
     }
 
-    /// What is declared, for documentation.
+    /// The descriptions of all added metrics, for the documentation.
     #[must_use]
     pub fn declared(&self) -> Vec<Metric> {
         self.0.iter().map(|(metric, _)| *metric).collect()
     }
 
-    /// In the terms of the library, in the order of their declaration.
+    /// Converts the metrics to the type of the `prometheus` crate, in the order in which they were added.
     pub fn into_families(self) -> impl Iterator<Item = MetricFamily> {
         self.0.into_iter().map(|(_, family)| family)
     }
 
-    /// In Prometheus' text format, also those without samples, which a registry would leave out.
+    /// Writes the metrics in Prometheus' text format. Unlike a registry, includes metrics without samples.
     pub(crate) fn text(&self) -> Vec<u8> {
         let mut text = Vec::new();
         for (

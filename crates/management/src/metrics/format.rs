@@ -1,14 +1,14 @@
-//! The two texts that Prometheus reads.
+//! Chooses and writes the format of the metrics page: Prometheus' text format or OpenMetrics.
 
 use std::collections::HashMap;
 use std::fmt::Write;
 
 use axum::http::{HeaderMap, header};
 
-/// A format of the page.
+/// A format of the metrics page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// Prometheus' own, version 0.0.4.
+    /// Prometheus' text format, version 0.0.4.
     Text,
     /// OpenMetrics 1.0.
     OpenMetrics,
@@ -50,7 +50,7 @@ impl Format {
         }
     }
 
-    /// Gives a page of Prometheus' text this format.
+    /// Converts a page from Prometheus' text format to this format.
     ///
     /// Both formats have the same samples. In OpenMetrics, the name of a counter's family lacks the ending
     /// `_total` of its samples, help texts escape quotes, and the last line is `# EOF`.

@@ -1,4 +1,4 @@
-//! The form of the page.
+//! Tests the formats of the metrics page and the names of the metrics.
 
 use super::*;
 
@@ -29,7 +29,7 @@ fn values_follow_the_text_format() {
 }
 
 #[test]
-fn names_are_unique_and_end_as_they_should() {
+fn names_are_unique_and_only_counters_end_with_total() {
     let all = metrics();
     for (index, metric) in all.iter().enumerate() {
         assert!(all[..index].iter().all(|other| other.name != metric.name));

@@ -1,4 +1,4 @@
-//! Tables as containers have them, and looks at the interfaces at given times.
+//! Tests how the table of network interfaces is read, and when a network counts as lost.
 
 use super::*;
 
@@ -12,7 +12,7 @@ const TUNNEL: &str = " tunl0:       0       0    0    0    0     0          0   
 const ETH0: &str =
     "  eth0:     286       3    0    0    0     0          0         0        0       0\n";
 
-/// What [`NetworkLoss`] returns at the end of these looks: seconds since the start, and whether
+/// Returns whether the network is lost after these checks. Each check has the seconds since the start, and whether
 /// there was an interface.
 fn is_lost_after(looks: &[(u64, bool)]) -> bool {
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Redaction by type, by name and by shape.
+//! Tests that secrets are redacted by their type, by their name, and inside URLs.
 
 use serde_json::json;
 
@@ -17,7 +17,7 @@ fn a_secret_never_prints() {
 }
 
 #[test]
-fn names_and_urls_are_the_second_net() {
+fn values_with_secret_names_and_passwords_in_urls_are_redacted() {
     for name in [
         "api-token",
         "redis_auth",

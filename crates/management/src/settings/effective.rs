@@ -1,4 +1,4 @@
-//! The configuration in force, each value with its source.
+//! The effective configuration: the value of each flag, and where the value came from.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,38 +11,38 @@ use super::layers::Layered;
 use super::{Location, secret_type, settable};
 use crate::secret::{redact_value, secret_name};
 
-/// Which layer a value came from.
+/// Where the value of a flag came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Typed on the command line.
+    /// The command line.
     Flag,
     /// An environment variable.
     Env,
     /// The configuration file.
     File,
-    /// Nobody said anything.
+    /// The flag's default, because no value was given.
     Default,
 }
 
-/// One value in force.
+/// The effective value of one flag.
 #[derive(Clone, Debug)]
 pub struct EffectiveValue {
-    /// The value; redacted when it is shown.
+    /// The value with its secrets. [`Effective::to_json`] redacts them.
     pub value: Value,
-    /// Which layer it came from.
+    /// Where the value came from.
     pub source: Source,
-    /// Line of the file, from 1.
+    /// Line of the value in the configuration file, counted from 1.
     pub line: Option<u64>,
-    /// Never shown, only whether it is set.
+    /// Whether the value is a secret. The admin interface then shows only whether it is set.
     pub secret: bool,
-    /// Can change while the process runs.
+    /// Whether the value can change while the process runs.
     pub dynamic: bool,
 }
 
-/// The flags that `/mgmt/v1/config` shows.
+/// The effective values of all flags, as `/mgmt/v1/config` shows them.
 #[derive(Clone, Debug, Default)]
 pub struct Effective {
-    /// The configuration file in force.
+    /// The configuration file that was loaded, if there is one.
     pub file: Option<PathBuf>,
     values: BTreeMap<String, EffectiveValue>,
     locations: BTreeMap<String, Location>,
@@ -51,7 +51,7 @@ pub struct Effective {
 // === impl Source ===
 
 impl Source {
-    /// As shown in `/mgmt/v1/config`.
+    /// The name of the source in `/mgmt/v1/config`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -71,7 +71,7 @@ impl Effective {
         self.values.insert(name.into(), value);
     }
 
-    /// A value by name.
+    /// Returns the value of a flag by its long name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&EffectiveValue> {
         self.values.get(name)
@@ -88,14 +88,15 @@ impl Effective {
         self
     }
 
-    /// Takes over where values are written by now, and names those that have changed: they come into
-    /// force with a restart.
-    pub(crate) fn refresh(&mut self, again: Self) -> Vec<String> {
+    /// Compares with the configuration that a reload has read, and returns the names of the flags whose values have
+    /// changed. These keep their old values until a restart. Unchanged values get their new source and line.
+    pub(crate) fn refresh(&mut self, reloaded: Self) -> Vec<String> {
         let mut changed = Vec::new();
-        for (name, again) in again.values {
+        for (name, new) in reloaded.values {
             match self.values.get_mut(&name) {
-                Some(now) if now.value == again.value => {
-                    (now.source, now.line) = (again.source, again.line);
+                Some(current) if current.value == new.value => {
+                    current.source = new.source;
+                    current.line = new.line;
                 }
                 _ => changed.push(name),
             }
@@ -103,7 +104,7 @@ impl Effective {
         changed
     }
 
-    /// Where a flag's value was written, for a message about values that do not fit together.
+    /// Where the value of a flag was written, for an error about values that contradict each other.
     #[must_use]
     pub fn location(&self, name: &str) -> Location {
         self.locations
@@ -112,7 +113,8 @@ impl Effective {
             .unwrap_or(Location::Flag(name.to_owned()))
     }
 
-    /// The whole, redacted by type, then by name and shape.
+    /// All values as JSON. Secrets are redacted: values of the type `Secret`, values whose name suggests a secret,
+    /// and passwords in URLs.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let values: Map<String, Value> = self
@@ -135,9 +137,10 @@ impl Effective {
             ..Self::default()
         };
         for arg in settable(command) {
-            let (id, Some(long)) = (arg.get_id().as_str(), arg.get_long()) else {
+            let Some(long) = arg.get_long() else {
                 continue;
             };
+            let id = arg.get_id().as_str();
             let location = layered.locations.get(id);
             let line = match location {
                 Some(Location::File(_, line)) => *line,
@@ -212,7 +215,7 @@ fn shown(name: &str, value: &EffectiveValue) -> Value {
 }
 
 impl EffectiveValue {
-    /// A value an image adds itself, not secret.
+    /// Creates a value that an image adds to the configuration itself. It is neither secret nor dynamic.
     #[must_use]
     pub fn new(value: Value, source: Source) -> Self {
         Self {

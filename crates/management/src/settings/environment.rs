@@ -1,8 +1,8 @@
-//! The environment as a lookup, so that no test touches the one of the process.
+//! Reads environment variables through a trait, so that tests need not change the environment of their process.
 
 use std::collections::BTreeMap;
 
-/// Variables by name.
+/// A source of environment variables.
 pub trait Environment {
     /// The value of a variable, `None` when unset.
     fn get(&self, name: &str) -> Option<String>;
@@ -10,8 +10,8 @@ pub trait Environment {
     fn names(&self) -> Vec<String>;
 }
 
-/// The environment of this process. Bytes that are not UTF-8 are replaced, and a line end after a value is left
-/// out: secrets of Kubernetes and Docker have one when they were made with `echo`.
+/// The environment of this process. Bytes that are not UTF-8 are replaced. A line break at the end of a value is
+/// removed, because Kubernetes and Docker secrets that were made with `echo` have one.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProcessEnvironment;
 

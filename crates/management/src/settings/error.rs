@@ -1,4 +1,4 @@
-//! One message for a wrong value: where, which key, what was found, what was expected.
+//! Errors in the configuration. A message names the place, the key, what was found and what was expected.
 
 use std::fmt;
 use std::io::Write;
@@ -16,29 +16,29 @@ pub enum Location {
     Flag(String),
     /// An environment variable, by its name.
     Variable(String),
-    /// A file, with the line where it is known (from 1).
+    /// A file, and the line if it is known. Lines are counted from 1.
     File(PathBuf, Option<u64>),
-    /// Nothing the user wrote, such as a default.
+    /// No place that the user wrote, as for a default value. Messages then name no place.
     Start,
 }
 
-/// A wrong value, or several of one file. It ends the start with exit code 2.
+/// An invalid value in the configuration, or several in one file. At the start, it ends the process with exit code 2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     location: Location,
     key: Option<String>,
-    /// What was found and what was expected, or another sentence.
+    /// The message without place and key, usually "found …, expected …".
     message: String,
     more: Vec<ConfigError>,
 }
 
-/// Why no configuration came of it.
+/// Why loading returned no configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// What clap reports: a wrong flag, or text asked for with `--help` or `--version`.
+    /// clap refused the command line, or the user asked for `--help` or `--version`.
     #[error("{0}")]
     Usage(#[from] clap::Error),
-    /// A wrong value in the environment, a file, or among values that must fit together.
+    /// A variable or a file has an invalid value, or two values contradict each other.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
@@ -46,7 +46,8 @@ pub enum LoadError {
 // === impl ConfigError ===
 
 impl ConfigError {
-    /// The value `found` where `expected` should have been; `key` names the entry of a file.
+    /// Creates the error "found `found`, expected `expected`". `key` is the key of the value in a file. Passwords in
+    /// URLs are redacted, and long values are shortened.
     #[must_use]
     pub fn new(
         location: Location,
@@ -55,7 +56,7 @@ impl ConfigError {
         expected: impl Into<String>,
     ) -> Self {
         let whole = redact_one(found);
-        // A value is named in full only while it is short enough to read.
+        // A long value would make the message hard to read.
         let mut shown: String = whole.chars().take(80).collect();
         if shown.len() < whole.len() {
             shown.push('…');
@@ -64,7 +65,7 @@ impl ConfigError {
         Self::described(location, key, format!("`{shown}`"), expected)
     }
 
-    /// As [`ConfigError::new`], with what was found in words.
+    /// Like [`ConfigError::new`], but `found` describes the value, such as "a list", instead of quoting it.
     #[must_use]
     pub fn described(
         location: Location,
@@ -81,7 +82,7 @@ impl ConfigError {
         }
     }
 
-    /// A whole sentence about a place, where there is no value to show.
+    /// Creates an error with a free message, for cases without a value to show.
     #[must_use]
     pub fn message(location: Location, message: impl Into<String>) -> Self {
         Self {
@@ -92,7 +93,7 @@ impl ConfigError {
         }
     }
 
-    /// Several as one, in the order of their lines; `None` of none.
+    /// Combines several errors into one, sorted by line. Returns `None` if there are no errors.
     #[must_use]
     pub fn all(mut errors: Vec<Self>) -> Option<Self> {
         errors.sort_by_key(Self::line);
@@ -104,7 +105,7 @@ impl ConfigError {
         })
     }
 
-    /// The line of the file, where it is known.
+    /// The line of the error in its file, if it is known.
     #[must_use]
     pub fn line(&self) -> Option<u64> {
         match self.location {
@@ -113,7 +114,7 @@ impl ConfigError {
         }
     }
 
-    /// Where it is.
+    /// The flag, variable or file that has the error.
     #[must_use]
     pub fn location(&self) -> &Location {
         &self.location
@@ -144,7 +145,7 @@ impl fmt::Display for Location {
             Self::Flag(name) => write!(f, "--{name}"),
             Self::Variable(name) => f.write_str(name),
             Self::File(path, line) => {
-                // Somebody may have given a URL for a file.
+                // A user may have given a URL with a password instead of a path.
                 f.write_str(&redact_one(&path.display().to_string()))?;
                 line.map_or(Ok(()), |line| write!(f, ":{line}"))
             }
@@ -156,7 +157,7 @@ impl fmt::Display for Location {
 // === impl LoadError ===
 
 impl LoadError {
-    /// 0 for text that was asked for, 2 for everything wrong.
+    /// The exit code of the process: 0 after `--help` or `--version`, and 2 after an error.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
@@ -165,11 +166,10 @@ impl LoadError {
         }
     }
 
-    /// Writes what is to be said to standard output (help) or standard error, and gives the exit
-    /// code.
+    /// Prints help and version to standard output, or an error to standard error, and returns the exit code.
     #[must_use]
     pub fn report(&self, image: &str) -> ExitCode {
-        // A closed stream is no reason to fail in another way.
+        // If the stream is closed, the exit code must still be the same.
         let _ = match self {
             Self::Usage(error) if !error.use_stderr() => error.print(),
             Self::Usage(error) => write!(std::io::stderr(), "{}", redacted(error)),
@@ -179,21 +179,21 @@ impl LoadError {
     }
 }
 
-/// What clap says, without what may be a secret in the value that it refuses.
+/// Returns the message of clap, with secrets in the refused value redacted.
 fn redacted(error: &clap::Error) -> String {
     let flag = error
         .get(ContextKind::InvalidArg)
         .map(ToString::to_string)
         .unwrap_or_default();
     let secret = secret_name(flag.split([' ', '=']).next().unwrap_or_default());
-    let mut said = error.render().to_string();
+    let mut message = error.render().to_string();
     for (kind, value) in error.context() {
         let value = value.to_string();
         if kind == ContextKind::InvalidValue && secret && !value.is_empty() {
-            said = said.replace(&value, REDACTED);
+            message = message.replace(&value, REDACTED);
         } else if value.contains("://") {
-            said = said.replace(&value, &redact_one(&value));
+            message = message.replace(&value, &redact_one(&value));
         }
     }
-    said
+    message
 }

@@ -1,4 +1,4 @@
-//! A value of a file, read as what is asked for, and wrong with its line and key.
+//! Reads the values of a YAML file as texts, numbers, durations and so on. Errors name the line and the key.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -13,10 +13,10 @@ use super::{
 use crate::secret::{redact_one, secret_name};
 use crate::{Secret, bytes, duration};
 
-/// A value with the way to it.
+/// A value in a YAML file, with the path of keys that leads to it.
 ///
-/// Members are asked for by name, and [`Field::unread`] then knows which keys nobody knows:
-/// `field.read("timeout", Field::duration)?`.
+/// Members are read by name, as in `field.read("timeout", Field::duration)?`. Each name is remembered, so that
+/// [`Field::unread`] can report all other keys as unknown.
 #[derive(Clone, Debug)]
 pub struct Field<'a> {
     file: &'a Path,
@@ -25,7 +25,7 @@ pub struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// The top of a file.
+    /// Creates the field for the root node of a file.
     #[must_use]
     pub fn top(file: &'a Path, node: &'a Node) -> Self {
         Self {
@@ -35,19 +35,19 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The file.
+    /// The path of the file that has this value.
     #[must_use]
     pub fn file(&self) -> &'a Path {
         self.file
     }
 
-    /// What stands there.
+    /// The YAML node of this value.
     #[must_use]
     pub fn node(&self) -> &'a Node {
         self.node
     }
 
-    /// Keys on the way here, such as `inputs[2].tls`; empty at the top.
+    /// The path of keys to this value, such as `inputs[2].tls`. It is empty for the root.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
@@ -63,7 +63,7 @@ impl<'a> Field<'a> {
 
     // === errors ===
 
-    /// The error that something else was expected here.
+    /// Creates the error "found …, expected …" for this value. Passwords are not shown.
     #[must_use]
     pub fn wrong(&self, expected: impl Into<String>) -> ConfigError {
         let found = match &self.node.value {
@@ -80,7 +80,8 @@ impl<'a> Field<'a> {
         self.odd(found, expected)
     }
 
-    /// As [`Field::wrong`], where a single value was expected.
+    /// Like [`Field::wrong`], for a place where a scalar was expected. Suggests quotes if YAML has read a text as a
+    /// mapping.
     fn wrong_value(&self, expected: &str) -> ConfigError {
         let Value::Map(map) = &self.node.value else {
             return self.wrong(expected);
@@ -105,13 +106,13 @@ impl<'a> Field<'a> {
         )
     }
 
-    /// As [`Field::wrong`], with what was found in words.
+    /// Like [`Field::wrong`], but `found` describes the value, such as "5 items", instead of quoting it.
     #[must_use]
     pub fn odd(&self, found: impl Into<String>, expected: impl Into<String>) -> ConfigError {
         ConfigError::described(self.location(), self.some_key(), found, expected)
     }
 
-    /// A sentence about this value.
+    /// Creates an error with a free message, at the line and the key of this value.
     #[must_use]
     pub fn error(&self, message: impl Display) -> ConfigError {
         let message = match self.some_key() {
@@ -131,7 +132,8 @@ impl<'a> Field<'a> {
 
     // === members ===
 
-    /// A member of a mapping, also if it is null; what is no mapping has none.
+    /// Returns a member of this mapping, even if its value is null. Returns `None` if the member is missing, or if
+    /// this value is not a mapping.
     #[must_use]
     pub fn member(&self, name: &str) -> Option<Self> {
         let Value::Map(map) = &self.node.value else {
@@ -147,16 +149,16 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// A member that says something.
+    /// Returns a member of this mapping, unless it is missing or null.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<Self> {
         self.member(name).filter(|member| !member.node.is_null())
     }
 
-    /// A member as `read` understands it, if it says something.
+    /// Converts a member with `read`. Returns `None` if the member is missing or null.
     ///
     /// # Errors
-    /// Those of `read`.
+    /// `read` refuses the value.
     pub fn read<T>(
         &self,
         name: &str,
@@ -165,10 +167,10 @@ impl<'a> Field<'a> {
         self.get(name).map(|member| read(&member)).transpose()
     }
 
-    /// As [`Field::read`], where something must be said.
+    /// Like [`Field::read`], for a member that must have a value. `expected` describes that value in the error.
     ///
     /// # Errors
-    /// Those of `read`, and that it is missing.
+    /// The member is missing or null, or `read` refuses its value.
     pub fn required<T>(
         &self,
         name: &str,
@@ -185,10 +187,10 @@ impl<'a> Field<'a> {
         self.read(name, read)?.ok_or_else(missing)
     }
 
-    /// This, if it is a mapping.
+    /// Checks that this value is a mapping, and returns it.
     ///
     /// # Errors
-    /// It is something else.
+    /// The value is not a mapping.
     pub fn map(&self) -> Result<Self, ConfigError> {
         match &self.node.value {
             Value::Map(_) => Ok(self.clone()),
@@ -196,10 +198,10 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The members of a mapping whose keys are names.
+    /// Returns all keys and values of a mapping whose keys the user chooses. All its keys then count as known.
     ///
     /// # Errors
-    /// It is no mapping.
+    /// The value is not a mapping.
     pub fn entries(&self) -> Result<Vec<(&'a Key, Self)>, ConfigError> {
         let Value::Map(map) = &self.node.value else {
             return Err(self.wrong("a mapping"));
@@ -226,7 +228,7 @@ impl<'a> Field<'a> {
     /// The items of a list.
     ///
     /// # Errors
-    /// It is no list.
+    /// The value is not a list.
     pub fn items(&self) -> Result<Vec<Self>, ConfigError> {
         let Value::List(items) = &self.node.value else {
             return Err(self.wrong("a list"));
@@ -239,24 +241,25 @@ impl<'a> Field<'a> {
         Ok(items.iter().enumerate().map(item).collect())
     }
 
-    /// The items of a list that has at most `max` of them; none where nothing is said.
+    /// Returns the items of the member `name`. A missing or null member has no items.
     ///
     /// # Errors
-    /// It is no list, or has more.
+    /// The member is not a list, or has more than `max` items.
     pub fn list(&self, name: &str, max: usize) -> Result<Vec<Self>, ConfigError> {
-        let few = |list: &Self| match list.items()? {
-            items if items.len() > max => {
-                Err(list.odd(format!("{} items", items.len()), format!("at most {max}")))
-            }
-            items => Ok(items),
+        let Some(list) = self.get(name) else {
+            return Ok(Vec::new());
         };
-        Ok(self.read(name, few)?.unwrap_or_default())
+        let items = list.items()?;
+        if items.len() > max {
+            return Err(list.odd(format!("{} items", items.len()), format!("at most {max}")));
+        }
+        Ok(items)
     }
 
-    /// Refuses keys that are none of these.
+    /// Checks that this mapping has no other keys than `names`.
     ///
     /// # Errors
-    /// The first other one, or this is no mapping.
+    /// The value is not a mapping, or has another key. The error names the first such key.
     pub fn only(&self, names: &[&str]) -> Result<(), ConfigError> {
         let entries = self.entries()?;
         for name in names {
@@ -268,7 +271,7 @@ impl<'a> Field<'a> {
         unknown.map_or(Ok(()), |(key, _)| Err(self.unknown(key, names)))
     }
 
-    /// The error that a key of this mapping is none of those that are known.
+    /// Creates the error for an unknown key of this mapping. It lists the `known` keys and suggests a similar one.
     #[must_use]
     pub fn unknown(&self, key: &Key, known: &[&str]) -> ConfigError {
         let location = Location::File(self.file.to_owned(), Some(key.line));
@@ -276,8 +279,8 @@ impl<'a> Field<'a> {
         ConfigError::new(location, self.some_key(), &key.text, expected)
     }
 
-    /// Keys below this that nobody has asked for, each with the error that it is where all keys must
-    /// be known.
+    /// Finds the keys that were never looked up, at any depth below this value. Returns the path of each, with an
+    /// error that reports it as unknown.
     #[must_use]
     pub fn unread(&self) -> Vec<(String, ConfigError)> {
         match &self.node.value {
@@ -289,25 +292,26 @@ impl<'a> Field<'a> {
                 .flat_map(|item| item.unread())
                 .collect(),
             Value::Map(map) => {
-                let asked = map.asked.take();
-                let known: Vec<&str> = asked.iter().map(String::as_str).collect();
+                let looked_up = map.asked.take();
+                let known: Vec<&str> = looked_up.iter().map(String::as_str).collect();
                 let mut unread = Vec::new();
                 for (key, member) in self.entries().into_iter().flatten() {
-                    match asked.contains(&key.text) {
-                        true => unread.extend(member.unread()),
-                        false => unread.push((member.key, self.unknown(key, &known))),
+                    if looked_up.contains(&key.text) {
+                        unread.extend(member.unread());
+                    } else {
+                        unread.push((member.key, self.unknown(key, &known)));
                     }
                 }
-                map.asked.replace(asked);
+                map.asked.replace(looked_up);
                 unread
             }
         }
     }
 
-    /// Refuses keys that nobody has asked for.
+    /// Checks that every key below this value was looked up. Call it after all members have been read.
     ///
     /// # Errors
-    /// The first one, and those that are known beside it.
+    /// A key is unknown. The error names the first such key, and the keys that its mapping may have.
     pub fn finish(&self) -> Result<(), ConfigError> {
         self.unread()
             .into_iter()
@@ -326,15 +330,15 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// A text.
+    /// Reads the value as a text.
     ///
     /// # Errors
-    /// It is something else, or null.
+    /// The value is a list, a mapping or null.
     pub fn text(&self) -> Result<String, ConfigError> {
         self.value("a text", |text| Some(text.to_owned()))
     }
 
-    /// A text that another program gets exactly as written, such as an argument or a path.
+    /// Reads a text that another program gets exactly as written, such as an argument or a path.
     ///
     /// # Errors
     /// The value is not a text, or has an invisible character, or one that a word processor has changed.
@@ -351,10 +355,10 @@ impl<'a> Field<'a> {
         Ok(text)
     }
 
-    /// One text or a list of them.
+    /// Reads one text or a list of texts. A single empty text gives an empty list.
     ///
     /// # Errors
-    /// It is something else.
+    /// The value is neither a text nor a list of texts.
     pub fn texts(&self) -> Result<Vec<String>, ConfigError> {
         match &self.node.value {
             Value::List(_) => self.items()?.iter().map(Self::text).collect(),
@@ -368,10 +372,10 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// A text that `read` understands.
+    /// Converts the text of a scalar with `read`. `expected` describes valid values in the error.
     ///
     /// # Errors
-    /// It does not, or there is no text.
+    /// The value is not a text, or `read` returns `None`.
     pub fn value<T>(
         &self,
         expected: &str,
@@ -382,18 +386,19 @@ impl<'a> Field<'a> {
             .ok_or_else(|| self.wrong_value(expected))
     }
 
-    /// A text that `read` understands, or says what was expected.
+    /// Converts the text of a scalar with `read`, whose error says what was expected. For a list or a mapping, `read`
+    /// gets an empty text.
     ///
     /// # Errors
-    /// It does not understand it.
+    /// `read` refuses the text.
     pub fn parse<T>(&self, read: impl FnOnce(&str) -> Result<T, String>) -> Result<T, ConfigError> {
         read(self.written().unwrap_or_default()).map_err(|expected| self.wrong_value(&expected))
     }
 
-    /// One of some words.
+    /// Reads one of the `words`, and returns the value that belongs to it.
     ///
     /// # Errors
-    /// It is another one.
+    /// The value is not one of the words.
     pub fn choice<T: Copy>(&self, words: &[(&str, T)]) -> Result<T, ConfigError> {
         let names = words
             .iter()
@@ -404,18 +409,18 @@ impl<'a> Field<'a> {
         self.value(&expected, meaning)
     }
 
-    /// A boolean in the words of YAML 1.1.
+    /// Reads a boolean as YAML 1.1 spells it: `true`, `yes`, `on`, `y` and their opposites.
     ///
     /// # Errors
-    /// It is another word.
+    /// The value is not one of these words.
     pub fn boolean(&self) -> Result<bool, ConfigError> {
         self.value("true or false", boolean)
     }
 
-    /// A whole number within bounds.
+    /// Reads a whole number within `range`.
     ///
     /// # Errors
-    /// It is none, or beyond them.
+    /// The value is not a whole number, or is outside the range.
     pub fn number<T>(&self, range: RangeInclusive<T>) -> Result<T, ConfigError>
     where
         T: TryFrom<i128> + PartialOrd + Display,
@@ -427,10 +432,10 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// A number of bytes within bounds, as [`bytes::parse`] reads it.
+    /// Reads a number of bytes within `range`; see [`bytes::parse`].
     ///
     /// # Errors
-    /// It is none, or beyond them.
+    /// The value is not a number of bytes, or is outside the range.
     pub fn bytes(&self, range: RangeInclusive<u64>) -> Result<u64, ConfigError> {
         let expected = bytes::expected(&range);
         self.value(&expected, |text| {
@@ -438,24 +443,25 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// A duration with its unit.
+    /// Reads a duration with its unit, such as `10s`.
     ///
     /// # Errors
-    /// It is none.
+    /// The value is not a duration, or has no unit.
     pub fn duration(&self) -> Result<Duration, ConfigError> {
         let text = self.written().unwrap_or_default().trim();
         let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let expected = match is_number {
-            true => format!("a duration with its unit, such as {text}s or {text}m"),
-            false if text.contains(',') => {
-                "a duration with a point instead of the comma, such as 1.5h".to_owned()
-            }
-            false => "a duration such as 10s".to_owned(),
+        let expected = if is_number {
+            format!("a duration with its unit, such as {text}s or {text}m")
+        } else if text.contains(',') {
+            "a duration with a point instead of the comma, such as 1.5h".to_owned()
+        } else {
+            "a duration such as 10s".to_owned()
         };
         self.value(&expected, |text| duration::parse(text).ok())
     }
 
-    /// A path. `~/` is the home directory, and other relative paths begin at the folder of this file.
+    /// Reads a path. `~/` is the home directory, and other relative paths begin at the folder of the configuration
+    /// file.
     ///
     /// # Errors
     /// The value is not a text, or has something that only a shell would replace, as in `$HOME/a`.
@@ -467,11 +473,11 @@ impl<'a> Field<'a> {
         Ok(folder.join(path))
     }
 
-    /// The secret `name`, which is the value or `${VARIABLE}`, or `name-file` with the path of a
-    /// file.
+    /// Reads a secret from the member `name`, which has the secret itself or `${VARIABLE}`, or from the file that the
+    /// member `name-file` names. Returns `None` if neither member is set.
     ///
     /// # Errors
-    /// Both are there, or the secret cannot be had.
+    /// Both members are set, a value is not a text, the variable is unset or empty, or the file cannot be read.
     pub fn secret(&self, name: &str, env: &dyn Environment) -> Result<Option<Secret>, ConfigError> {
         let name_file = format!("{name}-file");
         match (self.get(name), self.get(&name_file)) {
@@ -503,7 +509,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// Adds to what was expected why a text looks right to a reader, but is not.
+/// Adds a hint to `expected` if the text has a character that is invisible or looks like another one.
 fn with_look_alike(expected: String, text: &str, column: u64) -> String {
     match look_alike::any(text) {
         Some((index, character)) => {
@@ -514,7 +520,7 @@ fn with_look_alike(expected: String, text: &str, column: u64) -> String {
     }
 }
 
-/// The words of YAML 1.1 for true and false.
+/// Reads the words that YAML 1.1 has for true and false.
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "y" => Some(true),

@@ -1,4 +1,4 @@
-//! Settings of a YAML file: flag names, values as text, lines.
+//! Reads the values of flags from a YAML file, as texts with their line numbers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,14 +7,14 @@ use super::spelling::nearest;
 use super::yaml::{Node, Value, read_file};
 use super::{ConfigError, Field, Location};
 
-/// What a file says about flags.
+/// The values that a configuration file gives to flags.
 #[derive(Clone, Debug, Default)]
 pub struct FileSettings {
-    /// The file, for messages.
+    /// The path of the file, for error messages.
     pub path: PathBuf,
     /// Values by long flag name, without dashes.
     pub values: BTreeMap<String, FileValue>,
-    /// What else may stand there, which the image reads itself.
+    /// Top-level keys that are not flags. The image reads these sections itself.
     pub sections: Vec<String>,
 }
 
@@ -23,17 +23,17 @@ pub struct FileSettings {
 pub struct FileValue {
     /// One text for a scalar, several for a list.
     pub values: Vec<String>,
-    /// Where it stands, from 1.
+    /// The line of the value, counted from 1.
     pub line: Option<u64>,
 }
 
 // === impl FileSettings ===
 
 impl FileSettings {
-    /// Takes a value or a list of values over; null says nothing.
+    /// Stores the value or the list of values of `field` for the flag `name`. A null value is ignored.
     ///
     /// # Errors
-    /// It is something else.
+    /// The field is neither a scalar nor a list of scalars, or [`Field::exact_text`] refuses a value.
     pub fn insert(&mut self, name: &str, field: &Field<'_>) -> Result<(), ConfigError> {
         let text = |field: &Field<'_>| match &field.node().value {
             Value::Scalar { .. } => field.exact_text(),
@@ -56,7 +56,7 @@ impl FileSettings {
         Location::File(self.path.clone(), line)
     }
 
-    /// The last value of a setting, with its place.
+    /// Returns the place and the value of a setting. If it is a list, the last item is returned.
     pub(crate) fn value_of(&self, name: &str) -> Option<(Location, String)> {
         let value = self.values.get(name)?;
         Some((self.location(value.line), value.values.last()?.clone()))
@@ -71,7 +71,7 @@ pub fn yaml_settings_file(path: &Path) -> Result<FileSettings, ConfigError> {
     yaml_settings_beside(path, &[])
 }
 
-/// Reads the flags of a file that has other `sections` too, which the image reads itself.
+/// Reads the flags from a file and skips its `sections`, which the image reads itself.
 ///
 /// # Errors
 /// See [`yaml_settings_file`].
@@ -99,10 +99,10 @@ fn flags(path: &Path, text: &str, sections: &[&str]) -> Result<FileSettings, Con
             continue;
         }
         settings.insert(&key.text, &field).map_err(|error| {
-            let meant = nearest(&key.text, sections.iter().copied());
-            match meant.as_str() {
+            let suggestion = nearest(&key.text, sections.iter().copied());
+            match suggestion.as_str() {
                 "" => error,
-                _ => field.wrong(format!("a value or a list of values{meant}")),
+                _ => field.wrong(format!("a value or a list of values{suggestion}")),
             }
         })?;
     }

@@ -13,7 +13,7 @@ use super::spelling::nearest;
 use super::{ConfigError, Environment, FileSettings, Location, secret_type, settable};
 use crate::Image;
 
-/// Values that were not typed, by argument id.
+/// The values of flags that come from environment variables or the configuration file.
 #[derive(Debug, Default)]
 pub(crate) struct Layered {
     pub(crate) locations: BTreeMap<String, Location>,
@@ -21,7 +21,7 @@ pub(crate) struct Layered {
 }
 
 impl Layered {
-    /// The command line with everything that other layers said put before what was typed.
+    /// Inserts these values as flags into the command line `argv`, before the arguments that the user typed.
     pub(crate) fn argv(&self, argv: Vec<OsString>) -> Vec<OsString> {
         let mut argv = argv.into_iter();
         let program = argv.next();
@@ -33,10 +33,10 @@ impl Layered {
     }
 }
 
-/// Reads environment and file for every flag that was not typed.
+/// Looks up every flag that is not on the command line, first in the environment and then in the file.
 ///
 /// # Errors
-/// A value its flag does not take, or a name in the file that is no flag.
+/// A flag refuses its value, or the file has a key that is not a flag.
 pub(crate) fn read(
     image: &Image,
     command: &Command,
@@ -47,9 +47,10 @@ pub(crate) fn read(
     refuse_unknown(command, file)?;
     let mut layered = Layered::default();
     for arg in settable(command) {
-        let (id, Some(long)) = (arg.get_id().as_str(), arg.get_long()) else {
+        let Some(long) = arg.get_long() else {
             continue;
         };
+        let id = arg.get_id().as_str();
         if typed.value_source(id) == Some(ValueSource::CommandLine) {
             continue;
         }
@@ -90,7 +91,7 @@ pub(crate) fn read(
     Ok(layered)
 }
 
-/// Variables with the image's prefix that no flag answers to, as sentences for the log.
+/// Returns a warning for each variable that has the image's prefix but belongs to no flag.
 pub(crate) fn unknown_variables(
     image: &Image,
     command: &Command,
@@ -106,18 +107,18 @@ pub(crate) fn unknown_variables(
         .filter(|name| name.starts_with(&image.prefix()))
         .filter_map(|name| {
             let value = env.get(&name).unwrap_or_default();
-            let strange = !known.contains(&name) && !injected(&name, &value);
-            strange.then(|| {
-                let near = nearest(&name, known.iter().map(String::as_str));
+            let is_unknown = !known.contains(&name) && !injected(&name, &value);
+            is_unknown.then(|| {
+                let suggestion = nearest(&name, known.iter().map(String::as_str));
                 let image = image.name;
-                format!("{name} is ignored, because {image} has no flag of this name{near}")
+                format!("{name} is ignored, because {image} has no flag of this name{suggestion}")
             })
         })
         .collect()
 }
 
-/// Kubernetes puts `<SERVICE>_PORT=tcp://…` and its kin into every container of a namespace, and a
-/// service may well be named like the image.
+/// Whether Kubernetes has set this variable. It puts `<SERVICE>_PORT=tcp://…` and similar variables into every
+/// container of a namespace, and a service often has the name of its image.
 fn injected(name: &str, value: &str) -> bool {
     let address = ["tcp://", "udp://", "sctp://"]
         .iter()
@@ -139,27 +140,28 @@ fn refuse_unknown(command: &Command, file: &FileSettings) -> Result<(), ConfigEr
         }
         if !settable(command).any(|arg| arg.get_long() == Some(name)) {
             let sections = file.sections.iter().map(String::as_str);
-            let near = nearest(
+            let suggestion = nearest(
                 name,
                 settable(command).filter_map(Arg::get_long).chain(sections),
             );
-            let expected = format!("the name of a flag{near}");
+            let expected = format!("the name of a flag{suggestion}");
             return Err(ConfigError::new(location(), None, name, expected));
         }
     }
     Ok(())
 }
 
+/// Why a flag refuses a value: what was found, and what was expected.
 type Refusal = (String, String);
 
-/// The words that say `values` on a command line, if the flag accepts them.
+/// Turns `values` into command-line arguments, and checks that the flag accepts them.
 fn read_words(arg: &Arg, values: &[String]) -> Result<Vec<OsString>, Refusal> {
     let words = words(arg, values)?;
     accepted(arg, &words)?;
     Ok(words)
 }
 
-/// As [`read_words`], for numbers that YAML writes in another way than flags: `1_000`, `0x10`, `4.0`, `1e3`.
+/// Like [`read_words`], for numbers in YAML spellings that flags do not accept: `1_000`, `0x10`, `4.0`, `1e3`.
 fn read_numbers(arg: &Arg, values: &[String]) -> Option<Vec<OsString>> {
     let mut numbers = Vec::with_capacity(values.len());
     for value in values {
@@ -168,7 +170,7 @@ fn read_numbers(arg: &Arg, values: &[String]) -> Option<Vec<OsString>> {
     read_words(arg, &numbers).ok()
 }
 
-/// The words that say `values` on a command line.
+/// Turns `values` into command-line arguments, such as `--timeout=5s`.
 fn words(arg: &Arg, values: &[String]) -> Result<Vec<OsString>, Refusal> {
     let long = arg.get_long().unwrap_or_default();
     let flag = || OsString::from(format!("--{long}"));
@@ -223,7 +225,7 @@ pub(crate) fn flag_value(text: &str) -> Option<bool> {
     }
 }
 
-/// Asks the flag's own parser, alone, so that the answer is about this value and no other.
+/// Checks arguments with a command that has only this flag, so that an error cannot be about another flag.
 fn accepted(arg: &Arg, words: &[OsString]) -> Result<(), Refusal> {
     let mut alone = Arg::new("value").action(arg.get_action().clone());
     if let Some(long) = arg.get_long() {

@@ -1,14 +1,14 @@
-//! Finds characters that people cannot see, or take for others.
+//! Finds characters that are invisible or look like other characters.
 //!
 //! Text that was copied from a web page, a chat or a word processor often has them. Without a hint, the
 //! error about such a text looks wrong to the reader.
 
-/// The character that a reader sees in the place of an unusual one.
+/// How an unusual character looks to a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Appearance {
     /// A space of another kind, such as a non-breaking one.
     Space(&'static str),
-    /// Nothing at all.
+    /// A character that is not displayed, with its name.
     Invisible(&'static str),
     /// A quotation mark that a word processor has made of `"` or `'`.
     Quote(char),
@@ -22,14 +22,15 @@ enum Appearance {
 
 use Appearance::{Dash, Invisible, Letter, Quote, Space, Wide};
 
-/// Letters that look like these Latin ones.
+/// Letters of another alphabet, and the Latin letters that they look like, in the same order.
 const CYRILLIC: (&str, &str) = (
     "авекмнорстхуіјѕԁһԛԝАВЕКМНОРСТХУІЈЅԌԚԜ",
     "abekmhopctxyijsdhqwABEKMHOPCTXYIJSGQW",
 );
 const GREEK: (&str, &str) = ("οανιΑΒΕΖΗΙΚΜΝΟΡΤΥΧ", "oaviABEZHIKMNOPTYX");
 
-/// The first character that YAML reads as text, but a reader as punctuation or nothing. Column from 1.
+/// Finds the first character that YAML reads as text, although it looks like punctuation or a space, or is invisible.
+/// Returns its column, counted from 1, and a description.
 ///
 /// Text in quotes and comments may have any character.
 pub(super) fn in_yaml(line: &str) -> Option<(usize, String)> {
@@ -59,20 +60,23 @@ pub(super) fn in_yaml(line: &str) -> Option<(usize, String)> {
     None
 }
 
-/// The first character that a reader does not see, or sees as a space. Position from 0, in characters.
+/// Finds the first character that is invisible or only looks like a space. Returns its index among the characters,
+/// and a description.
 pub(super) fn hidden(text: &str) -> Option<(usize, String)> {
     find(text, |found| matches!(found, Space(_) | Invisible(_)))
 }
 
-/// The first character that may be why a program does not know a text. Position from 0, in characters.
+/// Finds the first character of any kind that may explain why a text was not recognized. Returns its index among the
+/// characters, and a description.
 pub(super) fn any(text: &str) -> Option<(usize, String)> {
-    // Among letters of its own alphabet, a letter is what it looks like.
+    // A Cyrillic or Greek letter is suspicious only among Latin letters.
     let has_latin = text.chars().any(|c| c.is_ascii_alphabetic());
     find(text, |found| !matches!(found, Letter(..)) || has_latin)
 }
 
-/// The first character of an argument or a path that a word processor has probably changed: a hidden one, or
-/// a quotation mark or a dash at the beginning of a word. Position from 0, in characters.
+/// Finds a character in an argument or a path that a word processor has probably put there: a typographic quotation
+/// mark or dash at the beginning, or a hidden character anywhere. Returns its index among the characters, and a
+/// description.
 pub(super) fn in_argument(text: &str) -> Option<(usize, String)> {
     let first = text.chars().next()?;
     let second = text.chars().nth(1);
@@ -115,7 +119,7 @@ fn appearance(character: char) -> Option<Appearance> {
         '“' | '”' | '„' | '‟' | '«' | '»' | '″' => Quote('"'),
         '‘' | '’' | '‚' | '‛' | '′' => Quote('\''),
         '‐' | '‑' | '‒' | '–' | '—' | '―' | '−' => Dash,
-        // Each has a narrow counterpart at the same distance.
+        // The code of each wide character is that of its ASCII counterpart plus 0xfee0.
         '！'..='～' => Wide(char::from_u32(u32::from(character) - 0xfee0)?),
         _ => return letter(character),
     };

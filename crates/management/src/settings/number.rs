@@ -2,13 +2,14 @@
 
 use super::yaml::integer;
 
-/// No number of a configuration has a larger exponent.
+/// Largest exponent that is accepted. No setting needs a larger one.
 const EXPONENT_MAX: usize = 30;
 
 /// The value of `1000`, `1_000`, `0x3e8`, `1000.0`, `1e3` or `1e+03`. Helm writes large numbers as `1e+06`, and
 /// spreadsheets add `.0`.
 ///
-/// `None` if there is a fraction, and for `1,000`, which has one in half of the world.
+/// Returns `None` if the number has a fraction. `1,000` is refused too, because the comma is a decimal point in many
+/// countries.
 pub(super) fn whole_number(text: &str) -> Option<i128> {
     integer(text).or_else(|| scientific(text))
 }
@@ -39,9 +40,10 @@ fn scientific(text: &str) -> Option<i128> {
         .parse::<i128>()
         .ok()?
         .checked_mul(shift(exponent - fraction.len())?)?;
-    match mantissa.starts_with('-') {
-        true => whole.checked_sub(part),
-        false => whole.checked_add(part),
+    if mantissa.starts_with('-') {
+        whole.checked_sub(part)
+    } else {
+        whole.checked_add(part)
     }
 }
 
@@ -50,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_one_number() {
+    fn whole_numbers_are_read_in_all_spellings_and_fractions_are_refused() {
         for text in [
             "1500", "1_500", "0x5dc", "1500.0", "1.5e3", "1.5E+03", "+1500",
         ] {

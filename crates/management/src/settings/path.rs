@@ -1,7 +1,7 @@
 //! Reads paths as people write them in flags, variables and configuration files.
 //!
-//! No shell reads these texts. So `~/results` would otherwise be a folder of the name `~` in the current
-//! folder, and a URL a folder of the name `s3:`.
+//! No shell expands these texts. Without this module, `~/results` would be in a folder named `~`, and `s3://bucket`
+//! in a folder named `s3:`.
 
 use std::path::PathBuf;
 
@@ -53,7 +53,7 @@ pub(super) fn parse(text: &str, home: Option<&str>) -> Result<PathBuf, String> {
     Ok(PathBuf::from(text))
 }
 
-/// Whether a shell would replace this by the value of a variable.
+/// Whether the text has the form `$NAME` or `${NAME}`, which a shell would replace.
 fn is_variable(text: &str) -> bool {
     let Some(name) = text.strip_prefix('$') else {
         return false;
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_path_are_refused() {
+    fn urls_variables_and_windows_paths_are_refused() {
         for (text, expected) in [
             ("~ann/results", "./~ann/results"),
             ("$HOME/results", "without variables"),

@@ -1,6 +1,7 @@
 //! Suggests the correct spelling of an unknown name.
 
-/// What is expected where a name is none of the known ones: all of them, and the nearest.
+/// Builds the "expected" part of an error about an unknown name: `one of a, b, c`, and a suggestion if a known name
+/// is similar to `found`.
 #[must_use]
 pub fn one_of(found: &str, known: &[&str]) -> String {
     format!(
@@ -10,7 +11,7 @@ pub fn one_of(found: &str, known: &[&str]) -> String {
     )
 }
 
-/// `; did you mean NAME?`, if one of the known names is spelled much like what was found.
+/// Returns `; did you mean NAME?` if a known name is similar to `found`, and an empty text otherwise.
 pub(super) fn nearest<'n>(found: &str, known: impl Iterator<Item = &'n str>) -> String {
     let plain = |name: &str| name.to_lowercase().replace('-', "_");
     let found = plain(&found.chars().take(64).collect::<String>());
@@ -21,7 +22,7 @@ pub(super) fn nearest<'n>(found: &str, known: impl Iterator<Item = &'n str>) -> 
     }
 }
 
-/// Edits between two names, by the table of Wagner and Fischer, one row at a time.
+/// Computes the edit distance (Levenshtein) of two names with the Wagner-Fischer algorithm, one row at a time.
 fn edits(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();

@@ -1,4 +1,4 @@
-//! Layers, sources and messages.
+//! Tests how flags, variables and the file are combined, and the messages about invalid values.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -242,7 +242,7 @@ fn broken_yaml_names_its_line() {
 }
 
 #[test]
-fn flags_with_paths_know_the_home_directory() {
+fn a_tilde_in_a_path_flag_is_the_home_directory() {
     #[derive(Args, Debug)]
     struct Folders {
         #[arg(long)]
@@ -293,7 +293,7 @@ fn a_secret_without_quotes_is_not_shown() {
 }
 
 #[test]
-fn texts_that_look_right_are_explained() {
+fn errors_explain_mistakes_that_are_hard_to_see() {
     let file = &["--config", "e.yml", "--upstream", "a"];
     for (yaml, expected) in [
         ("run：[cp]: 1\n", "e.yml:1"),
@@ -402,13 +402,14 @@ fn unknown_variables_are_warned_of_unless_kubernetes_put_them_there() {
 
 #[test]
 fn a_health_check_needs_nothing_but_the_probe_address() {
-    let asked = |argv: &[&str], env: &[(&str, &str)], yaml: &str| match from(argv, env, yaml) {
+    let health_check = |argv: &[&str], env: &[(&str, &str)], yaml: &str| match from(argv, env, yaml)
+    {
         Ok(Invocation::Healthcheck(request)) => (request.addr.to_string(), request.kind),
         other => panic!("{other:?}"),
     };
     use crate::healthcheck::Kind::{Live, Ready};
     assert_eq!(
-        asked(&["healthcheck"], &[], ""),
+        health_check(&["healthcheck"], &[], ""),
         ("[::]:9601".to_owned(), Ready)
     );
     let env = [
@@ -416,17 +417,17 @@ fn a_health_check_needs_nothing_but_the_probe_address() {
         ("EXAMPLE_IMAGE_GRACE", "junk"),
     ];
     assert_eq!(
-        asked(&["healthcheck", "live"], &env, ""),
+        health_check(&["healthcheck", "live"], &env, ""),
         ("127.0.0.1:1".to_owned(), Live)
     );
     let file = ["--config", "f", "healthcheck"];
     assert_eq!(
-        asked(&file, &[], "probe-addr: 127.0.0.1:2").0,
+        health_check(&file, &[], "probe-addr: 127.0.0.1:2").0,
         "127.0.0.1:2"
     );
-    assert_eq!(asked(&file, &[], "{ broken").0, "[::]:9601");
+    assert_eq!(health_check(&file, &[], "{ broken").0, "[::]:9601");
     let typed = ["healthcheck", "--probe-addr", "127.0.0.1:3"];
-    assert_eq!(asked(&typed, &env, "").0, "127.0.0.1:3");
+    assert_eq!(health_check(&typed, &env, "").0, "127.0.0.1:3");
 }
 
 #[test]
@@ -497,7 +498,7 @@ fn help_and_version_exit_with_0_and_name_the_variables() {
 }
 
 #[test]
-fn the_command_is_sound() {
+fn the_command_passes_the_checks_of_clap() {
     #[derive(Parser)]
     struct Whole {
         #[command(flatten)]

@@ -1,8 +1,8 @@
-//! A YAML document as a tree of scalars, lists and mappings that know their lines.
+//! Parses a YAML document into a tree of scalars, lists and mappings with their line numbers.
 //!
-//! Not serde, because its data model loses what matters here: the text of a scalar as written
-//! (`0400` is four hundred to nutcracker, `1.10` is no number where a name is meant), keys written
-//! twice, and lines. What a scalar means is decided where it is asked for, by [`Field`](super::Field).
+//! serde is not used, because its data model loses line numbers, duplicate keys, and the text of a scalar as written.
+//! That text matters: nutcracker reads `0400` as four hundred, and `1.10` may be a name. [`Field`](super::Field)
+//! decides what a scalar means when it is read.
 
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
@@ -16,31 +16,31 @@ use crate::files::decode;
 
 mod explain;
 
-/// A configuration file larger than this is a mistake.
+/// Size limit of a configuration file. A larger file is probably the wrong one.
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// Most nodes in a tree, so that aliases of aliases stay small.
+/// Limit of nodes in a tree. Without it, nested aliases could expand a small file until the memory is full.
 const NODES_MAX: usize = 1 << 18;
 const DEPTH_MAX: usize = 64;
 
-/// A value and the line it starts on, from 1.
+/// A YAML value, and the place where it begins.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Where it is written, also if an alias leads there.
+    /// Line of the value, counted from 1. For an alias, this is the line of the anchored value.
     pub line: u64,
     /// Column of its first character, from 1.
     pub column: u64,
-    /// What stands there.
+    /// The scalar, list or mapping.
     pub value: Value,
 }
 
-/// What a node is.
+/// The content of a [`Node`].
 #[derive(Clone, Debug)]
 pub enum Value {
-    /// A text as written. Only a `plain` one, without quotes, can be null.
+    /// A text as written. It can be null only if it is `plain`.
     Scalar {
         /// The text; empty where nothing is written.
         text: String,
-        /// Whether it stands without quotes and tag.
+        /// Whether the text has neither quotes nor the tag `!!str`.
         plain: bool,
     },
     /// A sequence.
@@ -49,13 +49,13 @@ pub enum Value {
     Map(Map),
 }
 
-/// A mapping in the order of the file. Of a key written twice the last one counts; what `<<` merges
-/// comes last.
+/// A mapping in the order of the file. If a key appears twice, its last value counts. Keys that `<<` merges in come
+/// last.
 #[derive(Clone, Debug, Default)]
 pub struct Map {
     /// Keys with their values.
     pub pairs: Vec<(Key, Node)>,
-    /// Which keys have been asked for, to know those that nobody knows.
+    /// The keys that were looked up. All other keys can be reported as unknown.
     pub(super) asked: RefCell<BTreeSet<String>>,
 }
 
@@ -73,7 +73,7 @@ pub struct Key {
 /// Reads a whole file of at most 4 MiB, in UTF-8 or UTF-16.
 ///
 /// # Errors
-/// It cannot be read or is longer.
+/// The file cannot be read, is not text, or is larger than 4 MiB.
 pub fn read_file(path: &Path) -> Result<String, ConfigError> {
     let location = || Location::File(path.to_owned(), None);
     let failed = |error| ConfigError::message(location(), format!("reading the file: {error}"));
@@ -85,30 +85,28 @@ pub fn read_file(path: &Path) -> Result<String, ConfigError> {
 }
 
 fn too_long(path: &Path, length: u64) -> ConfigError {
-    let (found, expected) = (
-        format!("{length} bytes"),
-        format!("at most {FILE_BYTES_MAX} bytes"),
-    );
+    let found = format!("{length} bytes");
+    let expected = format!("at most {FILE_BYTES_MAX} bytes");
     ConfigError::described(Location::File(path.to_owned(), None), None, found, expected)
 }
 
 impl Node {
-    /// Reads the only document in `text`, in which every mapping has every key once, without hidden characters. One that says
-    /// nothing is an empty mapping. `file` is only used in messages.
+    /// Parses a text with one YAML document. An empty document gives an empty mapping. `file` is only used in
+    /// messages.
     ///
     /// # Errors
-    /// What is no YAML, what has no meaning here (tags of one's own), the first key that stands
-    /// twice.
+    /// The text is not valid YAML, uses something unsupported such as a custom tag, or has a key that appears twice
+    /// or contains an invisible character.
     pub fn parse(file: &Path, text: &str) -> Result<Self, ConfigError> {
         let (root, problems) = Self::parse_lenient(file, text)?;
         problems.into_iter().next().map_or(Ok(root), Err)
     }
 
-    /// As [`Node::parse`], but returns odd keys beside the document, each as the error that it may be: those that
-    /// are written twice, and those with characters that cannot be seen.
+    /// Like [`Node::parse`], but accepts keys that appear twice or contain an invisible character. Returns the
+    /// document and an error for each such key; the caller decides what to do with them.
     ///
     /// # Errors
-    /// What is no YAML, and what has no meaning here.
+    /// The text is not valid YAML, or uses something unsupported such as a custom tag.
     pub fn parse_lenient(file: &Path, text: &str) -> Result<(Self, Vec<ConfigError>), ConfigError> {
         if text.len() as u64 > FILE_BYTES_MAX {
             return Err(too_long(file, text.len() as u64));
@@ -119,7 +117,7 @@ impl Node {
             let location = Location::File(file.to_owned(), None);
             return Err(ConfigError::message(location, message));
         }
-        // The parser would hold back comments, and bound how many.
+        // Otherwise the parser would buffer comments, and limit their number.
         let options = granit_parser::options! { emit_comments: false };
         let events = Parser::new_from_str_with_options(text, options);
         let anchors = HashMap::new();
@@ -134,7 +132,7 @@ impl Node {
         Ok((tree.document()?, tree.problems))
     }
 
-    /// Whether nothing is said: an absent value, `~` or `null`.
+    /// Whether the value is null: absent, `~` or `null`.
     #[must_use]
     pub fn is_null(&self) -> bool {
         let null = |text: &str| matches!(text, "" | "~" | "null" | "Null" | "NULL");
@@ -151,7 +149,7 @@ impl Node {
 }
 
 impl Value {
-    /// What a message calls it.
+    /// The name of this kind of value in error messages.
     pub(super) fn shape(&self) -> &'static str {
         match self {
             Self::Scalar { .. } => "a text",
@@ -161,8 +159,8 @@ impl Value {
     }
 }
 
-/// The whole number that YAML sees in a text: `1000`, `1_000`, `0x3e8`. None in `0400`, which is
-/// octal to one reader and decimal to the next.
+/// Reads a YAML integer such as `1000`, `1_000` or `0x3e8`. Returns `None` for `0400`, because some programs read it
+/// as octal and others as decimal.
 #[must_use]
 pub fn integer(text: &str) -> Option<i128> {
     let (sign, digits) = match text.strip_prefix('-') {
@@ -188,7 +186,7 @@ struct Place {
     column: u64,
 }
 
-/// A document while it is read.
+/// Builds the tree of a document from the events of the parser.
 struct Tree<'f, E> {
     file: &'f Path,
     text: &'f str,
@@ -308,7 +306,8 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
 
     fn map(&mut self, depth: usize) -> Result<Value, ConfigError> {
         let mut pairs: Vec<(Key, Node)> = Vec::new();
-        let (mut locations, mut merged) = (HashMap::new(), Vec::new());
+        let mut locations = HashMap::new();
+        let mut merged = Vec::new();
         loop {
             let (event, place) = self.next()?;
             if matches!(event, Event::MappingEnd) {
@@ -386,14 +385,11 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
 
     fn count(&mut self, nodes: usize, line: u64) -> Result<(), ConfigError> {
         self.nodes += nodes;
-        match self.nodes > NODES_MAX {
-            true => Err(self.wrong(
-                line,
-                "too many values",
-                format!("at most {NODES_MAX} values"),
-            )),
-            false => Ok(()),
+        if self.nodes > NODES_MAX {
+            let expected = format!("at most {NODES_MAX} values");
+            return Err(self.wrong(line, "too many values", expected));
         }
+        Ok(())
     }
 
     fn wrong(&self, line: u64, found: &str, expected: impl Into<String>) -> ConfigError {
@@ -406,8 +402,8 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
     }
 }
 
-/// The parser shows an absent value as a tilde, which is a password like any other to some.
-/// What nobody wrote takes no room in the file; it becomes the empty text.
+/// Turns an absent value into an empty text. The parser reports it as `~`, but a `~` that the user wrote may be a
+/// password. An absent value is recognized by its empty span.
 fn absent<'t>(event: Event<'t>, span: &Span) -> Event<'t> {
     match event {
         Event::Scalar(_, ScalarStyle::Plain, anchor, tag)

@@ -1,4 +1,4 @@
-//! What is shown of the configuration, and what is not.
+//! Tests that the admin interface shows the configuration with its sources, and without its secrets.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! The smallest image is managed like all others.
+//! Runs the tests that every image must pass on the example image.
 
 use testing::conformance::{CANARY, Setup, Subject};
 

@@ -1,4 +1,4 @@
-//! Probes, checks, heartbeats, metrics.
+//! Tests the probe port: health checks, heartbeats and metrics.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -22,10 +22,11 @@ fn a_heartbeat_that_stops_ends_liveness_and_one_that_returns_restores_it() {
         serde_json::json!({"status": "pass"})
     );
     let beating = Arc::new(AtomicBool::new(true));
-    let (beat, on) = (handle.heartbeat("worker-0"), Arc::clone(&beating));
+    let beat = handle.heartbeat("worker-0");
+    let is_beating = Arc::clone(&beating);
     thread::spawn(move || {
         loop {
-            if on.load(Ordering::SeqCst) {
+            if is_beating.load(Ordering::SeqCst) {
                 beat.beat();
             }
             thread::park_timeout(MOMENT);
@@ -46,10 +47,8 @@ fn a_heartbeat_that_stops_ends_liveness_and_one_that_returns_restores_it() {
 
 #[test]
 fn readiness_follows_the_image_and_its_critical_checks() {
-    let (upstream, cache) = (
-        Arc::new(AtomicBool::new(true)),
-        Arc::new(AtomicBool::new(true)),
-    );
+    let upstream = Arc::new(AtomicBool::new(true));
+    let cache = Arc::new(AtomicBool::new(true));
     let check = |flag: &Arc<AtomicBool>| {
         let flag = Arc::clone(flag);
         move || {
@@ -146,7 +145,7 @@ impl TrafficSource for Counters {
 }
 
 #[test]
-fn metrics_join_the_images_own_and_list_every_name() {
+fn the_metrics_page_has_the_images_metrics_and_all_shared_ones() {
     let (handle, _signals) = start(builder(&shared()));
     let own = IntCounter::new("example_things_total", "Things").unwrap();
     handle.registry().register(Box::new(own.clone())).unwrap();
@@ -182,14 +181,15 @@ fn metrics_join_the_images_own_and_list_every_name() {
 }
 
 #[test]
-fn a_page_that_takes_its_time_holds_up_no_probe() {
+fn a_slow_metrics_page_does_not_delay_probes() {
     let (handle, _signals) = start(builder(&shared()));
     let (go_on, wait) = mpsc::channel::<()>();
-    let (begun, wait) = (Arc::new(AtomicUsize::new(0)), Mutex::new(wait));
+    let wait = Mutex::new(wait);
+    let begun = Arc::new(AtomicUsize::new(0));
     let making = Arc::clone(&begun);
     handle.set_metrics(move |_| {
         making.fetch_add(1, Ordering::SeqCst);
-        // Until the other end is dropped.
+        // This blocks until the test drops the sender.
         let _ = wait.lock().unwrap().recv();
     });
     let addr = handle.probe_addr();

@@ -1,4 +1,4 @@
-//! Drain, undrain, shutdown, signals, and tasks that end.
+//! Tests drain, undrain, shutdown and signals, and what happens when a watched task ends.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use crate::support::{Work, ask, builder, get, post, run_aside, shared, start};
 #[test]
 fn a_drain_is_undone() {
     let (handle, _signals) = start(builder(&shared()));
-    let (admin, probe) = (handle.admin_addr(), handle.probe_addr());
+    let admin = handle.admin_addr();
+    let probe = handle.probe_addr();
     let work = Work::new(2);
     handle.set_ready(true);
     let main = run_aside(&handle, &work);
@@ -56,9 +57,10 @@ fn a_drain_is_undone() {
 }
 
 #[test]
-fn who_cannot_accept_again_is_not_ready_until_it_can() {
+fn an_undrained_process_is_not_ready_until_it_accepts_again() {
     let (handle, _signals) = start(builder(&shared()));
-    let (admin, probe) = (handle.admin_addr(), handle.probe_addr());
+    let admin = handle.admin_addr();
+    let probe = handle.probe_addr();
     let work = Work::new(0);
     handle.set_ready(true);
     let main = run_aside(&handle, &work);
@@ -84,7 +86,7 @@ fn who_cannot_accept_again_is_not_ready_until_it_can() {
 }
 
 #[test]
-fn what_never_ends_is_abandoned_within_the_grace() {
+fn work_that_never_ends_is_abandoned_within_the_grace() {
     let mut shared = shared();
     shared.grace = Duration::from_millis(300);
     let (handle, signals) = start(builder(&shared));
@@ -121,7 +123,7 @@ fn signals_skip_the_pre_drain_and_then_abort() {
 }
 
 #[test]
-fn a_forced_shutdown_and_the_alias() {
+fn quitquitquit_begins_a_shutdown_and_force_aborts_it() {
     let (handle, _signals) = start(builder(&shared()));
     handle.set_ready(true);
     let main = run_aside(&handle, &Work::new(1));
@@ -153,7 +155,7 @@ fn a_stop_before_run_is_not_lost() {
 }
 
 #[test]
-fn a_drain_before_run_is_handed_on() {
+fn a_drain_before_run_reaches_the_image() {
     let (handle, _signals) = start(builder(&shared()));
     let admin = handle.admin_addr();
     assert_eq!(post(admin, "/mgmt/v1/lifecycle/drain", "").status, 202);

@@ -1,4 +1,4 @@
-//! The ring over HTTP, and the level.
+//! Tests reading the log and changing its level over HTTP.
 
 use testing::wait::until;
 
@@ -79,7 +79,7 @@ fn a_slow_reader_is_told_what_it_lost() {
     let log = builder.dispatch();
     let (handle, _signals) = start(builder);
     let (_, mut lines) = Lines::open(handle.admin_addr(), "follow=1&tail=0", "*/*");
-    // More than the ring and what the sockets of both sides may hold.
+    // These lines are more than the ring and the socket buffers of both sides can hold.
     let padding = "x".repeat(16 * 1024);
     tracing::dispatcher::with_default(&log, || {
         for number in 0..2_000 {

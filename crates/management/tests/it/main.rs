@@ -1,4 +1,4 @@
-//! Management driven from outside: over its listeners, and as a process.
+//! Tests the management interface from outside: through its ports, and with the example image as a process.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The example image as a process: exit codes, streams, signals, health check.
+//! Tests the example image as a process: its exit codes, output, signals and the command `healthcheck`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use testing::{Child, Signal, child};
 
 use crate::support::{get, post};
 
-/// Cargo builds examples with the tests of a package, one folder up from them.
+/// Returns the path of the example image. Cargo builds it with the tests, in the folder `examples` beside theirs.
 pub(crate) fn program() -> PathBuf {
     let here = std::env::current_exe().unwrap();
     let path = here
@@ -39,7 +39,7 @@ fn check(args: &[&str], env: &[(&str, &str)], code: i32, stderr: &Expect) {
     assert!(output.stdout.is_empty());
 }
 
-/// A running example, with its addresses as its log tells them.
+/// A running example image, with the addresses that it has logged.
 struct Running {
     child: Child,
     probe: SocketAddr,
@@ -59,12 +59,12 @@ impl Running {
         }
     }
 
-    /// Before that, a stop has nothing to wait for.
+    /// Waits until the image is ready. A process that is stopped earlier has no work to wait for.
     fn until_ready(&self) {
         until("ready", || get(self.probe, "/readyz").status == 200);
     }
 
-    /// The exit code, and what was logged until then.
+    /// Waits until the process ends, and returns its exit code and its log.
     fn end(mut self) -> (Option<i32>, String) {
         let code = self.child.end().code();
         (code, self.child.log().join("\n"))
@@ -106,7 +106,7 @@ fn a_wrong_configuration_ends_with_2_and_one_message() {
 
 #[test]
 fn a_good_configuration_is_checked_in_silence() {
-    // A secret of Kubernetes that was made with `echo` ends with a line end.
+    // A Kubernetes secret that was made with `echo` ends with a line break.
     let env = [
         ("EXAMPLE_IMAGE_STUCK", "4"),
         ("EXAMPLE_IMAGE_GRACE", "5s\r\n"),
@@ -198,9 +198,12 @@ fn a_refused_value_is_shown_without_its_secret() {
         &["http://u:canary@h"],
     ] {
         let output = finished(args, &[]);
-        let said = String::from_utf8(output.stderr).unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2));
-        assert!(said.contains("***@h") && !said.contains("can"), "{said}");
+        assert!(
+            stderr.contains("***@h") && !stderr.contains("can"),
+            "{stderr}"
+        );
     }
 }
 

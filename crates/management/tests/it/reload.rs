@@ -1,4 +1,4 @@
-//! The example image, whose configuration file changes while it runs.
+//! Tests reloads of the configuration while the process runs.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -14,8 +14,8 @@ use testing::{Child, child, free_address, http, wait};
 use crate::process::program;
 use crate::support::{IMAGE, Work, builder, get, post, run_aside, shared, start};
 
-/// Another version of a file that is mounted as Kubernetes mounts a `ConfigMap`: a link through the
-/// link `..data`, which is replaced in one step.
+/// Replaces the configuration file as Kubernetes updates a `ConfigMap`: writes the new version into a new folder, and
+/// atomically points the link `..data` to that folder.
 fn mount(folder: &Path, version: &str, text: &str) {
     fs::create_dir(folder.join(version)).unwrap();
     fs::write(folder.join(version).join("example.yml"), text).unwrap();
@@ -24,7 +24,7 @@ fn mount(folder: &Path, version: &str, text: &str) {
 }
 
 #[test]
-fn a_config_map_that_changes_is_read_again_and_the_configuration_shown_is_that_in_force() {
+fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("example.yml");
     mount(folder.path(), "..1", "grace: 20s\n");
@@ -77,9 +77,9 @@ fn a_config_map_that_changes_is_read_again_and_the_configuration_shown_is_that_i
     );
 
     mount(folder.path(), "..4", "grace: 21s\n");
-    let told = child.logged("changed settings are not in use yet: they need a restart");
+    let warning = child.logged("changed settings are not in use yet: they need a restart");
     assert_eq!(
-        (told["changed"].as_str(), grace()),
+        (warning["changed"].as_str(), grace()),
         (Some("grace"), in_force(2))
     );
 }

@@ -1,4 +1,4 @@
-//! Requests on a port of the image: what a shutdown waits for, and what clients are told.
+//! Tests requests on a port of the image: which ones a shutdown waits for, and what clients see during a drain.
 
 use std::convert::Infallible;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -19,7 +19,7 @@ use testing::wait::{LONGEST, until};
 
 use crate::support::{Work, builder, post, run_aside, shared, start};
 
-/// More than the kernel buffers for a client that does not read.
+/// Size of a response that does not fit into the kernel's buffers if the client does not read.
 const LARGE: usize = 32 * 1024 * 1024;
 
 /// A process that serves HTTP on a port of its own.
@@ -68,7 +68,7 @@ impl Serving {
         Self { handle, listener }
     }
 
-    /// Sends a request, and waits until it has come.
+    /// Sends a request, and waits until the server has received it.
     fn ask(&self, path: &str, version: &str) -> TcpStream {
         let received = self.listener.load().taken;
         let mut client = http::connect(self.listener.addr(), LONGEST).unwrap();
@@ -134,7 +134,7 @@ fn answers_close_their_connections_while_the_process_drains() {
     assert!(!closes(address));
 }
 
-/// Whether an answer says that its connection is closed.
+/// Sends a request, and returns whether the response has the header `Connection: close`.
 fn closes(address: SocketAddr) -> bool {
     let mut client = http::connect(address, LONGEST).unwrap();
     client

@@ -1,4 +1,4 @@
-//! Who is let in.
+//! Tests which requests the admin interface accepts and which it refuses.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -39,7 +39,7 @@ fn browsers_and_foreign_hosts_are_refused() {
 }
 
 #[test]
-fn a_change_needs_a_sign_of_intent() {
+fn a_change_needs_a_header_that_web_forms_cannot_send() {
     let (handle, _signals) = start(builder(&shared()));
     let addr = handle.admin_addr();
     let drain = |headers: &[_]| ask(addr, "POST", "/mgmt/v1/lifecycle/drain", headers, "");
@@ -170,7 +170,7 @@ fn the_socket_is_for_its_owner_alone() {
             .starts_with("--admin-socket: cannot listen on"),
         "{taken}"
     );
-    // What a dead process left is no obstacle.
+    // A socket file that a dead process has left behind is replaced.
     let stale = directory.path().join("stale.sock");
     drop(std::os::unix::net::UnixListener::bind(&stale).unwrap());
     shared.admin_socket = Some(stale.clone());

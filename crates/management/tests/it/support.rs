@@ -1,4 +1,5 @@
-//! Management under test: in process, on port 0, with signals from a channel; and a client.
+//! Starts the management interface inside the test process, on free ports and with signals from a channel, and sends
+//! requests to it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -25,7 +26,7 @@ pub(crate) fn shared() -> SharedArgs {
     shared
 }
 
-/// A builder whose log goes nowhere but its ring.
+/// Returns a builder whose log is only kept in memory.
 pub(crate) fn builder(shared: &SharedArgs) -> Builder {
     let builder = Builder::detached(IMAGE, shared).unwrap();
     builder.log_file(std::path::Path::new("/dev/null")).unwrap()
@@ -36,13 +37,13 @@ pub(crate) fn start(builder: Builder) -> (Handle, mpsc::UnboundedSender<Signal>)
     (builder.signals(receiver).start().unwrap(), sender)
 }
 
-/// An image's work, as far as a drain sees it.
+/// A stand-in for the work of an image. It records what a drain does to it.
 #[derive(Default)]
 pub(crate) struct Work {
     pub(crate) in_flight: AtomicU64,
     pub(crate) accepting: AtomicBool,
     pub(crate) closed: AtomicBool,
-    /// Somebody else listens where this work came from.
+    /// Whether another program has taken the image's port, so that an undrain fails.
     pub(crate) taken_over: AtomicBool,
 }
 
@@ -86,9 +87,10 @@ impl Drain for Work {
     }
 }
 
-/// Runs the image's main thread aside; its result comes from `join`.
+/// Calls [`Handle::run`] on a new thread. Joining the thread returns the exit reason.
 pub(crate) fn run_aside(handle: &Handle, work: &Arc<Work>) -> std::thread::JoinHandle<ExitReason> {
-    let (handle, work) = (handle.clone(), Arc::clone(work));
+    let handle = handle.clone();
+    let work = Arc::clone(work);
     std::thread::spawn(move || handle.run(work))
 }
 
@@ -96,7 +98,7 @@ pub(crate) fn get(addr: SocketAddr, path: &str) -> Answer {
     http::get(addr, path).unwrap()
 }
 
-/// Posts with the header that shows intent.
+/// Sends a `POST` with the JSON content type, which the admin interface accepts for changes.
 pub(crate) fn post(addr: SocketAddr, path: &str, body: &str) -> Answer {
     http::post(addr, path, body).unwrap()
 }
@@ -111,7 +113,7 @@ pub(crate) fn ask(
     http::call(addr, method, path, headers, body).unwrap()
 }
 
-/// A stream of log lines, after its header; chunk sizes are skipped.
+/// The body of a response that follows the log. The lines with chunk sizes are skipped.
 pub(crate) struct Lines(BufReader<TcpStream>);
 
 impl Lines {
@@ -133,7 +135,7 @@ impl Lines {
         line.trim_end().to_owned()
     }
 
-    /// The next line that is not framing.
+    /// Returns the next line that has JSON, and skips chunk sizes and empty lines.
     pub(crate) fn next(&mut self) -> String {
         loop {
             let line = self.raw();

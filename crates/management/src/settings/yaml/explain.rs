@@ -2,11 +2,12 @@
 
 use super::look_alike;
 
-/// Text that begins with one of these is something else to YAML: a directive, an alias or a reserved sign.
+/// YAML does not read a value as text if it begins with one of these: they mark a directive or an alias, or are
+/// reserved.
 const SIGNS: [char; 4] = ['%', '@', '`', '*'];
 
-/// The cause of an error that the parser has noticed in a line, if a reader would not see it; else what the
-/// parser says.
+/// Explains an error that the parser has reported for `line`. Looks for common mistakes that are hard to see, and
+/// returns the parser's own message if there is none.
 pub(super) fn explain(text: &str, line: usize, parser_says: &str) -> String {
     // The parser may notice the mistake only in the next line.
     let first = line.saturating_sub(1).max(1);
@@ -29,7 +30,7 @@ pub(super) fn explain(text: &str, line: usize, parser_says: &str) -> String {
             return format!("line {number}, column {column} has {character}");
         }
     }
-    // Each of these would be possible in a correct line, so only the line of the error counts.
+    // A correct line may also have such a word, so only the line of the error is searched.
     let line = lines.last().copied().unwrap_or_default();
     if let Some(word) = word_without_quotes(line) {
         return format!("{word} needs quotes: \"{word}\"");
@@ -45,7 +46,7 @@ pub(super) fn explain(text: &str, line: usize, parser_says: &str) -> String {
     parser_says.to_owned()
 }
 
-/// Formats in which editors and browsers save a text that looks like YAML on the screen.
+/// Returns the name of the format if the text is RTF or HTML. Editors and browsers may save YAML in these formats.
 pub(super) fn other_format(text: &str) -> Option<&'static str> {
     let start: String = text.trim_start().chars().take(16).collect();
     let start = start.to_ascii_lowercase();
@@ -107,10 +108,11 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(is_part)
 }
 
-/// `jobs = 4` is a setting in other formats.
+/// Suggests the YAML form of a line such as `jobs = 4`, which is a setting in TOML or INI.
 fn assignment(line: &str) -> Option<String> {
     let (name, value) = line.split_once('=')?;
-    let (name, value) = (name.trim(), value.trim());
+    let name = name.trim();
+    let value = value.trim();
     (is_name(name) && !value.is_empty())
         .then(|| format!("write `{name}: {value}` instead of `{}`", line.trim()))
 }
