@@ -187,7 +187,8 @@ impl Child {
     /// the message of a failure.
     fn find_line<T>(&self, what: &str, select: impl Fn(usize, Value) -> Option<T>) -> T {
         wait::until_some(&format!("{what:?} is logged"), || {
-            // Read before the lines. In the other order, a last line between the two would be missed.
+            // The end of the log is checked before the lines are read. In the other order, a last line that arrives
+            // between the two steps would be missed.
             let ended = self.log_ended();
             let lines = self.log();
             for (index, line) in lines.iter().enumerate() {
@@ -244,7 +245,7 @@ impl Child {
     /// Kills the process, as a crash does, and waits for its end.
     ///
     /// # Panics
-    /// The system does not allow it.
+    /// The system refuses to kill the process.
     pub fn kill(&mut self) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
@@ -253,7 +254,7 @@ impl Child {
     /// Whether the process is still running.
     ///
     /// # Panics
-    /// The system cannot tell.
+    /// The system does not report the state of the process.
     pub fn is_running(&mut self) -> bool {
         self.process.try_wait().unwrap().is_none()
     }

@@ -37,7 +37,7 @@ impl NameServer {
     /// test is then skipped.
     ///
     /// # Panics
-    /// The same, if the test must not be skipped; see [`strict`].
+    /// The user lacks these rights, and the test must not be skipped; see [`strict`].
     pub fn start(rng: &mut Rng) -> Option<Self> {
         let [a, b, c] = std::array::from_fn(|_| 1 + rng.below(250) as u8);
         let address = Ipv4Addr::new(127, a, b, c);

@@ -51,7 +51,7 @@ fn reserve(port: u16) -> Option<Socket> {
     socket
         .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
         .ok()?;
-    // Set only after binding: two sockets that both allow reuse could be bound to the same port.
+    // Reuse is allowed only after binding, because two sockets that both allow it could be bound to the same port.
     socket.set_reuse_address(true).ok()?;
     Some(socket)
 }

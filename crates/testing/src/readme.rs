@@ -110,7 +110,8 @@ pub fn run_in_one_shell(examples: &[Example], program: &str, folder: &Path) -> R
         match after {
             Some(after) if matches(printed.trim_end(), expected.trim_end()) => rest = after,
             _ => {
-                let (line, commands) = (example.line, &example.commands);
+                let line = example.line;
+                let commands = &example.commands;
                 let result = match after {
                     Some(_) => "the output differs".to_owned(),
                     None => output.status.to_string(),

@@ -132,7 +132,7 @@ impl Redis {
 // === impl Sentinel ===
 
 impl Sentinel {
-    /// Starts all three. `password` is that of the servers and of the Sentinel.
+    /// Starts the primary, the replica and the Sentinel. All three use `password`.
     #[must_use]
     pub fn start(password: Option<&str>) -> Self {
         let primary = Redis::start(&[]);

@@ -12,10 +12,10 @@ use super::{Port, Subject};
 use crate::http::{self, header};
 use crate::{Child, Signal, wait};
 
-/// Time in which a process ends that does not wait for a request.
+/// Time within which a stopped process ends if it has no request to wait for.
 const TIME_TO_END: Duration = Duration::from_millis(500);
-/// After answering this many other clients, a server would also have answered the slow one, if the buffers
-/// had room.
+/// Number of other clients that are served before a response counts as stuck. By then, the server would also have
+/// answered the slow client if the buffers had room.
 const OTHERS: usize = 3;
 /// Size of the client's segments, from which the kernel computes how much it buffers.
 const SEGMENT_BYTES: u32 = 88;

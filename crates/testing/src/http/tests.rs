@@ -10,7 +10,7 @@ fn an_answer_has_a_status_and_a_body() {
 }
 
 #[test]
-fn anything_else_is_refused() {
+fn incomplete_answers_and_other_protocols_are_refused() {
     for answer in [
         "",
         "HTTP/1.0 200 OK\r\n",

@@ -5,7 +5,7 @@ use std::process::Command;
 use super::Redis;
 use crate::{free_port, python, wait};
 
-/// Three primary servers with a replica each.
+/// Number of servers in a cluster: three primaries with one replica each.
 const NODES: usize = 6;
 
 /// A real cluster with append-only files.
@@ -116,7 +116,7 @@ fn start_node() -> Redis {
         ["--cluster-enabled", "yes"],
         ["--cluster-port", &bus_port],
         ["--cluster-node-timeout", "3000"],
-        // A replica takes over however long it has heard nothing from its primary.
+        // A replica may take over, no matter how long it has been disconnected from its primary.
         ["--cluster-replica-validity-factor", "0"],
         ["--cluster-allow-replica-migration", "no"],
         ["--appendonly", "yes"],
