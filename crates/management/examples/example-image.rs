@@ -3,6 +3,7 @@
 //! This example shows how an image's `main`, flags and `run` fit together. The tests of this crate run it as a process,
 //! and it generates the tables of `docs/management.md`.
 
+use std::io::{Read, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,8 +11,8 @@ use std::time::Duration;
 
 use management::settings::{ProcessEnvironment, yaml_settings_file};
 use management::{
-    Builder, Critical, Drain, Image, Invocation, Load, LoadError, Loaded, ReloadOn, Reloaded,
-    Secret, Signal, Subcommand, docs,
+    Builder, Critical, Drain, Image, Invocation, Load, LoadError, Loaded, NamedMutex, ReloadOn,
+    Reloaded, SavedState, Secret, Signal, Subcommand, docs,
 };
 
 const IMAGE: Image = Image {
@@ -52,8 +53,30 @@ impl Drain for Work {
 
     fn stop_accepting(&self) {}
 
+    fn pause(&self) {}
+
+    fn resume(&self) {}
+
     fn close(&self) {
         self.stop.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The state of this image: a text that grows by a line with each start.
+struct Starts(NamedMutex<String>);
+
+impl SavedState for Starts {
+    fn version(&self) -> u32 {
+        1
+    }
+
+    fn save(&self, output: &mut dyn Write) -> anyhow::Result<()> {
+        Ok(output.write_all(self.0.lock().as_bytes())?)
+    }
+
+    fn restore(&self, _version: u32, input: &mut dyn Read) -> anyhow::Result<()> {
+        *self.0.lock() = std::io::read_to_string(input)?;
+        Ok(())
     }
 }
 
@@ -109,6 +132,9 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     };
     // A reload has nothing to apply: this image has only flags, and changing a flag needs a restart.
     handle.on_reload(on, load, |_, _| std::future::ready(Ok(Reloaded::default())));
+    let starts = Arc::new(Starts(NamedMutex::new("starts", String::new())));
+    handle.keep_state(Arc::<Starts>::clone(&starts));
+    starts.0.lock().push_str("started\n");
     handle.set_ready(true);
     Ok(handle.run(work).into())
 }

@@ -1,6 +1,6 @@
-//! Builds the HTTP routers. The probe listener serves the probes and metrics; the admin listener serves all endpoints.
+//! The HTTP interface: the probe port serves the health checks and metrics, and the admin port serves everything.
 //!
-//! To add a group of endpoints, write a module with its own `routes()` and list the endpoints in [`ADMIN`].
+//! `table` lists the endpoints of the admin port. The other modules answer them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,18 +13,23 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use serde::de::DeserializeOwned;
 
+use crate::calls::{self, Endpoint};
 use crate::core::Core;
 use crate::health::lock;
-use crate::login;
 use crate::problem::Problem;
 use crate::security::guard;
 use crate::server::Peer;
 
 mod admin;
+mod inspect;
 mod lifecycle;
 mod logs;
+mod page;
 mod probes;
+mod state;
+mod table;
 
 pub(crate) use logs::LOG_STREAMS_MAX;
 
@@ -32,21 +37,11 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 /// How long a handler may take to begin its answer. A body that is streamed afterwards has no time limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An endpoint, as listed in `GET /mgmt/v1` and in generated tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Endpoint {
-    /// HTTP method.
-    pub method: &'static str,
-    /// Full path.
-    pub path: &'static str,
-    /// A description of the endpoint, without a full stop at the end.
-    pub about: &'static str,
-}
-
 const fn endpoint(method: &'static str, path: &'static str, about: &'static str) -> Endpoint {
     Endpoint {
         method,
         path,
+        scope: None,
         about,
     }
 }
@@ -76,78 +71,10 @@ pub(crate) const PROBES: &[Endpoint] = &[
     ),
 ];
 
-/// The endpoints that only the admin listener serves.
-pub(crate) const ADMIN: &[Endpoint] = &[
-    endpoint("GET", "/mgmt/v1", "List of all endpoints of this image"),
-    endpoint(
-        "GET",
-        "/mgmt/v1/info",
-        "Name and version of the image, start time, process ID and addresses",
-    ),
-    endpoint(
-        "GET",
-        "/mgmt/v1/config",
-        "Every setting in use and where it was set. Secrets are hidden",
-    ),
-    endpoint(
-        "GET",
-        "/mgmt/v1/log-level",
-        "The log level in use, and the configured one",
-    ),
-    endpoint(
-        "PUT",
-        "/mgmt/v1/log-level",
-        "Change the log level, for some time or until the next start: \
-         `{\"filter\":\"debug\",\"for\":\"10m\"}`",
-    ),
-    endpoint(
-        "DELETE",
-        "/mgmt/v1/log-level",
-        "Return to the configured log level",
-    ),
-    endpoint(
-        "GET",
-        "/mgmt/v1/logs",
-        "The last log lines, as one JSON object a line or as server-sent events. \
-         `?tail=200&follow=1&filter=info` selects lines and waits for new ones",
-    ),
-    endpoint(
-        "GET",
-        "/mgmt/v1/network",
-        "Connections, bytes, messages and errors of each listener and each upstream server",
-    ),
-    endpoint(
-        "GET",
-        "/mgmt/v1/lifecycle",
-        "State of the process, how a shutdown would use its time, and requests under way",
-    ),
-    endpoint(
-        "POST",
-        "/mgmt/v1/lifecycle/drain",
-        "Report not ready and accept no new work. The process keeps running",
-    ),
-    endpoint(
-        "POST",
-        "/mgmt/v1/lifecycle/undrain",
-        "Accept work again after a drain",
-    ),
-    endpoint(
-        "POST",
-        "/mgmt/v1/lifecycle/shutdown",
-        "Finish the work under way, then exit with code 0. `{\"force\":true}` exits at once with \
-         code 1",
-    ),
-    endpoint(
-        "POST",
-        "/mgmt/v1/login",
-        "Check the token that a person has typed into the form, and give the browser a cookie",
-    ),
-    endpoint(
-        "POST",
-        "/quitquitquit",
-        "Same as `/mgmt/v1/lifecycle/shutdown`, without a header. Only this machine may ask",
-    ),
-];
+/// The endpoints that the admin port serves beside the probes.
+pub(crate) fn admin_endpoints() -> Vec<Endpoint> {
+    calls::endpoints(table::CALLS)
+}
 
 /// Builds the router of the probe listener, which changes nothing and never reads a request body.
 pub(crate) fn probe(core: &Arc<Core>) -> Router {
@@ -158,10 +85,8 @@ pub(crate) fn probe(core: &Arc<Core>) -> Router {
 /// Builds the router of the admin listener, which also serves the endpoints that the image adds.
 pub(crate) fn admin(core: &Arc<Core>) -> Router {
     let router = probes::routes()
-        .merge(admin::routes())
-        .merge(lifecycle::routes())
-        .merge(logs::routes())
-        .merge(login::routes())
+        .merge(calls::router(table::CALLS))
+        .merge(page::routes())
         .fallback(own)
         .with_state(Arc::clone(core))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
@@ -196,6 +121,9 @@ async fn wrap(response: Response) -> Response {
 }
 
 async fn in_time(request: Request, next: Next) -> Response {
+    if table::SLOW_PATHS.contains(&request.uri().path()) {
+        return next.run(request).await;
+    }
     match tokio::time::timeout(ANSWER_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
@@ -224,3 +152,14 @@ async fn audit(request: Request, next: Next) -> Response {
 
 /// The extractor that gives a handler the shared state of the process.
 type ApiState = State<Arc<Core>>;
+
+/// Reads the JSON body of a request. An empty body counts as `{}`. `example` shows a valid body in the error.
+fn json_body<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Problem> {
+    let body = match body.trim_ascii() {
+        b"" => b"{}",
+        body => body,
+    };
+    serde_json::from_slice(body).map_err(|error| {
+        Problem::bad_request(format!("expected a body such as {example}: {error}"))
+    })
+}

@@ -16,15 +16,18 @@ use tokio_util::task::TaskTracker;
 
 use crate::exchange;
 use crate::health::{Heartbeats, Outcomes, Status, lock};
+use crate::inspect::Inspector;
 use crate::lifecycle::{Applied, Conflict, Drain, ExitReason, Load, Machine, Request, State};
 use crate::logging::Logging;
 use crate::network_loss::NETWORK_LOST;
 use crate::reload::Reloads;
+use crate::replicate::Replicator;
+use crate::saved_state::Keeper;
 use crate::settings::{Effective, EffectiveValue, Source};
 use crate::signals::Signal;
-use crate::token::TokenFile;
+use crate::token::Tokens;
 use crate::traffic::TrafficSource;
-use crate::{Endpoint, Image, Pages};
+use crate::{Chart, Endpoint, Image, NamedMutex, Pages};
 
 pub(crate) type Action = Arc<dyn Fn() + Send + Sync>;
 pub(crate) type Shown = Arc<dyn Fn() -> Value + Send + Sync>;
@@ -51,7 +54,14 @@ pub(crate) struct Core {
     pub(crate) own: Mutex<(Vec<Endpoint>, Router)>,
     pub(crate) probe_addr: SocketAddr,
     pub(crate) admin_addr: SocketAddr,
-    pub(crate) token: Option<TokenFile>,
+    /// `None` if the admin interface needs no token.
+    pub(crate) tokens: Option<Tokens>,
+    pub(crate) inspector: Inspector,
+    pub(crate) saved_state: Keeper,
+    /// `None` unless `--replicate` is set.
+    pub(crate) replicator: Option<Replicator>,
+    /// The image's own charts on the page for people.
+    pub(crate) charts: Mutex<&'static [Chart]>,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) outcomes: Outcomes,
     pub(crate) requests: Requests,
@@ -65,7 +75,7 @@ pub(crate) struct Core {
     /// A hash of the configuration file's content at the start, by which a reload detects changes.
     pub(crate) file_at_start: Option<u64>,
     /// The lifecycle state machine. The image, admin requests and the supervisor all change it.
-    pub(crate) machine: Mutex<Machine>,
+    pub(crate) machine: NamedMutex<Machine>,
     /// Publishes the lifecycle state to tasks that wait for it to change.
     pub(crate) state: watch::Sender<State>,
     /// Wakes the supervisor after a lifecycle request, or when the image has set its drain.
@@ -134,11 +144,11 @@ impl Core {
     }
 
     pub(crate) fn state(&self) -> State {
-        lock(&self.machine).state()
+        self.machine.lock().state()
     }
 
     pub(crate) fn with_machine<T>(&self, act: impl FnOnce(&mut Machine, Duration) -> T) -> T {
-        let mut machine = lock(&self.machine);
+        let mut machine = self.machine.lock();
         let result = act(&mut machine, self.now());
         let state = machine.state();
         let changed = self
@@ -160,7 +170,10 @@ impl Core {
     /// connection, so that clients and load balancers with keep-alive send their next request elsewhere.
     fn tell_listeners(&self) {
         let listeners = lock(&self.listeners);
-        let draining = !matches!(*self.state.borrow(), State::Starting | State::Running);
+        let draining = !matches!(
+            *self.state.borrow(),
+            State::Starting | State::Running | State::Paused
+        );
         for (_, requests) in &*listeners {
             requests.set_draining(draining);
         }

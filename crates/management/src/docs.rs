@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use crate::api::{ADMIN, PROBES};
+use crate::api::{PROBES, admin_endpoints};
 use crate::settings::{bare_command, settable};
 use crate::{Endpoint, Image, Metric};
 
@@ -146,11 +146,54 @@ pub fn endpoints_table(endpoints: &[Endpoint]) -> String {
     if endpoints.is_empty() {
         return "None.\n".to_owned();
     }
+    // The probes need no token, and so have no scope.
+    let has_scopes = endpoints.iter().any(|endpoint| endpoint.scope.is_some());
     let rows = endpoints.iter().map(|endpoint| {
-        let path = format!("`{}`", endpoint.path);
-        vec![endpoint.method.to_owned(), path, endpoint.about.to_owned()]
+        let mut row = vec![endpoint.method.to_owned(), format!("`{}`", endpoint.path)];
+        row.extend(endpoint.scope.map(|scope| scope.to_string()));
+        row.push(endpoint.about.to_owned());
+        row
     });
-    table(&["Method", "Path", "Meaning"], rows)
+    if has_scopes {
+        table(&["Method", "Path", "Scope", "Meaning"], rows)
+    } else {
+        table(&["Method", "Path", "Meaning"], rows)
+    }
+}
+
+/// Renders the commands of `ctl` as a table.
+fn commands_table(image: &Image) -> String {
+    let ctl = crate::ctl::full_command(image);
+    let rows = ctl.get_subcommands().map(|command| {
+        let mut words = vec![command.get_name().to_owned()];
+        words.extend(command.get_arguments().map(usage));
+        let inner: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
+        if !inner.is_empty() {
+            words.push(format!("[{}] [FILE]", inner.join(" or ")));
+        }
+        let about = command.get_about().map(ToString::to_string);
+        vec![format!("`{}`", words.join(" ")), about.unwrap_or_default()]
+    });
+    table(&["Command", "Meaning"], rows)
+}
+
+/// An argument as it is written in a usage line, such as `[--for DURATION]`.
+fn usage(arg: &Arg) -> String {
+    let flag = match (arg.get_short(), arg.get_long()) {
+        (Some(short), _) => Some(format!("-{short}")),
+        (None, long) => long.map(|long| format!("--{long}")),
+    };
+    let values = arg.get_value_names().unwrap_or_default();
+    let value = values.first().filter(|_| arg.get_action().takes_values());
+    let words: Vec<String> = flag
+        .into_iter()
+        .chain(value.map(ToString::to_string))
+        .collect();
+    if arg.is_required_set() {
+        words.join(" ")
+    } else {
+        format!("[{}]", words.join(" "))
+    }
 }
 
 /// Renders a table of metrics, with kind, labels and meaning.
@@ -189,7 +232,8 @@ pub fn management_page(text: &str) -> Result<String, MarkerError> {
     // The default ports differ between images, so the page shows a placeholder.
     let flags = flags_table(&image, &bare_command(&image)).replace(":0`", ":PORT`");
     let text = splice(text, "probes", &endpoints_table(PROBES))?;
-    let text = splice(&text, "admin", &endpoints_table(ADMIN))?;
+    let text = splice(&text, "admin", &endpoints_table(&admin_endpoints()))?;
+    let text = splice(&text, "commands", &commands_table(&image))?;
     let text = splice(&text, "flags", &flags)?;
     splice(&text, "metrics", &metrics_table(&crate::metrics()))
 }

@@ -30,6 +30,8 @@ pub(crate) struct Requests {
     waiting: AtomicU64,
     /// Whether answers carry `Connection: close`, so that clients send their next request elsewhere.
     draining: AtomicBool,
+    /// Whether new requests get status 503.
+    paused: AtomicBool,
 }
 
 /// Request counters for one connection.
@@ -68,6 +70,10 @@ pub(crate) struct FlushedIo<I> {
 // === impl Requests ===
 
 impl Requests {
+    pub(crate) fn set_paused(&self, paused: bool) {
+        self.paused.store(paused, Ordering::Relaxed);
+    }
+
     /// Returns how many requests are under way, and how many were received since the start.
     pub(crate) fn load(&self) -> Load {
         let open = self.open.load(Ordering::Relaxed);
@@ -87,6 +93,11 @@ impl Requests {
 // === impl Exchanges ===
 
 impl Exchanges {
+    /// Whether the listener of this connection is paused.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.listener.paused.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn new(listener: Arc<Requests>) -> Arc<Self> {
         Arc::new(Self {
             listener,

@@ -2,22 +2,16 @@
 //!
 //! An image built from scratch has no shell and no curl for the container engine's HEALTHCHECK. The subcommand uses
 //! blocking sockets, so that it does not have to start an async runtime.
-//!
-//! The engine starts the check without the container's flags. So the running process publishes its probe address in the
-//! name of an in-memory file (memfd) that it keeps open, and the check finds that name in `/proc`. This needs no
-//! writable folder, leaves nothing behind, and gives the real port when port 0 was configured.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
-use std::os::fd::OwnedFd;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
-use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::Image;
+use crate::{Image, published};
 
 /// Time to connect, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,44 +53,13 @@ impl ValueEnum for Kind {
     }
 }
 
-/// Publishes the probe address for as long as the returned file stays open. If that fails, the check needs
-/// `--probe-addr` or its environment variable.
-pub(crate) fn publish(image: &Image, probe: SocketAddr) -> Option<OwnedFd> {
-    memfd_create(format!("{}{probe}", mark(image)), MemfdFlags::CLOEXEC).ok()
-}
-
-/// Finds the probe address that a running process of this image has published. Returns `None` unless there is exactly
-/// one.
-fn published(image: &Image) -> Option<SocketAddr> {
-    let mark = format!("/memfd:{}", mark(image));
-    let processes = std::fs::read_dir("/proc").ok()?.flatten();
-    // Processes of other users are skipped, because their `fd` folder cannot be read.
-    let files = processes.filter_map(|process| std::fs::read_dir(process.path().join("fd")).ok());
-    let mut found = files.flat_map(|files| files.flatten()).filter_map(|file| {
-        let target = std::fs::read_link(file.path()).ok()?;
-        target
-            .to_str()?
-            .strip_prefix(&mark)?
-            .split(' ')
-            .next()?
-            .parse()
-            .ok()
-    });
-    let first = found.next()?;
-    found.next().is_none().then_some(first)
-}
-
-fn mark(image: &Image) -> String {
-    format!("{} probe ", image.name)
-}
-
 /// Queries the probe and prints the answer to standard output. The exit code is 0 for status 200, otherwise 1.
 #[must_use]
 pub fn main(image: &Image, request: &Request) -> ExitCode {
     let running = if request.typed {
         None
     } else {
-        published(image)
+        published::find(image).map(|process| process.probe)
     };
     let request = Request {
         addr: running.unwrap_or(request.addr),

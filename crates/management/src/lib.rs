@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod ctl;
 pub mod program;
 mod progress;
 pub mod reload;
@@ -27,18 +28,24 @@ pub mod health;
 pub mod lifecycle;
 pub mod listener;
 mod reasons;
+pub mod replicate;
+mod saved_state;
 pub mod signals;
 mod supervisor;
 pub mod traffic;
 
+mod inspect;
+mod locks;
 pub mod logging;
 mod metrics;
 mod network_loss;
 mod pages;
 
 mod api;
+pub mod calls;
 mod html;
 mod login;
+pub mod page;
 mod problem;
 mod request_line;
 mod security;
@@ -49,16 +56,19 @@ pub mod docs;
 mod files;
 pub mod healthcheck;
 mod memory_limit;
+mod published;
 mod timestamp;
 
-pub use api::Endpoint;
+pub use calls::{AdminCall, Endpoint};
 pub use files::{ensure_writable, file_in_place_of_folder, read_text};
 pub use health::{Critical, Heartbeat, lock};
 pub use html::escape_html;
-pub use lifecycle::{Drain, ExitReason, Load, State};
+pub use lifecycle::{Drain, ExitReason, Load, SaveTime, State};
 pub use listener::{Listener, Slot};
+pub use locks::NamedMutex;
 pub use memory_limit::memory_bytes;
 pub use metrics::{Families, Metric, Number, metrics};
+pub use page::Chart;
 pub use pages::Pages;
 pub use problem::Problem;
 pub use program::main;
@@ -66,6 +76,7 @@ pub use progress::Progress;
 pub use reasons::LoggedReasons;
 pub use reload::{RELOAD, ReloadOn, Reloaded};
 pub use runtime::{Builder, Handle, StartError};
+pub use saved_state::SavedState;
 pub use secret::Secret;
 pub use security::{bearer, refuse_browsers};
 pub use server::{serve_connection, serve_requests};
@@ -75,6 +86,7 @@ pub use settings::{
 };
 pub use signals::Signal;
 pub use timestamp::rfc3339;
+pub use token::Scope;
 pub use traffic::{Traffic, TrafficKind, TrafficSource};
 
 /// The version of the management contract, shown in `/mgmt/v1/info`.

@@ -171,6 +171,11 @@ impl Listener {
         self.tls_failed.load(Ordering::Relaxed)
     }
 
+    /// Makes [`Listener::serve_http`] and [`crate::serve_connection`] answer new requests with status 503, or ends that.
+    pub fn set_paused(&self, paused: bool) {
+        self.slots.requests.set_paused(paused);
+    }
+
     /// Closes the socket: new clients are refused. Open connections stay open, also those that the system
     /// had established but [`Listener::serve`] had not accepted yet.
     pub fn close(&self) {

@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::header::{
@@ -15,12 +14,12 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
 use serde::Deserialize;
 
 use crate::core::Core;
 use crate::html::escape_html;
 use crate::problem::Problem;
+use crate::token::Scope;
 
 /// The path to which the login form is posted.
 pub(crate) const PATH: &str = "/mgmt/v1/login";
@@ -40,10 +39,6 @@ struct Login {
     token: String,
     /// Path and query of the page that the user wanted to open.
     page: String,
-}
-
-pub(crate) fn routes() -> Router<Arc<Core>> {
-    Router::new().route(PATH, post(log_in))
 }
 
 /// Whether the request is a `GET` that accepts HTML, as when a person opens a page in a browser.
@@ -74,18 +69,17 @@ pub(crate) fn form(core: &Core, page: &Uri, problem: &str) -> Response {
     (StatusCode::UNAUTHORIZED, headers, text).into_response()
 }
 
-/// Whether a request has the cookie of a browser that knows the token.
-pub(crate) fn has_cookie(core: &Core, headers: &HeaderMap) -> bool {
+/// The scope of the token that a browser has shown earlier, from its cookie.
+pub(crate) fn scope_of_cookie(core: &Core, headers: &HeaderMap) -> Option<Scope> {
     let name = cookie_name(core);
     let cookies = headers.get_all(COOKIE).iter();
     let pairs = cookies
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(';'))
         .filter_map(|pair| pair.trim().split_once('='));
-    let mut codes = pairs.filter(|(key, _)| *key == name).map(|(_, code)| code);
-    core.token
-        .as_ref()
-        .is_some_and(|token| codes.any(|code| token.admits_code(code)))
+    let codes = pairs.filter(|(key, _)| *key == name).map(|(_, code)| code);
+    let tokens = core.tokens.as_ref()?;
+    codes.filter_map(|code| tokens.scope_of_code(code)).max()
 }
 
 /// Whether the request comes from a page of this interface itself, and not from another site.
@@ -102,8 +96,13 @@ pub(crate) fn is_own_page(headers: &HeaderMap) -> bool {
         .is_some_and(|((_, origin), host)| origin.eq_ignore_ascii_case(host))
 }
 
-async fn log_in(State(core): State<Arc<Core>>, headers: HeaderMap, body: Bytes) -> Response {
-    let Some(token) = &core.token else {
+/// Checks the token from the form, and gives the browser a cookie.
+pub(crate) async fn log_in(
+    State(core): State<Arc<Core>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
+    let Some(tokens) = &core.tokens else {
         return Problem::conflict("this admin interface needs no token").into_response();
     };
     let Some(Login { token: given, page }) = parse(&body) else {
@@ -115,7 +114,7 @@ async fn log_in(State(core): State<Arc<Core>>, headers: HeaderMap, body: Bytes) 
             .into_response();
     };
     let given = given.trim();
-    let Some(code) = token.code().filter(|_| token.admits(given)) else {
+    let Some(code) = tokens.code_of(given) else {
         return form(&core, &page, "This token is not valid. Please try again.");
     };
 

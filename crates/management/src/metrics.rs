@@ -74,6 +74,8 @@ fn own(core: &Core, all: &mut Families) {
     process(core, all);
     state(core, all);
     log_and_requests(core, all);
+    crate::locks::add_metrics(all);
+    core.saved_state.add_metrics(all);
     let counters = lock(&core.network).clone();
     network(
         &counters
@@ -160,8 +162,8 @@ fn state(core: &Core, all: &mut Families) {
     all.gauges(
         "mgmt_state",
         &["state"],
-        "Always 1. The label is the state of the process: starting, running, draining, stopped or \
-         failed",
+        "Always 1. The label is the state of the process: starting, running, paused, draining, saving, \
+         stopped or failed",
         state,
     );
     all.gauge(

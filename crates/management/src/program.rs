@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use crate::runtime::StartError;
 use crate::settings::{ConfigError, Invocation, LoadError, Loaded, Subcommand};
-use crate::{Image, healthcheck, settings, signals};
+use crate::{Image, ctl, healthcheck, inspect, settings, signals};
 
 /// Loads the configuration, runs the image and reports any error. `load` calls [`crate::load`] with the image's own
 /// additions.
@@ -13,13 +13,16 @@ use crate::{Image, healthcheck, settings, signals};
 /// The exit code is 0 after `--help` or a requested stop, 2 for a wrong configuration (a [`ConfigError`] anywhere in
 /// the chain of `run`'s error), and 1 for any other error. Otherwise it is the code that `run` returns.
 ///
-/// The `healthcheck` subcommand is handled here. `check` and the image's own subcommands reach `run` in
+/// The subcommands `healthcheck` and `ctl` are handled here. `check` and the image's own subcommands reach `run` in
 /// [`Loaded::subcommand`].
 pub fn main<A>(
     image: &Image,
     load: impl FnOnce() -> Result<Invocation<A>, LoadError>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
 ) -> ExitCode {
+    if let Some(code) = inspect::helper::main(image) {
+        return code;
+    }
     if std::process::id() == 1 {
         // The kernel discards signals for process 1 while it has no handler, so keep them pending until then.
         signals::hold();
@@ -27,6 +30,10 @@ pub fn main<A>(
     match load() {
         Err(error) => error.report(image.name),
         Ok(Invocation::Healthcheck(request)) => healthcheck::main(image, &request),
+        Ok(Invocation::Ctl(request)) => {
+            signals::release();
+            ctl::main(image, &request)
+        }
         Ok(Invocation::Program(loaded)) => {
             if !matches!(loaded.subcommand, Subcommand::Run) {
                 // A subcommand may never install signal handlers, so its signals must not stay blocked.
@@ -43,13 +50,13 @@ pub fn main<A>(
     }
 }
 
-/// Calls `run`. For `check`, first opens the admin token file, which otherwise is only read when management starts.
+/// Calls `run`. For `check`, first opens the admin token files, which otherwise are only read when management starts.
 fn run_checked<A>(
     loaded: Loaded<A>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
 ) -> anyhow::Result<ExitCode> {
     if matches!(loaded.subcommand, Subcommand::Check(_)) {
-        loaded.shared.admin_token(&loaded.effective)?;
+        loaded.shared.admin_tokens(&loaded.effective)?;
     }
     run(loaded)
 }

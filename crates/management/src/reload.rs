@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crate::{AdminCall, Scope};
+use axum::Json;
 use axum::extract::{Query, State};
-use axum::routing::post;
-use axum::{Json, Router};
+use axum::routing::on;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -33,12 +34,15 @@ const QUEUE: usize = 16;
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The endpoint of images that can read their configuration again.
-pub const RELOAD: Endpoint = Endpoint {
-    method: "POST",
-    path: "/mgmt/v1/reload",
-    about: "Read the configuration again, with all files that it names. `?force=true` also \
-            accepts a change that is refused as too large",
-};
+pub const RELOAD: Endpoint = RELOAD_CALL.endpoint();
+
+const RELOAD_CALL: AdminCall<Handle> = AdminCall::post(
+    "/mgmt/v1/reload",
+    Scope::Operate,
+    "Read the configuration again, with all files that it names. `?force=true` also accepts a change that is \
+     refused as too large",
+    |method| on(method, reload),
+);
 
 /// What triggers a reload besides `POST /mgmt/v1/reload` and [`Handle::reload`], and how long a reload may take.
 #[derive(Clone, Copy, Debug)]
@@ -161,10 +165,7 @@ impl Handle {
                 reply: None,
             });
         });
-        let routes = Router::new()
-            .route("/reload", post(reload))
-            .with_state(self.clone());
-        self.add_admin_routes(routes, &[RELOAD]);
+        self.add_admin_calls(&[RELOAD_CALL], self.clone());
         let core = Arc::clone(&self.core);
         let take_up = Arc::new(take_up);
         self.spawn("reload", async move {

@@ -19,14 +19,17 @@ use tokio_util::task::TaskTracker;
 use crate::api::LOG_STREAMS_MAX;
 use crate::core::{Core, Requests};
 use crate::health::{Heartbeats, Outcomes};
+use crate::inspect::Inspector;
 use crate::lifecycle::{Machine, Plan, State};
 use crate::logging::{self, Logging};
 use crate::reload::{self, Reloads};
+use crate::replicate::Replicator;
+use crate::saved_state::Keeper;
 use crate::settings::{ConfigError, Effective, Location, SharedArgs};
 use crate::signals::{self, Signal};
 use crate::supervisor::{self, Listeners};
-use crate::token::TokenFile;
-use crate::{Image, Pages, healthcheck, listener};
+use crate::token::Tokens;
+use crate::{Image, NamedMutex, Pages, listener, published};
 
 mod bind;
 mod handle;
@@ -180,7 +183,7 @@ impl Builder {
     pub fn start(mut self) -> Result<Handle, StartError> {
         listener::raise_descriptor_limit();
         self.shared.check(self.effective.location("admin-addr"))?;
-        let token = self.shared.admin_token(&self.effective)?;
+        let tokens = self.shared.admin_tokens(&self.effective)?;
         let probe = bind::tcp("probe-addr", self.shared.probe_addr, self.any_port)?;
         let admin = bind::tcp("admin-addr", self.shared.admin_addr, self.any_port)?;
         let socket = self
@@ -191,7 +194,7 @@ impl Builder {
             .transpose()?;
         let probe_addr = probe.local_addr().map_err(StartError::Thread)?;
         let admin_addr = admin.local_addr().map_err(StartError::Thread)?;
-        let published = healthcheck::publish(&self.image, probe_addr);
+        let published = published::publish(&self.image, probe_addr, admin_addr, &self.shared);
 
         let started = Instant::now();
         let runtime = runtime::Builder::new_current_thread()
@@ -205,7 +208,7 @@ impl Builder {
         let core = self.core(
             runtime.handle().clone(),
             (probe_addr, admin_addr),
-            token,
+            tokens,
             started,
         );
         let core = Arc::new(core);
@@ -256,7 +259,7 @@ impl Builder {
         self,
         runtime: runtime::Handle,
         (probe_addr, admin_addr): (SocketAddr, SocketAddr),
-        token: Option<TokenFile>,
+        tokens: Option<Tokens>,
         started: Instant,
     ) -> Core {
         let shared = &self.shared;
@@ -276,7 +279,14 @@ impl Builder {
             own: Mutex::default(),
             probe_addr,
             admin_addr,
-            token,
+            tokens,
+            inspector: Inspector::new(self.detached),
+            saved_state: Keeper::new(self.image, shared.save_dir.clone()),
+            replicator: shared
+                .replicate
+                .clone()
+                .map(|it| Replicator::new(self.image, it)),
+            charts: Mutex::default(),
             heartbeats: Heartbeats::new(self.live_stall),
             outcomes: Outcomes::default(),
             requests: Requests::default(),
@@ -286,7 +296,7 @@ impl Builder {
             effective: Mutex::new(self.effective),
             shown: Mutex::default(),
             reloads: Reloads::default(),
-            machine: Mutex::new(Machine::new(plan)),
+            machine: NamedMutex::new("lifecycle", Machine::new(plan)),
             state: watch::Sender::new(State::Starting),
             changed: Notify::new(),
             drain: Mutex::default(),

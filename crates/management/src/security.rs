@@ -18,72 +18,110 @@ use crate::core::Core;
 use crate::login;
 use crate::problem::Problem;
 use crate::server::Peer;
+use crate::token::Scope;
 
-/// The paths that need no token: the probes and the metrics.
-const OPEN_PATHS: &[&str] = &["/livez", "/healthz", "/readyz", "/startupz", "/metrics"];
+/// Paths that need no token: the health checks, the metrics, and `/`, which only leads to the page for people.
+const OPEN_PATHS: &[&str] = &[
+    "/",
+    "/livez",
+    "/healthz",
+    "/readyz",
+    "/startupz",
+    "/metrics",
+];
 
-/// Middleware that refuses a request to the admin listener unless it meets the rules of this module.
-pub(crate) async fn guard(State(core): State<Arc<Core>>, request: Request, next: Next) -> Response {
-    match refusal(&core, &request) {
-        Some(refusal) => refusal,
-        None => next.run(request).await,
+/// The scope that a request has. [`guard`] adds it to the request, and each endpoint compares it with what it needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Granted(pub(crate) Scope);
+
+/// The middleware that runs before every admin endpoint.
+pub(crate) async fn guard(
+    State(core): State<Arc<Core>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if let Err((status, detail)) = check_browser(&core, request.headers()) {
+        return Problem::new(status, detail).into_response();
+    }
+    let Some(scope) = scope(&core, &request) else {
+        return ask_for_token(&core, &request);
+    };
+    if let Err(problem) = check_intent(&request) {
+        return problem.into_response();
+    }
+    request.extensions_mut().insert(Granted(scope));
+    next.run(request).await
+}
+
+/// Refuses the requests of all web pages but those of this interface.
+fn check_browser(core: &Core, headers: &HeaderMap) -> Result<(), (StatusCode, &'static str)> {
+    let loopback = core.admin_addr.ip().is_loopback();
+    // Browsers set these headers themselves, and scripts cannot change them.
+    let has = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
+
+    // An image on another site has no `Origin`, and could keep the profiler busy.
+    if has("sec-fetch-site", "cross-site") && !has("sec-fetch-dest", "document") {
+        return Err((
+            StatusCode::FORBIDDEN,
+            "requests of other web sites are refused",
+        ));
+    }
+    let has_own_origin = core.tokens.is_some() && login::is_own_page(headers);
+    if has("sec-fetch-site", "same-origin") || has_own_origin {
+        return refuse_foreign_hosts(headers, loopback);
+    }
+    refuse_browsers(headers, loopback)
+}
+
+/// The scope of a request; `None` if it needs a token and has no valid one.
+fn scope(core: &Core, request: &Request) -> Option<Scope> {
+    let by_socket = matches!(request.extensions().get(), Some(Peer::Unix));
+    let Some(tokens) = core.tokens.as_ref().filter(|_| !by_socket) else {
+        return Some(Scope::Admin);
+    };
+    let path = request.uri().path();
+    if path == login::PATH || OPEN_PATHS.contains(&path) {
+        return Some(Scope::Read);
+    }
+    match bearer(request.headers()) {
+        Some(token) => tokens.scope_of(token),
+        None => login::scope_of_cookie(core, request.headers()),
     }
 }
 
-fn refusal(core: &Core, request: &Request) -> Option<Response> {
+/// The answer to a request without a valid token: a form for people, an error for programs.
+fn ask_for_token(core: &Core, request: &Request) -> Response {
     let headers = request.headers();
-    let refuse = |status, detail| Some(Problem::new(status, detail).into_response());
-    let loopback = core.admin_addr.ip().is_loopback();
-    // People who know the token may use the interface in a browser, so its own pages may send requests.
-    let allowed = if core.token.is_some() && login::is_own_page(headers) {
-        refuse_foreign_hosts(headers, loopback)
-    } else {
-        refuse_browsers(headers, loopback)
-    };
-    if let Err((status, detail)) = allowed {
-        return refuse(status, detail);
+    if bearer(headers).is_none() && login::wants_page(request.method(), headers) {
+        return login::form(core, request.uri(), "");
     }
-    let peer = request.extensions().get::<Peer>().copied();
+    let detail = "the token is missing or wrong; send the header Authorization: Bearer TOKEN";
+    let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
+    problem
+        .header(header::WWW_AUTHENTICATE, "Bearer")
+        .into_response()
+}
+
+/// Refuses a change that a form on a web page could have sent.
+fn check_intent(request: &Request) -> Result<(), Problem> {
     let path = request.uri().path();
-    if path == login::PATH {
-        return None;
-    }
-    let by_socket = matches!(peer, Some(Peer::Unix));
-    let needs_token = !by_socket && !OPEN_PATHS.contains(&path);
-    if needs_token && let Some(token) = &core.token {
-        let given = bearer(headers);
-        let admitted = match given {
-            Some(given) => token.admits(given),
-            None => login::has_cookie(core, headers),
-        };
-        if !admitted && given.is_none() && login::wants_page(request.method(), headers) {
-            return Some(login::form(core, request.uri(), ""));
-        }
-        if !admitted {
-            let detail =
-                "the token is missing or wrong; send the header Authorization: Bearer TOKEN";
-            let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
-            let problem = problem.header(header::WWW_AUTHENTICATE, "Bearer");
-            return Some(problem.into_response());
-        }
-    }
-    let reading = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-    // Existing scripts post to this path without any header. Browsers were already refused by their `Origin`.
+    // Scripts post to this alias without any header, so it is limited to this machine instead.
     if path == "/quitquitquit" {
-        let is_local = by_socket || matches!(peer, Some(Peer::Tcp(a)) if a.ip().is_loopback());
-        let detail = "this endpoint accepts requests from its own machine only";
-        return if is_local {
-            None
-        } else {
-            refuse(StatusCode::FORBIDDEN, detail)
+        return match request.extensions().get() {
+            Some(Peer::Unix) => Ok(()),
+            Some(Peer::Tcp(peer)) if peer.ip().is_loopback() => Ok(()),
+            _ => Err(Problem::new(
+                StatusCode::FORBIDDEN,
+                "this endpoint accepts requests from its own machine only",
+            )),
         };
     }
-    if !reading && !intended(headers) {
-        let detail = "requests that change something need the header X-Mgmt: 1 or Content-Type: \
-                      application/json";
-        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail);
+    let is_reading = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+    if is_reading || path == login::PATH || intended(request.headers()) {
+        return Ok(());
     }
-    None
+    let detail = "requests that change something need the header X-Mgmt: 1 or Content-Type: application/json";
+    Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail))
 }
 
 /// Refuses requests that a web page can make a browser send to a local port: those with an `Origin` header and, if

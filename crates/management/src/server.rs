@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
+use axum::response::IntoResponse;
 use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -20,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
+use crate::Problem;
 use crate::exchange::FlushedIo;
 use crate::listener::{Listener, Slot};
 use crate::request_line::LenientIo;
@@ -102,9 +104,12 @@ pub(crate) async fn serve<I>(
         if let Some(peer) = peer {
             request.extensions_mut().insert(peer);
         }
-        let answer = inner.call(request);
+        let answer = (!slot.exchanges().is_paused()).then(|| inner.call(request));
         async move {
-            let answer = answer.await;
+            let answer = match answer {
+                Some(answer) => answer.await,
+                None => Ok(Problem::paused().into_response()),
+            };
             drop(busy);
             answer
         }

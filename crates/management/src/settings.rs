@@ -19,8 +19,8 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 
 use crate::Image;
-use crate::healthcheck;
 use crate::secret::Secret;
+use crate::{ctl, healthcheck, replicate};
 
 mod effective;
 mod environment;
@@ -54,6 +54,8 @@ pub use spelling::one_of;
 pub enum Invocation<A> {
     /// The `healthcheck` subcommand, which needs only the probe address.
     Healthcheck(healthcheck::Request),
+    /// The subcommand `ctl`, which needs only the way to the admin interface.
+    Ctl(Box<ctl::Request>),
     /// A normal run or any other subcommand, with the complete configuration.
     Program(Box<Loaded<A>>),
 }
@@ -109,6 +111,8 @@ pub fn command<A: Args>(image: &Image) -> Command {
                 .about("Check the health of the running process: exit code 0 if healthy, 1 if not")
                 .arg(kind),
         )
+        // `load` reads the rest of the command line with a command of its own.
+        .subcommand(ctl::command())
         .subcommand(
             Command::new("check")
                 .about("Check the configuration and start nothing: exit code 0 if valid, 2 if not")
@@ -141,6 +145,18 @@ pub fn load<A: Args>(
     let command = read_home_in_paths(command, env);
     let mut command = describe_variables(command, image);
     command.build();
+    if let Some((typed, matches)) = find_ctl(image, &command, &argv)? {
+        let config = config_path(image, &command, &typed, env);
+        let settings = config.and_then(|path| file(&path).ok()).unwrap_or_default();
+        let setting = |name: &str| {
+            let variable = env.get(&image.variable(name));
+            let variable = variable.filter(|value| !value.is_empty());
+            variable.or_else(|| Some(settings.value_of(name)?.1))
+        };
+        let request =
+            ctl::Request::new(image, &matches, |name| typed_value(&typed, name), setting)?;
+        return Ok(Invocation::Ctl(Box::new(request)));
+    }
     let typed = lenient(&command).try_get_matches_from(argv.clone())?;
     let config = config_path(image, &command, &typed, env);
     if let Some(("check", matches)) = typed.subcommand()
@@ -160,8 +176,15 @@ pub fn load<A: Args>(
     let layered = layers::read(image, &command, &typed, env, &settings)?;
     let matches = command.clone().try_get_matches_from(layered.argv(argv))?;
     let args = A::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-    let effective = Effective::collect(&command, &matches, &layered, config);
+    let mut effective = Effective::collect(&command, &matches, &layered, config);
     let mut shared = SharedArgs::collect(image, &matches, &effective, env)?;
+    if shared
+        .replicate
+        .as_ref()
+        .is_some_and(replicate::Settings::is_secret)
+    {
+        effective.hide("replicate");
+    }
     shared.warnings = layers::unknown_variables(image, &command, env);
     let subcommand = match matches.subcommand() {
         None => Subcommand::Run,
@@ -185,6 +208,25 @@ pub(crate) fn settable(command: &Command) -> impl Iterator<Item = &Arg> {
         );
         arg.get_long().is_some() && !own
     })
+}
+
+/// If the subcommand is `ctl`, returns the flags before that word and those after it. They are read apart, because an
+/// image may have flags with the same names and other meanings, such as `--url`.
+fn find_ctl(
+    image: &Image,
+    command: &Command,
+    argv: &[OsString],
+) -> Result<Option<(ArgMatches, ArgMatches)>, LoadError> {
+    for position in (1..argv.len()).filter(|position| argv[*position] == "ctl") {
+        let before = lenient(command).try_get_matches_from(&argv[..=position]);
+        if let Ok(before) = before
+            && before.subcommand_name() == Some("ctl")
+        {
+            let after = ctl::full_command(image).try_get_matches_from(&argv[position..])?;
+            return Ok(Some((before, after)));
+        }
+    }
+    Ok(None)
 }
 
 /// Adds `[env: NAME]` to the help of every flag.

@@ -128,10 +128,7 @@ pub(crate) async fn run(core: Arc<Core>, setup: Setup) {
     if reason == ExitReason::Aborted || lock(&core.drain).is_none() {
         tokio::time::sleep(LAST_ANSWER).await;
     } else {
-        let margin = core
-            .with_machine(|machine, _| machine.plan().margin())
-            .max(LAST_RESORT);
-        tokio::time::sleep(margin).await;
+        tokio::time::sleep(time_for_main(&core)).await;
         tracing::error!(
             target: "management",
             "the program did not exit in time after its shutdown; it is ended now"
@@ -174,7 +171,7 @@ fn unix_socket(core: &Arc<Core>, socket: UnixListener, slots: Arc<Slots>, router
 }
 
 /// Carries out the steps of the lifecycle state machine until it gives an exit reason.
-async fn drive(core: &Core) -> ExitReason {
+async fn drive(core: &Arc<Core>) -> ExitReason {
     loop {
         let mut load = core.load();
         let in_flight = load.in_flight;
@@ -218,6 +215,19 @@ async fn drive(core: &Core) -> ExitReason {
                     }
                 }
             }
+            Step::Pause => {
+                tracing::info!(target: "management", "paused: no new work is started");
+                drain.iter().for_each(|drain| drain.pause());
+            }
+            Step::Resume => {
+                tracing::info!(target: "management", "the pause has ended");
+                drain.iter().for_each(|drain| drain.resume());
+            }
+            Step::Save => save(core),
+            Step::GiveUpSave => tracing::error!(
+                target: "management",
+                "the time is over and the state is not saved yet; the state that was saved before stays"
+            ),
             Step::Close { in_flight } => {
                 match in_flight {
                     0 => tracing::info!(target: "management", in_flight, "all work is finished"),
@@ -231,6 +241,28 @@ async fn drive(core: &Core) -> ExitReason {
             }
         }
     }
+}
+
+/// Saves the state in a task, and tells the lifecycle when that has ended.
+fn save(core: &Arc<Core>) {
+    let task_core = Arc::clone(core);
+    core.tasks.spawn(async move {
+        // A failure is logged, and the shutdown goes on.
+        let _ = task_core.saved_state.save().await;
+        task_core.with_machine(|machine, _| machine.saved());
+        task_core.changed.notify_one();
+    });
+}
+
+/// How long `main` may take to return after the shutdown.
+fn time_for_main(core: &Core) -> Duration {
+    core.with_machine(|machine, now| {
+        let margin = machine.plan().margin().max(LAST_RESORT);
+        match machine.preempted_until() {
+            Some(deadline) => margin.min(deadline.saturating_sub(now + LAST_ANSWER)),
+            None => margin,
+        }
+    })
 }
 
 /// Logs the work that is abandoned because the grace period is over.

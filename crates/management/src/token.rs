@@ -1,5 +1,7 @@
-//! The token of the admin interface, which programs send as a bearer token and browsers as a code in a cookie.
+//! The tokens of the admin interface and their scopes. Programs send a token as a bearer token, and browsers send a
+//! code in a cookie.
 
+use std::fmt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -8,6 +10,21 @@ use ring::hmac;
 
 use crate::health::lock;
 use crate::secret::Secret;
+
+/// What a token allows. Each scope includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// Read everything but the saved state.
+    Read,
+    /// Also change the log level, reload, drain, pause, save and stop.
+    Operate,
+    /// Also download and replace the state, start replicas, and make changes that cannot be undone.
+    Admin,
+}
+
+/// The token of each scope that has one.
+#[derive(Debug, Default)]
+pub(crate) struct Tokens(Vec<(Scope, TokenFile)>);
 
 /// The token of the admin interface, which is read again when its file changes.
 #[derive(Debug)]
@@ -18,6 +35,57 @@ pub(crate) struct TokenFile {
 
 /// A file's device, inode, size and modification time. They change when the file is rewritten, replaced or relinked.
 type Fingerprint = (u64, u64, u64, i64, i64);
+
+// === impl Scope ===
+
+impl Scope {
+    /// The name of the scope, as in messages and documents.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Operate => "operate",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+// === impl Tokens ===
+
+impl Tokens {
+    /// Adds a token. Fails with the other scope if that has the same token.
+    pub(crate) fn add(&mut self, scope: Scope, file: TokenFile) -> Result<(), Scope> {
+        if let Some(other) = file.current().and_then(|it| self.scope_of(it.expose())) {
+            return Err(other);
+        }
+        self.0.push((scope, file));
+        Ok(())
+    }
+
+    /// The scope of a token. If a change of the files gives two scopes the same token, the lower one counts.
+    pub(crate) fn scope_of(&self, token: &str) -> Option<Scope> {
+        let matching = self.0.iter().filter(|(_, file)| file.admits(token));
+        matching.map(|(scope, _)| *scope).min()
+    }
+
+    /// The scope of the code in a browser's cookie.
+    pub(crate) fn scope_of_code(&self, code: &str) -> Option<Scope> {
+        let matching = self.0.iter().filter(|(_, file)| file.admits_code(code));
+        matching.map(|(scope, _)| *scope).min()
+    }
+
+    /// The code for the cookie of a browser that has shown this token; `None` if the token is not valid.
+    pub(crate) fn code_of(&self, token: &str) -> Option<String> {
+        let (_, file) = self.0.iter().find(|(_, file)| file.admits(token))?;
+        file.code()
+    }
+}
 
 // === impl TokenFile ===
 
@@ -31,12 +99,12 @@ impl TokenFile {
     }
 
     /// Whether `given` is the token. While the file cannot be read, no token is accepted.
-    pub(crate) fn admits(&self, given: &str) -> bool {
+    fn admits(&self, given: &str) -> bool {
         self.current().is_some_and(|token| token.matches(given))
     }
 
     /// Returns the code that a browser keeps in its cookie. It is an HMAC, so the token cannot be computed from it.
-    pub(crate) fn code(&self) -> Option<String> {
+    fn code(&self) -> Option<String> {
         let token = self.current()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, token.expose().as_bytes());
         let code = hmac::sign(&key, b"admin interface");
@@ -49,7 +117,7 @@ impl TokenFile {
     }
 
     /// Whether `given` is the cookie code of the current token.
-    pub(crate) fn admits_code(&self, given: &str) -> bool {
+    fn admits_code(&self, given: &str) -> bool {
         self.code()
             .is_some_and(|code| Secret::from(code).matches(given))
     }

@@ -3,6 +3,8 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
+mod tcp;
+
 /// Provides an image's traffic counters for `/mgmt/v1/network` and `/metrics`. The management interface calls it from
 /// its own threads.
 pub trait TrafficSource: Send + Sync {
@@ -11,7 +13,7 @@ pub trait TrafficSource: Send + Sync {
 }
 
 /// Whether traffic counters belong to a listener or to an upstream server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TrafficKind {
     /// A socket on which the image accepts clients.
@@ -45,9 +47,29 @@ pub struct Traffic {
     pub errors: u64,
 }
 
-/// Reads the kernel's TCP counters for this network namespace, such as listen queue overflows and retransmissions. The
-/// counters of the process cannot show these events.
-pub(crate) fn host() -> Value {
+/// The answer of `/mgmt/v1/network`: the counters of the image, and what the kernel knows of its connections.
+pub(crate) fn report(traffic: &[Traffic]) -> Value {
+    let groups = tcp::groups();
+    let with_tcp = |traffic: &Traffic| {
+        let mut entry = json!(traffic);
+        let mut all_groups = groups.iter().flatten();
+        entry["tcp"] = json!(all_groups.find(|group| group.belongs_to(traffic)));
+        entry
+    };
+    let traffic: Vec<Value> = traffic.iter().map(with_tcp).collect();
+    let mut report =
+        json!({"traffic": traffic, "tcp": groups.as_deref().unwrap_or_default(), "host": host()});
+    if let Err(error) = groups {
+        report["tcp_error"] =
+            format!("the kernel does not tell round-trip times and retransmissions: {error}")
+                .into();
+    }
+    report
+}
+
+/// Overflows of listen queues and retransmissions, for all processes of this network namespace.
+fn host() -> Value {
+    let snmp = std::fs::read_to_string("/proc/net/snmp").unwrap_or_default();
     let text = std::fs::read_to_string("/proc/net/netstat").unwrap_or_default();
     let read = |name| counter(&text, "TcpExt:", name);
     json!({
@@ -55,6 +77,8 @@ pub(crate) fn host() -> Value {
         "listen_drops": read("ListenDrops"),
         "syn_retransmits": read("TCPSynRetrans"),
         "timeouts": read("TCPTimeouts"),
+        "segments_sent": counter(&snmp, "Tcp:", "OutSegs"),
+        "retransmits": counter(&snmp, "Tcp:", "RetransSegs"),
     })
 }
 

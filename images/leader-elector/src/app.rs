@@ -26,9 +26,6 @@ use crate::driver::Input;
 use crate::metrics::{self, Parts};
 use group::Group;
 
-/// The endpoints that only this image has.
-pub const ENDPOINTS: &[management::Endpoint] = api::admin::ENDPOINTS;
-
 /// The place where leases are stored, before it is started.
 enum LeaseStore {
     Group(Box<Group>),
@@ -45,7 +42,13 @@ pub fn main() -> ExitCode {
 fn dispatch(loaded: &Loaded<Args>) -> anyhow::Result<ExitCode> {
     if let Subcommand::Other(_, matches) = &loaded.subcommand {
         return docs::run(matches, |text| {
-            let text = docs::readme(text, &IMAGE, &config::command(), ENDPOINTS, &metrics::all())?;
+            let text = docs::readme(
+                text,
+                &IMAGE,
+                &config::command(),
+                &api::admin::endpoints(),
+                &metrics::all(),
+            )?;
             docs::splice(&text, "calls", &api::route::table())
         });
     }
@@ -108,8 +111,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.check("quorum", critical, second / 4, second, move || {
         std::future::ready(backend_of_check.ready())
     });
-    let routes = api::admin::routes(Arc::clone(&agent), runtime.clone());
-    handle.add_admin_routes(routes, ENDPOINTS);
+    api::admin::add_to(&handle, Arc::clone(&agent), runtime.clone());
     info!(%http, backend = backend.name(), id = &*config.agent.id, "listening");
 
     match lease_store {

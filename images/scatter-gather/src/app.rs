@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use axum::extract::State;
 use axum::response::Html;
-use axum::routing::get;
+use axum::routing::on;
 use axum::{Json, Router};
 use management::{
-    Builder, ConfigError, Critical, Drain, Endpoint, Handle, Listener, Loaded, RELOAD, ReloadOn,
-    Reloaded, Subcommand, docs,
+    AdminCall, Builder, ConfigError, Critical, Drain, Handle, Listener, Loaded, RELOAD, ReloadOn,
+    Reloaded, Scope, Subcommand, docs,
 };
 use serde_json::{Value, json};
 use tokio_rustls::rustls::ServerConfig;
@@ -43,19 +44,24 @@ const CONNECTION_BYTES: u64 = 32 * 1024;
 /// A client connection is closed after this time, so that clients that read nothing cannot hold connections for ever.
 const CONNECTION_LIFE_MAX: Duration = Duration::from_mins(10);
 
-const ENDPOINTS: [Endpoint; 3] = [
-    RELOAD,
-    Endpoint {
-        method: "GET",
-        path: "/mgmt/v1/shards",
-        about: "Each shard with its replicas, their latencies and failures, and how often it was \
-            the slowest",
-    },
-    Endpoint {
-        method: "GET",
-        path: "/mgmt/v1/page",
-        about: "Live page for the browser with the figures of `/mgmt/v1/shards`",
-    },
+/// The admin endpoints that only this image has.
+const CALLS: &[AdminCall<Arc<Root>>] = &[
+    AdminCall::get(
+        "/mgmt/v1/shards",
+        Scope::Read,
+        "Each shard with its replicas, their latencies and failures, and how often it was the slowest",
+        |method| {
+            on(method, async |State(root): State<Arc<Root>>| {
+                Json(shards_json(&root))
+            })
+        },
+    ),
+    AdminCall::get(
+        "/mgmt/v1/page",
+        Scope::Read,
+        "Live page for the browser with the figures of `/mgmt/v1/shards`",
+        |method| on(method, async || Html(include_str!("app/page.html"))),
+    ),
 ];
 
 /// The listener for requests, which a drain closes and may open again.
@@ -77,7 +83,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
                 text,
                 &IMAGE,
                 &config::command(),
-                &ENDPOINTS,
+                &[vec![RELOAD], management::calls::endpoints(CALLS)].concat(),
                 &metrics::declared(),
             )
         }),
@@ -260,13 +266,7 @@ fn add_management(handle: &Handle, root: &Arc<Root>) {
         },
     );
 
-    let shown_root = Arc::clone(root);
-    let shards = move || std::future::ready(Json(shards_json(&shown_root)));
-    let page = || std::future::ready(Html(include_str!("app/page.html")));
-    let routes = Router::new()
-        .route("/shards", get(shards))
-        .route("/page", get(page));
-    handle.add_admin_routes(routes, &ENDPOINTS[1..]);
+    handle.add_admin_calls(CALLS, Arc::clone(root));
 }
 
 /// The answer of `/mgmt/v1/shards`.

@@ -1,30 +1,21 @@
 //! Starts and stops workers as the queue needs them, for the command `scale`.
 //!
-//! `policy` decides on the number. `docker` and `kubernetes` change it. Both stop a worker with `SIGTERM`, after which
-//! the worker finishes its items or returns them to the queue, so no attempt is lost.
+//! `policy` decides on the number, and the crate `replicas` changes it. A worker is stopped with `SIGTERM`, after which
+//! it finishes its items or returns them to the queue, so no attempt is lost.
 
-mod docker;
-mod kubernetes;
 mod policy;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
-use reqwest::RequestBuilder;
-use serde_json::Value;
+use anyhow::{Result, bail};
+use replicas::{ApiServer, Copies, CopyRules, Kind, Workload};
 use tracing::info;
 
-use self::docker::Copies;
-use self::kubernetes::Deployment;
 use self::policy::Policy;
+use crate::IMAGE;
 use crate::client::Client;
 use crate::config::{Platform, ScaleConfig};
 use crate::queue::{Reply, Request};
-
-/// Time limit for a request to Docker or Kubernetes.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// Longest answer of Docker or Kubernetes.
-const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Keeps the number of workers at what the queue needs.
 pub(crate) struct Scaler {
@@ -36,16 +27,8 @@ pub(crate) struct Scaler {
 }
 
 enum Workers {
-    Docker(Copies),
-    Kubernetes(Deployment),
-}
-
-/// Error: Docker or Kubernetes has answered with this status and message.
-#[derive(Debug, thiserror::Error)]
-#[error("status {status}: {message}")]
-struct Refused {
-    status: u16,
-    message: String,
+    Docker(Box<Copies>),
+    Kubernetes(Workload),
 }
 
 // === impl Scaler ===
@@ -54,7 +37,7 @@ impl Scaler {
     pub(crate) fn new(config: &ScaleConfig, queue: Client) -> Result<Self> {
         let workers = match &config.platform {
             Platform::Docker { container, socket } => {
-                Workers::Docker(Copies::new(container, socket)?)
+                Workers::Docker(Box::new(Copies::new(container, socket, copy_rules())?))
             }
             Platform::Kubernetes {
                 namespace,
@@ -62,11 +45,15 @@ impl Scaler {
                 url,
                 service_account,
             } => {
+                let server = ApiServer {
+                    url: url.clone(),
+                    service_account: service_account.clone(),
+                };
                 let namespace = namespace.as_deref();
-                Workers::Kubernetes(Deployment::new(
-                    url,
-                    service_account,
+                Workers::Kubernetes(Workload::new(
+                    &server,
                     namespace,
+                    Kind::Deployment,
                     deployment,
                 )?)
             }
@@ -99,7 +86,10 @@ impl Scaler {
         if target != current {
             let reached = match &mut self.workers {
                 Workers::Docker(copies) => copies.set_count(target).await?,
-                Workers::Kubernetes(deployment) => deployment.set_replicas(target).await?,
+                Workers::Kubernetes(deployment) => {
+                    deployment.set_replicas(target).await?;
+                    target
+                }
             };
             if reached != current {
                 info!(
@@ -130,24 +120,14 @@ impl Scaler {
     }
 }
 
-/// Sends a request to Docker or Kubernetes, and returns its answer. Both explain errors in the member `message`.
-async fn call(request: RequestBuilder) -> Result<Value> {
-    let answer = request.timeout(ANSWER_WITHIN).send().await;
-    let answer = answer.map_err(http_client::Error::from)?;
-    let status = answer.status();
-    let body = http_client::body(answer, ANSWER_BYTES_MAX).await?;
-    if !status.is_success() {
-        let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
-        bail!(Refused {
-            status: status.as_u16(),
-            message: problem["message"]
-                .as_str()
-                .unwrap_or("no reason")
-                .to_owned(),
-        });
+/// Copies of a worker use its volumes, but each needs its own state folder and its own ports.
+fn copy_rules() -> CopyRules {
+    let addresses = ["probe-addr", "admin-addr"].map(|flag| IMAGE.variable(flag));
+    CopyRules {
+        image: IMAGE.name,
+        word: "copy",
+        shares_volumes: true,
+        folder_variable: Some(IMAGE.variable("state")),
+        address_variables: addresses.into(),
     }
-    if body.is_empty() {
-        return Ok(Value::Null);
-    }
-    serde_json::from_slice(&body).context("the answer is not JSON")
 }

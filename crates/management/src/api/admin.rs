@@ -3,34 +3,39 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use axum::routing::get;
-use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{ADMIN, ApiState, PROBES};
+use super::{ApiState, PROBES, admin_endpoints};
 use crate::core::Core;
 use crate::health::lock;
 use crate::listener::Slot;
 use crate::problem::Problem;
 use crate::runtime::git;
-use crate::security::is_json;
+use crate::security::{Granted, is_json};
 use crate::timestamp::rfc3339;
+use crate::token::Scope;
 use crate::{API_VERSION, duration, traffic};
 
-/// The features of the management interface, as listed in `/mgmt/v1/info`.
+/// What every image can do. `/mgmt/v1/info` adds `state` and `replicate` where those are available.
 const CAPABILITIES: &[&str] = &[
     "config",
     "lifecycle",
+    "locks",
     "log-level",
     "logs",
     "metrics",
     "network",
+    "pause",
+    "preempt",
+    "profile",
+    "threads",
 ];
 
 /// The JSON body of `PUT /mgmt/v1/log-level`.
@@ -42,25 +47,42 @@ struct LevelChange {
     stays: Option<String>,
 }
 
-pub(super) fn routes() -> Router<Arc<Core>> {
-    let level = get(level).put(set_level).delete(reset_level);
-    Router::new()
-        .route("/mgmt/v1", get(list))
-        .route("/mgmt/v1/info", get(info))
-        .route("/mgmt/v1/config", get(config))
-        .route("/mgmt/v1/network", get(network_counters))
-        .route("/mgmt/v1/log-level", level)
+pub(super) async fn list(State(core): ApiState) -> Json<Value> {
+    let mut endpoints = PROBES.to_vec();
+    endpoints.extend(admin_endpoints());
+    endpoints.extend(&lock(&core.own).0);
+    let entry = |it: &crate::Endpoint| {
+        let scope = it.scope.map(Scope::as_str);
+        json!({"method": it.method, "path": it.path, "scope": scope, "about": it.about})
+    };
+    let endpoints: Vec<Value> = endpoints.iter().map(entry).collect();
+    Json(json!({"api": API_VERSION, "endpoints": endpoints}))
 }
 
-async fn list(State(core): ApiState) -> Json<Value> {
-    let own = lock(&core.own).0.clone();
-    let all = PROBES.iter().chain(ADMIN).chain(&own);
-    let entry = |e: &crate::Endpoint| json!({"method": e.method, "path": e.path, "about": e.about});
-    Json(json!({"api": API_VERSION, "endpoints": all.map(entry).collect::<Vec<_>>()}))
-}
-
-async fn info(State(core): ApiState) -> Json<Value> {
+pub(super) async fn status(
+    State(core): ApiState,
+    Extension(Granted(scope)): Extension<Granted>,
+) -> Json<Value> {
+    let errors = core.stalled(tokio::time::Instant::now());
     Json(json!({
+        "info": info_json(&core),
+        "lifecycle": super::lifecycle::state(&core),
+        "live": {"status": if errors.is_empty() { "pass" } else { "fail" }, "errors": errors},
+        "ready": super::probes::readiness(&core).1,
+        "log_level": level_json(&core),
+        "scope": scope.as_str(),
+    }))
+}
+
+pub(super) async fn info(State(core): ApiState) -> Json<Value> {
+    Json(info_json(&core))
+}
+
+fn info_json(core: &Core) -> Value {
+    let mut capabilities = CAPABILITIES.to_vec();
+    capabilities.extend(core.saved_state.is_kept().then_some("state"));
+    capabilities.extend(core.replicator.as_ref().map(|_| "replicate"));
+    json!({
         "image": core.image.name,
         "version": core.image.version,
         "git": git(),
@@ -72,11 +94,11 @@ async fn info(State(core): ApiState) -> Json<Value> {
         "api": API_VERSION,
         "probe": core.probe_addr.to_string(),
         "admin": core.admin_addr.to_string(),
-        "capabilities": CAPABILITIES,
-    }))
+        "capabilities": capabilities,
+    })
 }
 
-async fn config(
+pub(super) async fn config(
     State(core): ApiState,
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
@@ -86,7 +108,7 @@ async fn config(
     Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
 }
 
-async fn network_counters(
+pub(super) async fn network_counters(
     State(core): ApiState,
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
@@ -95,19 +117,17 @@ async fn network_counters(
         let traffic = counters
             .map(|counters| counters.snapshot())
             .unwrap_or_default();
-        json!({"traffic": traffic, "host": traffic::host()})
-            .to_string()
-            .into_bytes()
+        traffic::report(&traffic).to_string().into_bytes()
     };
     let page = core.network_pages.page(slot, read).await?;
     Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
 }
 
-async fn level(State(core): ApiState) -> Json<Value> {
+pub(super) async fn level(State(core): ApiState) -> Json<Value> {
     Json(level_json(&core))
 }
 
-async fn set_level(
+pub(super) async fn set_level(
     State(core): ApiState,
     headers: HeaderMap,
     body: Bytes,
@@ -131,7 +151,7 @@ async fn set_level(
     Ok(Json(level_json(&core)))
 }
 
-async fn reset_level(State(core): ApiState) -> Result<Json<Value>, Problem> {
+pub(super) async fn reset_level(State(core): ApiState) -> Result<Json<Value>, Problem> {
     core.logs
         .reset_level()
         .map_err(|error| Problem::conflict(error.to_string()))?;

@@ -1,20 +1,47 @@
-//! Admin endpoints that show the state of the process and that drain, undrain or shut it down.
+//! Admin endpoints that change the life of the process: drain, pause, preempt, shut down and replicate.
 
-use std::sync::Arc;
+use std::time::Duration;
 
+use axum::Json;
 use axum::body::Bytes;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::ApiState;
+use super::{ApiState, json_body};
 use crate::core::Core;
+use crate::duration;
 use crate::lifecycle::{Applied, Request};
 use crate::problem::Problem;
 use crate::timestamp::rfc3339;
+
+/// How long a pause lasts if the request does not say it.
+const PAUSE_DEFAULT: Duration = Duration::from_mins(1);
+/// Longest pause. A pause that is forgotten must not stop the work for ever.
+const PAUSE_MAX: Duration = Duration::from_mins(10);
+/// Longest deadline of a preemption, as for `--grace`.
+const DEADLINE_MAX: Duration = Duration::from_hours(1);
+
+/// The query or the body of `POST /mgmt/v1/lifecycle/pause`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Pause {
+    #[serde(rename = "for")]
+    time: Option<String>,
+}
+
+/// The body of `POST /mgmt/v1/lifecycle/preempt`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Preempt {
+    deadline: Option<String>,
+    deadline_ms: Option<u64>,
+    /// Why the process must end, for the log.
+    reason: Option<String>,
+    /// The program or person that asks, for the log.
+    by: Option<String>,
+}
 
 /// The optional body of `POST /mgmt/v1/lifecycle/shutdown`.
 #[derive(Default, Deserialize)]
@@ -26,32 +53,86 @@ struct Shutdown {
 
 type Answer = Result<(StatusCode, Json<Value>), Problem>;
 
-pub(super) fn routes() -> Router<Arc<Core>> {
-    Router::new()
-        .route("/mgmt/v1/lifecycle", get(show))
-        .route("/mgmt/v1/lifecycle/drain", post(drain))
-        .route("/mgmt/v1/lifecycle/undrain", post(undrain))
-        .route("/mgmt/v1/lifecycle/shutdown", post(shutdown))
-        .route("/quitquitquit", post(quit))
-}
-
-async fn show(State(core): ApiState) -> Json<Value> {
+pub(super) async fn show(State(core): ApiState) -> Json<Value> {
     Json(state(&core))
 }
 
-async fn drain(State(core): ApiState) -> Answer {
+pub(super) async fn drain(State(core): ApiState) -> Answer {
     ask(&core, Request::Drain)
 }
 
-async fn undrain(State(core): ApiState) -> Answer {
+pub(super) async fn undrain(State(core): ApiState) -> Answer {
     ask(&core, Request::Undrain)
 }
 
-async fn quit(State(core): ApiState) -> Answer {
+pub(super) async fn pause(
+    State(core): ApiState,
+    Query(query): Query<Pause>,
+    body: Bytes,
+) -> Answer {
+    let body: Pause = json_body(&body, r#"{"for":"30s"}"#)?;
+    let time = match body.time.or(query.time) {
+        Some(text) => parse_duration("for", &text)?,
+        None => PAUSE_DEFAULT,
+    };
+    if time.is_zero() || time > PAUSE_MAX {
+        return Err(Problem::bad_request(
+            "for: a pause lasts from 1ms to 10m; use drain for a longer time",
+        ));
+    }
+    ask(&core, Request::Pause(time))
+}
+
+pub(super) async fn resume(State(core): ApiState) -> Answer {
+    ask(&core, Request::Resume)
+}
+
+pub(super) async fn preempt(State(core): ApiState, body: Bytes) -> Answer {
+    let example = r#"{"deadline":"20s"}"#;
+    let request: Preempt = json_body(&body, example)?;
+    let deadline = match (&request.deadline, request.deadline_ms) {
+        (Some(text), None) => parse_duration("deadline", text)?,
+        (None, Some(milliseconds)) => Duration::from_millis(milliseconds),
+        _ => {
+            let detail = format!("expected either deadline or deadline_ms, as in {example}");
+            return Err(Problem::bad_request(detail));
+        }
+    };
+    if deadline < Duration::from_millis(100) || deadline > DEADLINE_MAX {
+        return Err(Problem::bad_request(
+            "deadline: expected a time from now, from 100ms to 1h",
+        ));
+    }
+    tracing::warn!(
+        target: "management",
+        deadline = duration::format(deadline),
+        reason = request.reason,
+        by = request.by,
+        "preempted: the process saves its state, finishes its work and ends before the deadline"
+    );
+    ask(&core, Request::Preempt(deadline))
+}
+
+pub(super) async fn replicate(State(core): ApiState, body: Bytes) -> Answer {
+    let Some(replicator) = &core.replicator else {
+        return Err(Problem::unsupported(
+            "this process may not start replicas; name the platform that starts them with --replicate",
+        ));
+    };
+    let request = json_body(&body, r#"{"replicas":3}"#)?;
+    let (status, answer) = replicator.replicate(request).await?;
+    Ok((status, Json(answer)))
+}
+
+fn parse_duration(name: &str, text: &str) -> Result<Duration, Problem> {
+    duration::parse(text).map_err(|error| Problem::bad_request(format!("{name}: {error}")))
+}
+
+pub(super) async fn quit(State(core): ApiState) -> Answer {
     ask(&core, Request::Shutdown)
 }
 
-async fn shutdown(State(core): ApiState, body: Bytes) -> Answer {
+pub(super) async fn shutdown(State(core): ApiState, body: Bytes) -> Answer {
     let options: Shutdown = match body.trim_ascii() {
         b"" => Shutdown::default(),
         body => serde_json::from_slice(body).map_err(|error| {
@@ -78,8 +159,9 @@ fn ask(core: &Core, request: Request) -> Answer {
     Ok((status, Json(state(core))))
 }
 
-fn state(core: &Core) -> Value {
-    let (mut body, since) = core.with_machine(|machine, _| (machine.to_json(), machine.since()));
+pub(super) fn state(core: &Core) -> Value {
+    let (mut body, since) =
+        core.with_machine(|machine, now| (machine.to_json(now), machine.since()));
     body["since"] = json!(rfc3339(core.started_at + since));
     body["in_flight"] = json!(core.load().in_flight);
     body

@@ -8,20 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Extension, Query, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use hyper::body::{Bytes, Frame};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tracing_subscriber::filter::{ParseError, Targets};
 
 use super::ApiState;
-use crate::core::Core;
 use crate::exchange::WaitingForNews;
 use crate::listener::{Busy, Slot};
 use crate::logging::parse_filter;
@@ -37,7 +34,7 @@ const TAIL_DEFAULT: usize = 200;
 const CHUNK_BYTES: usize = 16 * 1024;
 
 #[derive(Deserialize)]
-struct Wanted {
+pub(super) struct Wanted {
     tail: Option<usize>,
     follow: Option<String>,
     filter: Option<String>,
@@ -52,11 +49,7 @@ enum Framing {
     Events,
 }
 
-pub(super) fn routes() -> Router<Arc<Core>> {
-    Router::new().route("/mgmt/v1/logs", get(logs))
-}
-
-async fn logs(
+pub(super) async fn logs(
     State(core): ApiState,
     Extension(slot): Extension<Slot>,
     Query(query): Query<Wanted>,

@@ -38,6 +38,12 @@ async fn livez(State(core): ApiState) -> Response {
 }
 
 async fn readyz(State(core): ApiState) -> Response {
+    let (is_ready, body) = readiness(&core);
+    answer(is_ready, body)
+}
+
+/// Whether the process is ready, and the body of `/readyz`.
+pub(super) fn readiness(core: &Core) -> (bool, Value) {
     let status = core.readiness();
     let mut errors = core.stalled(Instant::now());
     errors.extend(lock(&core.in_the_way).clone());
@@ -49,7 +55,7 @@ async fn readyz(State(core): ApiState) -> Response {
         "ready": core.is_ready(),
         "checks": core.outcomes.to_json(Instant::now()),
     });
-    answer(status != Status::Fail, body)
+    (status != Status::Fail, body)
 }
 
 async fn startupz(State(core): ApiState) -> Response {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use clap::{Arg, Command};
 
-use crate::api::{ADMIN, PROBES};
+use crate::api::{PROBES, admin_endpoints};
 use crate::settings::settable;
 use crate::{Endpoint, Image, Metric};
 
@@ -25,7 +25,7 @@ pub fn offered(
     for long in settable(command).filter_map(Arg::get_long) {
         lines.insert(format!("variable {}", image.variable(long)));
     }
-    for Endpoint { method, path, .. } in PROBES.iter().chain(ADMIN).chain(endpoints) {
+    for Endpoint { method, path, .. } in PROBES.iter().chain(&admin_endpoints()).chain(endpoints) {
         lines.insert(format!("route {method} {path}"));
     }
     for metric in crate::metrics().iter().chain(metrics) {

@@ -66,5 +66,7 @@ fn metrics_and_endpoints_have_tables() {
         "{metrics}"
     );
     assert!(endpoints_table(PROBES).contains("| GET | `/readyz` |"));
-    assert!(endpoints_table(ADMIN).contains("| POST | `/mgmt/v1/lifecycle/shutdown` |"));
+    assert!(
+        endpoints_table(&admin_endpoints()).contains("| POST | `/mgmt/v1/lifecycle/shutdown` |")
+    );
 }

@@ -1,5 +1,6 @@
 //! Tests the lifecycle state machine with requests, signals and deadlines in different orders.
 
+use super::machine::*;
 use super::*;
 
 const fn ms(value: u64) -> Duration {

@@ -6,14 +6,14 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError};
 
 use tokio::sync::Notify;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::health::lock;
+use crate::NamedMutex;
 
 /// Bytes that are counted for each line in addition to its text.
 const LINE_OVERHEAD: usize = 64;
@@ -22,7 +22,7 @@ const LINE_OVERHEAD: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Ring {
     bytes_max: usize,
-    inner: Mutex<Inner>,
+    inner: NamedMutex<Inner>,
     /// Wakes asynchronous readers when a line was added.
     pub(crate) written: Notify,
     /// Wakes the log thread when a line was added.
@@ -72,7 +72,7 @@ impl Ring {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
-            inner: Mutex::default(),
+            inner: NamedMutex::new("log", Inner::default()),
             written: Notify::new(),
             arrived: Condvar::new(),
             events: Default::default(),
@@ -98,7 +98,7 @@ impl Ring {
 
     /// Returns a cursor that begins with the last `tail` lines that match the filter.
     pub(crate) fn tail(&self, tail: usize, filter: Option<Targets>) -> Cursor {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let mut next = inner.end();
         let mut left = tail;
         for line in inner.lines.iter().rev() {
@@ -112,7 +112,7 @@ impl Ring {
     }
 
     pub(crate) fn next(&self, cursor: &mut Cursor) -> Next {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         if cursor.next < inner.first {
             let lost = inner.first - cursor.next;
             cursor.next = inner.first;
@@ -133,19 +133,19 @@ impl Ring {
         let idle = |inner: &mut Inner| cursor.next >= inner.end();
         drop(
             self.arrived
-                .wait_while(lock(&self.inner), idle)
+                .wait_while(self.inner.lock(), idle)
                 .unwrap_or_else(PoisonError::into_inner),
         );
     }
 
     /// The number of the oldest line in the ring.
     pub(super) fn first(&self) -> u64 {
-        lock(&self.inner).first
+        self.inner.lock().first
     }
 
     /// The number that the next new line will get.
     pub(super) fn end(&self) -> u64 {
-        lock(&self.inner).end()
+        self.inner.lock().end()
     }
 
     fn push(&self, level: Level, target: Box<str>, line: &[u8]) {
@@ -164,7 +164,7 @@ impl Ring {
         } else {
             Arc::from(text.as_ref())
         };
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.bytes += text.len() + LINE_OVERHEAD;
         inner.lines.push_back(Line {
             level,

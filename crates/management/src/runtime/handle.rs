@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use axum::Router;
 use prometheus::Registry;
 use serde_json::Value;
 use tokio::runtime;
@@ -20,7 +19,7 @@ use crate::lifecycle::{Drain, ExitReason, Request, State};
 use crate::metrics::{Families, Reader};
 use crate::signals::Signal;
 use crate::traffic::TrafficSource;
-use crate::{Endpoint, Listener};
+use crate::{AdminCall, Chart, Listener, SavedState, calls};
 
 /// The image's handle to the management interface. It is cheap to clone, and any thread may use it.
 #[derive(Clone)]
@@ -100,14 +99,34 @@ impl Handle {
         *lock(&self.core.network) = Some(network);
     }
 
-    /// Adds admin endpoints of the image. The same security rules apply to them as to the built-in endpoints.
-    ///
-    /// The paths in `routes` are relative to `/mgmt/v1`, such as `/reload`. A router cannot list its paths, so
-    /// `endpoints` describes them for `GET /mgmt/v1`, with full paths.
-    pub fn add_admin_routes(&self, routes: Router, endpoints: &[Endpoint]) {
-        let mut own = lock(&self.core.own);
-        own.0.extend_from_slice(endpoints);
-        own.1 = std::mem::take(&mut own.1).merge(Router::new().nest("/mgmt/v1", routes));
+    /// Adds admin endpoints of the image's own, with paths below `/mgmt/v1`. The usual security rules apply, and
+    /// `GET /mgmt/v1` lists them. Their handlers get `state`.
+    pub fn add_admin_calls<S>(&self, calls: &[AdminCall<S>], state: S)
+    where
+        S: Clone + Send + Sync + 'static,
+    {
+        let (endpoints, router) = &mut *lock(&self.core.own);
+        endpoints.extend(calls.iter().map(AdminCall::endpoint));
+        *router = std::mem::take(router).merge(calls::router(calls).with_state(state));
+    }
+
+    /// Chooses the metrics that the page for people shows as charts, beside CPU time and memory.
+    pub fn set_charts(&self, charts: &'static [Chart]) {
+        *lock(&self.core.charts) = charts;
+    }
+
+    /// Makes the image's state available to `ctl state`. With `--save-dir`, this call restores the saved state, and a
+    /// shutdown saves it. Call this before [`Handle::set_ready`].
+    pub fn keep_state(&self, state: Arc<dyn SavedState>) {
+        let time = state.save_time();
+        if self.core.saved_state.keep(state) {
+            self.core.with_machine(|machine, _| machine.save_at(time));
+        }
+    }
+
+    /// Tells users of `ctl state` why this image saves no state, and what they can do instead.
+    pub fn without_saved_state(&self, reason: &'static str) {
+        self.core.saved_state.set_reason(reason);
     }
 
     /// Returns the lifecycle state of the process.

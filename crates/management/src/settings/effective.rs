@@ -113,6 +113,13 @@ impl Effective {
             .unwrap_or(Location::Flag(name.to_owned()))
     }
 
+    /// Treats a value as a secret.
+    pub(super) fn hide(&mut self, name: &str) {
+        if let Some(value) = self.values.get_mut(name) {
+            value.secret = true;
+        }
+    }
+
     /// All values as JSON. Secrets are redacted: values of the type `Secret`, values whose name suggests a secret,
     /// and passwords in URLs.
     #[must_use]

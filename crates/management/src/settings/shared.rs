@@ -8,8 +8,9 @@ use clap::builder::PossibleValue;
 use clap::{Arg, ArgMatches, Command, ValueEnum, ValueHint};
 
 use super::{ConfigError, Effective, Environment, Location};
+use crate::replicate;
 use crate::secret::redact_one;
-use crate::token::TokenFile;
+use crate::token::{Scope, TokenFile, Tokens};
 use crate::{Image, duration};
 
 /// Tells the user what a socket address looks like.
@@ -39,6 +40,14 @@ pub struct SharedArgs {
     pub admin_socket: Option<PathBuf>,
     /// File with the bearer token of the admin interface.
     pub admin_token_file: Option<PathBuf>,
+    /// The file with a bearer token that has the scope `operate`.
+    pub operate_token_file: Option<PathBuf>,
+    /// The file with a bearer token that has the scope `read`.
+    pub read_token_file: Option<PathBuf>,
+    /// The folder in which the image saves its state.
+    pub save_dir: Option<PathBuf>,
+    /// The platform that starts replicas, if the image may ask for them.
+    pub replicate: Option<replicate::Settings>,
     /// Log filter: a level, or directives such as `info,hyper=warn`.
     pub log: String,
     /// The format of log lines.
@@ -81,7 +90,7 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
             .help(help)
             .help_heading("Shared by all images")
     };
-    vec![
+    let mut arguments = vec![
         flag("config", "FILE", "YAML file with the configuration")
             .value_parser(clap::value_parser!(PathBuf))
             .value_hint(ValueHint::FilePath),
@@ -111,7 +120,19 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
         flag(
             "admin-token-file",
             "FILE",
-            "File with the bearer token that clients of --admin-addr must send",
+            "File with the bearer token that clients of --admin-addr must send. This token allows everything",
+        )
+        .value_parser(clap::value_parser!(PathBuf)),
+        flag(
+            "operate-token-file",
+            "FILE",
+            "File with a token for --admin-addr that may read, drain, pause, reload and stop the process",
+        )
+        .value_parser(clap::value_parser!(PathBuf)),
+        flag(
+            "read-token-file",
+            "FILE",
+            "File with a token for --admin-addr that may only read",
         )
         .value_parser(clap::value_parser!(PathBuf)),
         flag(
@@ -145,7 +166,16 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
              that the process is not ready. Part of --grace. Default in Kubernetes: 5s, elsewhere 0s",
         )
         .value_parser(duration::parse),
-    ]
+        flag(
+            "save-dir",
+            "FOLDER",
+            "Folder in which the process saves its state when it ends, and from which it restores the state when it \
+             starts. Only for images that support `ctl state`",
+        )
+        .value_parser(clap::value_parser!(PathBuf)),
+    ];
+    arguments.extend(replicate::settings::arguments(flag));
+    arguments
 }
 
 // === impl SharedArgs ===
@@ -160,6 +190,10 @@ impl SharedArgs {
             admin_addr: SocketAddr::from(([127, 0, 0, 1], image.admin_port)),
             admin_socket: None,
             admin_token_file: None,
+            operate_token_file: None,
+            read_token_file: None,
+            save_dir: None,
+            replicate: None,
             log: "info".to_owned(),
             log_format: LogFormat::Plain,
             grace: Duration::from_secs(25),
@@ -185,6 +219,10 @@ impl SharedArgs {
             admin_addr: addr("admin-addr").unwrap_or(defaults.admin_addr),
             admin_socket: path("admin-socket"),
             admin_token_file: path("admin-token-file"),
+            operate_token_file: path("operate-token-file"),
+            read_token_file: path("read-token-file"),
+            save_dir: path("save-dir"),
+            replicate: replicate::Settings::collect(matches, effective, env)?,
             log: matches
                 .get_one::<String>("log")
                 .cloned()
@@ -203,23 +241,43 @@ impl SharedArgs {
         Ok(shared)
     }
 
-    /// Opens the token file of the admin interface, if one is configured.
+    /// The token files that are set, with their flags and scopes. The token with the most rights is the first.
+    pub(crate) fn token_files(&self) -> impl Iterator<Item = (&'static str, Scope, &PathBuf)> {
+        let all = [
+            ("admin-token-file", Scope::Admin, &self.admin_token_file),
+            (
+                "operate-token-file",
+                Scope::Operate,
+                &self.operate_token_file,
+            ),
+            ("read-token-file", Scope::Read, &self.read_token_file),
+        ];
+        all.into_iter()
+            .filter_map(|(flag, scope, path)| Some((flag, scope, path.as_ref()?)))
+    }
+
+    /// Opens the token files of the admin interface; `None` if it needs no token.
     ///
     /// # Errors
-    /// Fails if the file cannot be read or does not hold a valid token.
-    pub(crate) fn admin_token(
+    /// A file cannot be used, or two files have the same token.
+    pub(crate) fn admin_tokens(
         &self,
         effective: &Effective,
-    ) -> Result<Option<TokenFile>, ConfigError> {
-        let Some(path) = &self.admin_token_file else {
-            return Ok(None);
-        };
-        TokenFile::open(path).map(Some).map_err(|error| {
-            let location = effective.location("admin-token-file");
+    ) -> Result<Option<Tokens>, ConfigError> {
+        let mut tokens = Tokens::default();
+        for (flag, scope, path) in self.token_files() {
             // Users mix up flags, and the value may be a URL with a password.
-            let path = redact_one(&path.display().to_string());
-            ConfigError::message(location, format!("reading {path}: {error}"))
-        })
+            let shown_path = redact_one(&path.display().to_string());
+            let error = |message| ConfigError::message(effective.location(flag), message);
+            let file =
+                TokenFile::open(path).map_err(|it| error(format!("reading {shown_path}: {it}")))?;
+            tokens.add(scope, file).map_err(|other| {
+                error(format!(
+                    "{shown_path} has the same token as the file for the scope {other}; give each scope its own token"
+                ))
+            })?;
+        }
+        Ok(self.token_files().next().map(|_| tokens))
     }
 
     /// Refuses values that do not fit together.
@@ -227,7 +285,7 @@ impl SharedArgs {
     /// # Errors
     /// Fails if the admin address is not a loopback address and no token file is configured.
     pub(crate) fn check(&self, admin_addr: Location) -> Result<(), ConfigError> {
-        if self.admin_addr.ip().is_loopback() || self.admin_token_file.is_some() {
+        if self.admin_addr.ip().is_loopback() || self.token_files().next().is_some() {
             return Ok(());
         }
         let key = matches!(admin_addr, Location::File(..)).then_some("admin-addr");

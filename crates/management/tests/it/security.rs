@@ -5,7 +5,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 
-use management::{ConfigError, Endpoint, StartError};
+use axum::routing::on;
+use management::{AdminCall, ConfigError, Scope, StartError};
 use testing::http::{exchange, request};
 use testing::wait::until;
 
@@ -196,14 +197,10 @@ fn a_port_in_use_fails_before_anything_runs() {
 
 #[test]
 fn an_images_endpoints_are_listed_and_under_the_same_rules() {
-    let routes = axum::Router::new().route("/reload", axum::routing::post(async || "done"));
-    let reload = Endpoint {
-        method: "POST",
-        path: "/mgmt/v1/reload",
-        about: "Reload",
-    };
-    let (handle, _signals) = start(builder(&shared()));
-    handle.add_admin_routes(routes, &[reload]);
+    let reload = AdminCall::post("/mgmt/v1/reload", Scope::Operate, "Reload", |method| {
+        on(method, async || "done")
+    });
+    handle.add_admin_calls(&[reload], ());
     let addr = handle.admin_addr();
     assert_eq!(post(addr, "/mgmt/v1/reload", "").text(), "done");
     assert_eq!(ask(addr, "POST", "/mgmt/v1/reload", &[], "").status, 415);

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post};
-use axum::{Json, Router};
-use management::{Endpoint, Problem};
+use axum::routing::on;
+use management::{AdminCall, Endpoint, Problem, Scope};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -21,35 +21,40 @@ use crate::backend::{Consistency, Failure};
 use crate::config::is_name;
 
 /// The endpoints that only this image has.
-pub const ENDPOINTS: &[Endpoint] = &[
-    Endpoint {
-        method: "GET",
-        path: "/mgmt/v1/cluster",
-        about: "State of the group: its members, its leader, and whether a majority of the members \
+const CALLS: &[AdminCall<Admin>] = &[
+    AdminCall::get(
+        "/mgmt/v1/cluster",
+        Scope::Read,
+        "State of the group: its members, its leader, and whether a majority of the members \
                 answers",
-    },
-    Endpoint {
-        method: "POST",
-        path: "/mgmt/v1/cluster/recover",
-        about: "Let this member go on alone, after a majority of the members and their disks were \
+        |method| on(method, cluster),
+    ),
+    AdminCall::post(
+        "/mgmt/v1/cluster/recover",
+        Scope::Admin,
+        "Let this member go on alone, after a majority of the members and their disks were \
                 lost for good",
-    },
-    Endpoint {
-        method: "GET",
-        path: "/mgmt/v1/cluster/members",
-        about: "Members of the group, with their roles, and whether each one answers",
-    },
-    Endpoint {
-        method: "DELETE",
-        path: "/mgmt/v1/cluster/members/{name}",
-        about: "Remove a member that will not come back from the group",
-    },
-    Endpoint {
-        method: "POST",
-        path: "/mgmt/v1/elections/{election}/transfer",
-        about: "Hand over the lease that this sidecar holds to a waiting candidate: `{\"to\": \
+        |method| on(method, recover),
+    ),
+    AdminCall::get(
+        "/mgmt/v1/cluster/members",
+        Scope::Read,
+        "Members of the group, with their roles, and whether each one answers",
+        |method| on(method, members),
+    ),
+    AdminCall::delete(
+        "/mgmt/v1/cluster/members/{name}",
+        Scope::Admin,
+        "Remove a member that will not come back from the group",
+        |method| on(method, remove),
+    ),
+    AdminCall::post(
+        "/mgmt/v1/elections/{election}/transfer",
+        Scope::Operate,
+        "Hand over the lease that this sidecar holds to a waiting candidate: `{\"to\": \
                 NAME}`",
-    },
+        |method| on(method, transfer),
+    ),
 ];
 
 #[derive(Clone)]
@@ -65,15 +70,14 @@ struct Transfer {
     to: Box<str>,
 }
 
-/// The routes of the management interface. Their work runs on `runtime`.
-pub fn routes(agent: Arc<Agent>, runtime: Handle) -> Router {
-    Router::new()
-        .route("/cluster", get(cluster))
-        .route("/cluster/recover", post(recover))
-        .route("/cluster/members", get(members))
-        .route("/cluster/members/{name}", delete(remove))
-        .route("/elections/{election}/transfer", post(transfer))
-        .with_state(Admin { agent, runtime })
+/// Describes the endpoints that only this image has.
+pub fn endpoints() -> Vec<Endpoint> {
+    management::calls::endpoints(CALLS)
+}
+
+/// Adds the endpoints to the management interface. Their work runs on `runtime`.
+pub fn add_to(management: &management::Handle, agent: Arc<Agent>, runtime: Handle) {
+    management.add_admin_calls(CALLS, Admin { agent, runtime });
 }
 
 async fn cluster(State(admin): State<Admin>) -> Response {

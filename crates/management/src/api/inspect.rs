@@ -1,0 +1,134 @@
+//! Admin endpoints that look into the process: threads, CPU profiles and locks.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Extension, Query, State};
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
+};
+use axum::http::{HeaderMap, HeaderValue, Method};
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde_json::Value;
+use stacks::ThreadDump;
+
+use super::ApiState;
+use crate::inspect::helper::Format;
+use crate::inspect::text;
+use crate::settings::flag_value;
+use crate::{Problem, Slot};
+
+const SECONDS_DEFAULT: f64 = 10.0;
+const SECONDS_MAX: f64 = 60.0;
+/// Samples per second. This is not a round number, so that the samples do not keep step with timers of the process.
+const HZ_DEFAULT: u32 = 99;
+const HZ_MAX: u32 = 999;
+
+/// The query of `/mgmt/v1/threads`.
+#[derive(Deserialize)]
+pub(super) struct ThreadsQuery {
+    format: Option<String>,
+    stacks: Option<String>,
+}
+
+/// The query of `/mgmt/v1/profile`. All values are read as texts, so that an error can name the wrong one.
+#[derive(Deserialize)]
+pub(super) struct ProfileQuery {
+    seconds: Option<String>,
+    hz: Option<String>,
+    format: Option<String>,
+}
+
+pub(super) async fn threads(
+    State(core): ApiState,
+    Query(query): Query<ThreadsQuery>,
+) -> Result<Response, Problem> {
+    let as_text = match query.format.as_deref() {
+        None | Some("json") => false,
+        Some("text") => true,
+        Some(_) => return Err(Problem::bad_request("format: expected json or text")),
+    };
+    let with_stacks = query.stacks.as_deref().map_or(Some(true), flag_value);
+    let with_stacks = with_stacks.ok_or_else(|| Problem::bad_request("stacks: expected 1 or 0"))?;
+
+    let threads = if with_stacks {
+        core.inspector.threads().await?
+    } else {
+        let threads = stacks::threads(std::process::id());
+        let threads = threads.map_err(|error| Problem::unsupported(error.to_string()))?;
+        threads.into_iter().map(ThreadDump::from).collect()
+    };
+    if as_text {
+        return Ok(text::threads(&threads).into_response());
+    }
+    Ok(Json(threads).into_response())
+}
+
+pub(super) async fn profile(
+    State(core): ApiState,
+    Extension(slot): Extension<Slot>,
+    method: Method,
+    Query(query): Query<ProfileQuery>,
+) -> Result<Response, Problem> {
+    let seconds = query
+        .seconds
+        .map_or(Some(SECONDS_DEFAULT), |it| it.parse().ok());
+    let seconds = seconds.filter(|seconds| (0.001..=SECONDS_MAX).contains(seconds));
+    let seconds = seconds
+        .ok_or_else(|| Problem::bad_request("seconds: expected a number from 0.001 to 60"))?;
+    let hz = query.hz.map_or(Some(HZ_DEFAULT), |it| it.parse().ok());
+    let hz = hz.filter(|hz| (1..=HZ_MAX).contains(hz));
+    let hz = hz.ok_or_else(|| Problem::bad_request("hz: expected a whole number from 1 to 999"))?;
+    let format = match query.format {
+        None => Format::default(),
+        Some(name) => serde_json::from_value(name.into()).map_err(|_| {
+            Problem::bad_request("format: expected pprof, flamegraph, folded or json")
+        })?,
+    };
+    if method == Method::HEAD {
+        return Ok(headers(format).into_response());
+    }
+
+    // A shutdown does not wait for the end of a profile.
+    let _waiting = slot.wait_for_news();
+    let duration = Duration::from_secs_f64(seconds);
+    let file = core.inspector.profile(duration, hz, format).await?;
+    Ok((headers(format), file).into_response())
+}
+
+fn headers(format: Format) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    let mut add = |name, value| headers.insert(name, HeaderValue::from_static(value));
+    add(CACHE_CONTROL, "no-store");
+    match format {
+        Format::Pprof => {
+            add(CONTENT_TYPE, "application/octet-stream");
+            add(
+                CONTENT_DISPOSITION,
+                "attachment; filename=\"profile.pb.gz\"",
+            );
+        }
+        Format::Flamegraph => {
+            add(CONTENT_TYPE, "text/html; charset=utf-8");
+            add(
+                CONTENT_SECURITY_POLICY,
+                "default-src 'none'; style-src 'unsafe-inline'; img-src data:",
+            );
+        }
+        Format::Folded => _ = add(CONTENT_TYPE, "text/plain; charset=utf-8"),
+        Format::Json => _ = add(CONTENT_TYPE, "application/json"),
+    }
+    headers
+}
+
+pub(super) async fn other_profile() -> Problem {
+    Problem::unsupported(
+        "only the CPU profile /debug/pprof/profile exists; for stacks see /mgmt/v1/threads, for contention \
+         /mgmt/v1/locks, and for memory the metric process_resident_memory_bytes",
+    )
+}
+
+pub(super) async fn locks() -> Json<Value> {
+    Json(crate::locks::report())
+}

@@ -1,0 +1,104 @@
+//! Admin endpoints that save, download and restore the state of the image.
+
+use std::io::Seek;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use http_body_util::BodyExt;
+use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::ReaderStream;
+
+use super::ApiState;
+use crate::Problem;
+use crate::core::Core;
+
+/// An upload is given up if no bytes arrive for this time.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+pub(super) async fn show(State(core): ApiState) -> Result<Json<Value>, Problem> {
+    core.saved_state.report().map(Json)
+}
+
+pub(super) async fn save(State(core): ApiState) -> Result<Json<Value>, Problem> {
+    // The save has a task of its own, so that its result is recorded even if the client disconnects.
+    let task_core = std::sync::Arc::clone(&core);
+    let task = core
+        .tasks
+        .spawn(async move { task_core.saved_state.save().await });
+    task.await
+        .map_err(|error| Problem::internal(error.to_string()))??;
+    core.saved_state.report().map(Json)
+}
+
+pub(super) async fn download(State(core): ApiState) -> Result<Response, Problem> {
+    let mut file = core.saved_state.snapshot().await?;
+    let length = file
+        .stream_position()
+        .map_err(|error| file_failed(&error))?;
+    file.rewind().map_err(|error| file_failed(&error))?;
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (CONTENT_LENGTH, length.to_string()),
+        (CACHE_CONTROL, "no-store".to_owned()),
+    ];
+    let content = ReaderStream::with_capacity(tokio::fs::File::from_std(file), 64 * 1024);
+    Ok((headers, Body::from_stream(content)).into_response())
+}
+
+pub(super) async fn restore(State(core): ApiState, mut body: Body) -> Result<Json<Value>, Problem> {
+    core.saved_state.report()?;
+    ensure_paused(&core)?;
+
+    let (file, bytes_max) = core.saved_state.temporary_file()?;
+    let mut file = tokio::fs::File::from_std(file);
+    let mut length = 0;
+    while let Some(bytes) = next_bytes(&mut body).await? {
+        length += bytes.len() as u64;
+        if length > bytes_max {
+            let detail = format!(
+                "the snapshot has more than {bytes_max} bytes; set --save-dir to a folder with enough room"
+            );
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
+        }
+        file.write_all(&bytes)
+            .await
+            .map_err(|error| file_failed(&error))?;
+    }
+    file.flush().await.map_err(|error| file_failed(&error))?;
+
+    // The pause may have ended during the upload.
+    ensure_paused(&core)?;
+    core.saved_state.restore(file.into_std().await).await?;
+    core.saved_state.report().map(Json)
+}
+
+async fn next_bytes(body: &mut Body) -> Result<Option<axum::body::Bytes>, Problem> {
+    match tokio::time::timeout(SILENCE_MAX, body.frame()).await {
+        Ok(None) => Ok(None),
+        Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
+        _ => Err(Problem::bad_request(
+            "the upload of the snapshot broke off; nothing was restored",
+        )),
+    }
+}
+
+fn ensure_paused(core: &Core) -> Result<(), Problem> {
+    match core.state() {
+        crate::State::Paused => Ok(()),
+        state => Err(Problem::conflict(format!(
+            "a state can be restored only during a pause, and the process is {state}; pause it first"
+        ))),
+    }
+}
+
+fn file_failed(error: &std::io::Error) -> Problem {
+    Problem::internal(format!(
+        "using the temporary file for the snapshot failed: {error}"
+    ))
+}

@@ -1,0 +1,334 @@
+//! Saves and restores the state of an image: in the folder `--save-dir`, and as snapshots that clients download.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use anyhow::Context;
+use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
+use serde_json::{Value, json};
+
+use crate::{Families, Image, Problem, SaveTime, lock};
+use file::Manifest;
+
+mod file;
+#[cfg(test)]
+mod tests;
+
+/// Why an image that has not said otherwise saves no state.
+const NO_STATE: &str = "this image keeps no state that could be saved, or it is still starting";
+
+/// The state of an image. The methods run on a thread of their own, one at a time, and may block.
+pub trait SavedState: Send + Sync {
+    /// The version of the format that [`SavedState::save`] writes, from 1. A file with a higher version is refused.
+    fn version(&self) -> u32;
+
+    /// Writes the present state, while the image may go on working.
+    ///
+    /// # Errors
+    /// The state cannot be read, or `output` cannot be written.
+    fn save(&self, output: &mut dyn Write) -> anyhow::Result<()>;
+
+    /// Takes over a state that was saved with this or an older version. Its checksum has been verified. The process is
+    /// starting or paused.
+    ///
+    /// # Errors
+    /// The state cannot be used. The present state must be unchanged then.
+    fn restore(&self, version: u32, input: &mut dyn Read) -> anyhow::Result<()>;
+
+    /// Whether the file in `--save-dir` is restored at the start. An image that has found newer data elsewhere
+    /// returns false.
+    fn is_restored_at_start(&self) -> bool {
+        true
+    }
+
+    /// When a shutdown saves the state.
+    fn save_time(&self) -> SaveTime {
+        SaveTime::AfterDrain
+    }
+}
+
+/// Saves and restores the state of this process.
+pub(crate) struct Keeper {
+    image: Image,
+    folder: Option<PathBuf>,
+    state: OnceLock<Arc<dyn SavedState>>,
+    /// Why `state` is missing.
+    reason: Mutex<&'static str>,
+    /// Held during each save and restore.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    status: Mutex<Status>,
+    saves_succeeded: AtomicU64,
+    saves_failed: AtomicU64,
+}
+
+/// What has happened to the file in `--save-dir`.
+#[derive(Default)]
+struct Status {
+    /// The file that is in the folder.
+    saved: Option<Manifest>,
+    /// The file or snapshot that was restored last.
+    restored: Option<Manifest>,
+    /// Why the file was refused at the start, or why the last save failed.
+    error: Option<String>,
+}
+
+impl Keeper {
+    pub(crate) fn new(image: Image, folder: Option<PathBuf>) -> Self {
+        Self {
+            image,
+            folder,
+            state: OnceLock::new(),
+            reason: Mutex::new(NO_STATE),
+            turn: Arc::default(),
+            status: Mutex::default(),
+            saves_succeeded: AtomicU64::new(0),
+            saves_failed: AtomicU64::new(0),
+        }
+    }
+
+    /// Restores the file in the folder, and takes the state. Returns whether there is a folder to save it in.
+    pub(crate) fn keep(&self, state: Arc<dyn SavedState>) -> bool {
+        if let Some(path) = self.path() {
+            self.restore_at_start(&path, &*state);
+        }
+        // The state is set only now, so that no save can overwrite the file before it was read.
+        self.state.get_or_init(|| state);
+        self.folder.is_some()
+    }
+
+    pub(crate) fn set_reason(&self, reason: &'static str) {
+        *lock(&self.reason) = reason;
+        if self.folder.is_some() {
+            tracing::warn!(target: "management", reason, "--save-dir has no effect");
+        }
+    }
+
+    pub(crate) fn is_kept(&self) -> bool {
+        self.state.get().is_some()
+    }
+
+    /// The answer of `GET /mgmt/v1/state`.
+    pub(crate) fn report(&self) -> Result<Value, Problem> {
+        let version = self.state()?.version();
+        let status = lock(&self.status);
+        Ok(json!({
+            "image": self.image.name,
+            "version": version,
+            "file": self.path().map(|path| path.display().to_string()),
+            "saved": status.saved,
+            "restored": status.restored,
+            "error": status.error,
+        }))
+    }
+
+    /// Saves the state in the folder, and logs the result.
+    pub(crate) async fn save(&self) -> Result<(), Problem> {
+        self.state()?;
+        let Some(path) = self.path() else {
+            return Err(Problem::conflict(
+                "the process has no folder for its state; set --save-dir, or download the state with \
+                 `ctl state save FILE`",
+            ));
+        };
+        let file = path.display().to_string();
+        let result = self
+            .in_turn(move |image, state| replace(&path, image, state))
+            .await?;
+
+        let mut status = lock(&self.status);
+        match result {
+            Ok(manifest) => {
+                tracing::info!(target: "management", file, bytes = manifest.bytes, "the state is saved");
+                self.saves_succeeded.fetch_add(1, Ordering::Relaxed);
+                status.saved = Some(manifest);
+                status.error = None;
+                Ok(())
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::error!(target: "management", file, error, "saving the state failed; the previous file stays");
+                self.saves_failed.fetch_add(1, Ordering::Relaxed);
+                let detail = format!("saving the state in {file} failed: {error}");
+                status.error = Some(detail.clone());
+                Err(Problem::internal(detail))
+            }
+        }
+    }
+
+    /// Writes the present state to a file without a name.
+    pub(crate) async fn snapshot(&self) -> Result<File, Problem> {
+        self.state()?;
+        let (mut file, bytes_max) = self.temporary_file()?;
+        let write = move |image: &Image, state: &dyn SavedState| {
+            file::write(&mut file, bytes_max, image, state).map(|_| file)
+        };
+        let result = self.in_turn(write).await?;
+        result.map_err(|error| Problem::internal(format!("making the snapshot failed: {error:#}")))
+    }
+
+    /// Restores a snapshot that a client has sent.
+    pub(crate) async fn restore(&self, mut snapshot: File) -> Result<(), Problem> {
+        let read =
+            move |image: &Image, state: &dyn SavedState| file::restore(&mut snapshot, image, state);
+        let result = self.in_turn(read).await?;
+        let manifest = result.map_err(|error| {
+            Problem::unprocessable(format!("the snapshot is refused: {error:#}"))
+        })?;
+        tracing::info!(target: "management", saved = manifest.header.saved, "the state is restored from a snapshot");
+        lock(&self.status).restored = Some(manifest);
+        Ok(())
+    }
+
+    /// A file without a name, and how many bytes it may get. Without a folder, the file is in memory.
+    pub(crate) fn temporary_file(&self) -> Result<(File, u64), Problem> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        let on_disk = self.folder.as_ref().and_then(|folder| {
+            let file = rustix::fs::open(folder, flags, Mode::RUSR | Mode::WUSR).ok()?;
+            let disk = rustix::fs::fstatvfs(&file).ok()?;
+            Some((
+                File::from(file),
+                disk.f_bavail.saturating_mul(disk.f_frsize) / 2,
+            ))
+        });
+        if let Some(file) = on_disk {
+            return Ok(file);
+        }
+        let file = memfd_create("snapshot", MemfdFlags::CLOEXEC);
+        let file = file.map_err(|error| {
+            Problem::internal(format!("creating a file in memory failed: {error}"))
+        })?;
+        Ok((File::from(file), crate::memory_bytes() / 4))
+    }
+
+    pub(crate) fn add_metrics(&self, families: &mut Families) {
+        let outcomes = [
+            ("success", &self.saves_succeeded),
+            ("failure", &self.saves_failed),
+        ];
+        families.counters(
+            "mgmt_state_saves_total",
+            &["outcome"],
+            "Attempts to save the state in --save-dir, by outcome: success or failure",
+            outcomes.map(|(outcome, count)| ([outcome], count.load(Ordering::Relaxed))),
+        );
+    }
+
+    fn path(&self) -> Option<PathBuf> {
+        Some(
+            self.folder
+                .as_ref()?
+                .join(format!("{}.state", self.image.name)),
+        )
+    }
+
+    fn state(&self) -> Result<Arc<dyn SavedState>, Problem> {
+        let state = self.state.get().cloned();
+        state.ok_or_else(|| Problem::unsupported(*lock(&self.reason)))
+    }
+
+    /// Runs `work` on a thread for blocking calls, after all earlier saves and restores have ended.
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Image, &dyn SavedState) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let state = self.state()?;
+        let image = self.image;
+        // The thread owns the turn, because it goes on if the client disconnects.
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let thread = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            work(&image, &*state)
+        });
+        thread
+            .await
+            .map_err(|error| Problem::internal(error.to_string()))
+    }
+
+    /// A file that cannot be used does not keep the image from starting.
+    fn restore_at_start(&self, path: &Path, state: &dyn SavedState) {
+        let file = path.display().to_string();
+        let folder = path.parent().unwrap_or(path);
+        if let Err(error) = fs::create_dir_all(folder).and_then(|()| crate::ensure_writable(folder))
+        {
+            let folder = folder.display();
+            tracing::warn!(target: "management", %folder, %error, "--save-dir cannot be written; saving the state will fail");
+        }
+
+        let opened = open_regular(path);
+        if opened
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        {
+            return;
+        }
+        let is_wanted = state.is_restored_at_start();
+        let result = opened.context("it cannot be read").and_then(|mut opened| {
+            if is_wanted {
+                file::restore(&mut opened, &self.image, state)
+            } else {
+                file::verify(&mut opened, &self.image, state.version())
+            }
+        });
+
+        let mut status = lock(&self.status);
+        match result {
+            Ok(manifest) => {
+                if is_wanted {
+                    tracing::info!(target: "management", file, saved = manifest.header.saved, "the state is restored");
+                    status.restored = Some(manifest.clone());
+                }
+                status.saved = Some(manifest);
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                // The next save would overwrite the file, which a person or a newer version may still be able to use.
+                let aside = path.with_extension("state.refused");
+                let moved_to = fs::rename(path, &aside)
+                    .ok()
+                    .map(|()| aside.display().to_string());
+                tracing::error!(target: "management", file, error, moved_to, "the saved state is refused; starting without it");
+                status.error = Some(format!("{file} was refused at the start: {error}"));
+            }
+        }
+    }
+}
+
+/// Opens a file for reading, without waiting if it is a named pipe.
+fn open_regular(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    Ok(file)
+}
+
+/// Writes the state under another name and renames the file, so that a crash leaves the old or the new one whole.
+fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result<Manifest> {
+    let new_path = path.with_extension("state.new");
+    let folder = path.parent().unwrap_or(path);
+    fs::create_dir_all(folder)?;
+    // Processes that share the folder, as during a rolling update, must not write the new file at the same time.
+    let folder = File::open(folder)?;
+    let _ = folder.lock();
+
+    let write = || {
+        let mut options = File::options();
+        let mut file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&new_path)?;
+        let manifest = file::write(&mut file, u64::MAX, image, state)?;
+        file.sync_all()?;
+        fs::rename(&new_path, path)?;
+        folder.sync_all()?;
+        Ok(manifest)
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&new_path)))
+}

@@ -1,0 +1,66 @@
+//! Sends the wanted number of replicas to a controller of the user.
+
+use std::fmt::Write as _;
+
+use anyhow::{Context, Result};
+use reqwest::header::CONTENT_TYPE;
+use ring::hmac;
+use serde_json::Value;
+
+/// The header with the signature of the body.
+const SIGNATURE: &str = "X-Signature-256";
+
+/// A URL that accepts requests for replicas.
+pub struct Webhook {
+    http: reqwest::Client,
+    url: String,
+}
+
+impl Webhook {
+    /// Prepares requests to a URL.
+    ///
+    /// # Errors
+    /// The URL begins with `https:`, and the system has no CA certificates.
+    pub fn new(url: &str) -> Result<Self> {
+        Ok(Self {
+            http: http_client::build(http_client::builder(&[url]))?,
+            url: url.to_owned(),
+        })
+    }
+
+    /// Posts a request once. With a secret, the body is signed with HMAC-SHA256.
+    ///
+    /// # Errors
+    /// The webhook does not answer, or its status is not 2xx.
+    pub async fn post(&self, body: &Value, secret: Option<&str>) -> Result<()> {
+        let body = body.to_string();
+        let mut request = self.http.post(&self.url);
+        if let Some(secret) = secret {
+            request = request.header(SIGNATURE, signature(secret, &body));
+        }
+        let request = request.header(CONTENT_TYPE, "application/json").body(body);
+        let result = crate::send(request).await;
+        result.map(drop).context("calling the webhook failed")
+    }
+}
+
+fn signature(secret: &str, body: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+    let mut text = "sha256=".to_owned();
+    for byte in hmac::sign(&key, body.as_bytes()).as_ref() {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{byte:02x}");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_signature_is_that_of_rfc_4231() {
+        assert_eq!(
+            super::signature("Jefe", "what do ya want for nothing?"),
+            "sha256=5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"
+        );
+    }
+}

@@ -1,0 +1,139 @@
+//! Makes a thread dump: all threads of a process with their stacks.
+
+use serde::{Deserialize, Serialize};
+
+use crate::unwind::{Process, Trace};
+use crate::{Error, Thread, threads};
+
+/// A thread and its stack.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct ThreadDump {
+    /// Name, state and counters of the thread.
+    #[serde(flatten)]
+    pub thread: Thread,
+    /// Names of the functions on the stack, the innermost first.
+    pub frames: Vec<String>,
+    /// Whether outer functions are missing in `frames`, or all of them.
+    pub partial: bool,
+    /// Why the thread has no `frames`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// Reads all threads of a process with their stacks.
+///
+/// A running thread must be stopped for a moment, which no process can do to itself. So if `pid` is the caller, or if
+/// `may_stop` is false, only the waiting threads get stacks.
+///
+/// # Errors
+/// The process has ended, or `/proc` is not mounted.
+pub fn dump(pid: u32, may_stop: bool) -> Result<Vec<ThreadDump>, Error> {
+    let threads = threads(pid)?;
+    let mut process = match Process::open(pid) {
+        Ok(process) => process,
+        Err(error) => {
+            let without_stack = |thread| ThreadDump::without_stack(thread, error.to_string());
+            return Ok(threads.into_iter().map(without_stack).collect());
+        }
+    };
+
+    let may_stop = may_stop && pid != std::process::id();
+    let traces: Vec<Result<Trace, String>> = threads
+        .iter()
+        .map(|thread| trace(&mut process, thread.tid, may_stop))
+        .collect();
+    let addresses = traces.iter().flatten().flat_map(|trace| &trace.addresses);
+    let names = process.names(&addresses.copied().collect());
+
+    let dumps = threads.into_iter().zip(traces);
+    let dumps = dumps.map(|(thread, trace)| match trace {
+        Ok(trace) => ThreadDump {
+            thread,
+            frames: trace.addresses.iter().map(|it| names[it].clone()).collect(),
+            partial: !trace.is_complete,
+            error: None,
+        },
+        Err(error) => ThreadDump::without_stack(thread, error),
+    });
+    Ok(dumps.collect())
+}
+
+fn trace(process: &mut Process, tid: u32, may_stop: bool) -> Result<Trace, String> {
+    if let Some(trace) = process.trace_waiting(tid) {
+        return Ok(trace);
+    }
+    if !may_stop {
+        return Err("the thread is running, and cannot be stopped now".to_owned());
+    }
+    match process.trace_running(tid) {
+        Ok(Some(trace)) => Ok(trace),
+        Ok(None) => Err("the thread has ended".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+impl ThreadDump {
+    fn without_stack(thread: Thread, error: String) -> Self {
+        Self {
+            error: Some(error),
+            ..thread.into()
+        }
+    }
+}
+
+/// A thread whose stack was not asked for.
+impl From<Thread> for ThreadDump {
+    fn from(thread: Thread) -> Self {
+        Self {
+            thread,
+            frames: Vec::new(),
+            partial: true,
+            error: None,
+        }
+    }
+}
+
+#[cfg(all(test, target_arch = "x86_64"))]
+mod tests {
+    use std::sync::Mutex;
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    #[inline(never)]
+    fn waits_for_the_lock(lock: &Mutex<u32>) {
+        *lock.lock().unwrap() += 1;
+    }
+
+    #[test]
+    fn a_thread_that_waits_for_a_lock_is_shown_with_all_its_callers() {
+        let lock = Mutex::new(0);
+        let waiter = std::thread::scope(|scope| {
+            let _guard = lock.lock().unwrap();
+            let thread = std::thread::Builder::new().name("waiter".to_owned());
+            let _waiter = thread.spawn_scoped(scope, || waits_for_the_lock(&lock));
+
+            let start = Instant::now();
+            while start.elapsed() < Duration::from_mins(1) {
+                let mut threads = dump(std::process::id(), false).unwrap().into_iter();
+                let waiter = threads.find(|it| it.thread.name == "waiter");
+                if waiter
+                    .as_ref()
+                    .is_some_and(|it| it.thread.state == "sleeping")
+                {
+                    return waiter;
+                }
+            }
+            None
+        });
+
+        let waiter = waiter.expect("the thread waits");
+        let position = |name: &str| waiter.frames.iter().position(|it| it.contains(name));
+        let positions = ["lock_contended", "waits_for_the_lock", "start_thread"].map(position);
+        assert!(
+            positions[0].is_some() && positions.is_sorted(),
+            "{waiter:#?}"
+        );
+        assert!(!waiter.partial, "{waiter:#?}");
+    }
+}

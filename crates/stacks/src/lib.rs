@@ -1,0 +1,44 @@
+//! Reads the threads, stacks and CPU profiles of a Linux process from the outside.
+//!
+//! No code runs inside the observed process, so a mistake in this crate cannot crash it. The stack of a waiting
+//! thread is read through `/proc`, without the thread noticing. A running thread is stopped with `ptrace` while its
+//! stack is read. docs/decisions/0023-stacks-from-the-outside.md gives the reasons.
+
+mod dump;
+mod frame_pointer;
+mod modules;
+pub mod names;
+mod pprof;
+mod profile;
+mod registers;
+mod threads;
+mod unwind;
+
+pub use dump::{ThreadDump, dump};
+pub use profile::{Profile, Stack, profile};
+pub use threads::{Thread, threads};
+
+/// Why a process cannot be observed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file of the process in `/proc` cannot be read.
+    #[error("reading {path} failed: {reason}")]
+    Proc {
+        /// Path of the file.
+        path: String,
+        /// The error of the system.
+        reason: std::io::Error,
+    },
+    /// The system does not let this process stop a thread.
+    #[error(
+        "the system does not allow ptrace here ({0}); a debugger is attached, or a seccomp profile or the \
+         setting kernel.yama.ptrace_scope forbids it"
+    )]
+    Ptrace(nix::Error),
+}
+
+impl Error {
+    fn proc(path: String) -> impl FnOnce(std::io::Error) -> Self {
+        |reason| Self::Proc { path, reason }
+    }
+}

@@ -1,0 +1,159 @@
+//! Lists the threads of a process, with what the kernel says about each in `/proc`.
+
+use std::fs;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+
+/// A thread at one moment.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Thread {
+    /// Id of the thread.
+    pub tid: u32,
+    /// Name of the thread. The kernel keeps at most 15 bytes of it.
+    pub name: String,
+    /// `running`, `sleeping`, `uninterruptible`, `stopped` or `ended`.
+    pub state: String,
+    /// The function of the kernel in which the thread waits, if the kernel tells it.
+    pub wchan: Option<String>,
+    /// What the thread waits for, in plain words; `None` if it runs or the reason is unknown.
+    pub waits_for: Option<String>,
+    /// CPU time that the thread has used since its start, in milliseconds.
+    pub cpu_ms: u64,
+    /// How often the thread has begun to wait.
+    pub voluntary_switches: u64,
+    /// How often the kernel has interrupted the thread to run another one.
+    pub involuntary_switches: u64,
+}
+
+/// Parts of the names of kernel functions, and what a thread waits for in them. The first match counts.
+const WAITS: [(&str, &str); 14] = [
+    ("futex", "a lock or another thread"),
+    ("ep_poll", "events on sockets or files (epoll)"),
+    ("epoll", "events on sockets or files (epoll)"),
+    ("poll", "events on sockets or files (poll or select)"),
+    ("select", "events on sockets or files (poll or select)"),
+    ("nanosleep", "a timer"),
+    ("pipe_read", "data from a pipe"),
+    ("pipe_write", "room in a pipe that is full"),
+    ("wait_for_partner", "the other end of a named pipe"),
+    ("accept", "a new connection"),
+    ("do_wait", "the end of a child process"),
+    ("sig", "a signal"),
+    ("pause", "a signal"),
+    ("wait_woken", "data from a socket or a terminal"),
+];
+
+/// All threads of a process, ordered by their ids.
+///
+/// # Errors
+/// The process has ended, or `/proc` is not mounted.
+pub fn threads(pid: u32) -> Result<Vec<Thread>, Error> {
+    let ids = thread_ids(pid)?;
+    // A thread that has ended in the meantime is left out.
+    Ok(ids.into_iter().filter_map(|tid| read(pid, tid)).collect())
+}
+
+pub(crate) fn thread_ids(pid: u32) -> Result<Vec<u32>, Error> {
+    let folder = format!("/proc/{pid}/task");
+    let entries = fs::read_dir(&folder).map_err(Error::proc(folder))?;
+    let mut ids: Vec<u32> = entries
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .collect();
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+fn read(pid: u32, tid: u32) -> Option<Thread> {
+    let stat = read_file(pid, tid, "stat")?;
+    let (name, state) = name_and_state(&stat)?;
+    let status = read_file(pid, tid, "status").unwrap_or_default();
+    let count = |key: &str| {
+        let value = status.lines().find_map(|line| line.strip_prefix(key));
+        value.and_then(|value| value.trim().parse().ok())
+    };
+
+    // The kernel writes 0 if the thread runs, or if this user may not know the function.
+    let wchan = read_file(pid, tid, "wchan").filter(|name| !name.is_empty() && name != "0");
+    Some(Thread {
+        tid,
+        name: name.to_owned(),
+        state: state_in_words(state).to_owned(),
+        waits_for: waits_for(state, wchan.as_deref()).map(str::to_owned),
+        wchan,
+        cpu_ms: cpu_ns(pid, tid)? / 1_000_000,
+        voluntary_switches: count("voluntary_ctxt_switches:").unwrap_or(0),
+        involuntary_switches: count("nonvoluntary_ctxt_switches:").unwrap_or(0),
+    })
+}
+
+/// Reads a file of a thread. The name of a thread may have bytes that are not UTF-8.
+pub(crate) fn read_file(pid: u32, tid: u32, name: &str) -> Option<String> {
+    let bytes = fs::read(format!("/proc/{pid}/task/{tid}/{name}")).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The name and the state letter in the file `stat`. The name may contain spaces and parentheses.
+pub(crate) fn name_and_state(stat: &str) -> Option<(&str, char)> {
+    let (_, rest) = stat.split_once('(')?;
+    let (name, fields) = rest.rsplit_once(") ")?;
+    Some((name, fields.chars().next()?))
+}
+
+/// CPU time of a thread since its start, in nanoseconds.
+pub(crate) fn cpu_ns(pid: u32, tid: u32) -> Option<u64> {
+    let schedstat = read_file(pid, tid, "schedstat").unwrap_or_default();
+    let exact = schedstat.split(' ').next().and_then(|it| it.parse().ok());
+    if let Some(nanoseconds @ 1..) = exact {
+        return Some(nanoseconds);
+    }
+
+    // Kernels without scheduler statistics count clock ticks, in the fields 14 and 15 of proc_pid_stat(5).
+    let stat = read_file(pid, tid, "stat")?;
+    let (_, fields) = stat.rsplit_once(") ")?;
+    let times = fields.split(' ').skip(11).take(2);
+    let ticks: u64 = times.filter_map(|it| it.parse::<u64>().ok()).sum();
+    Some(ticks * (1_000_000_000 / rustix::param::clock_ticks_per_second().max(1)))
+}
+
+fn state_in_words(state: char) -> &'static str {
+    match state {
+        'R' => "running",
+        'D' => "uninterruptible",
+        'T' | 't' => "stopped",
+        'Z' | 'X' => "ended",
+        _ => "sleeping",
+    }
+}
+
+fn waits_for(state: char, wchan: Option<&str>) -> Option<&'static str> {
+    match state {
+        'D' => Some("a disk or the kernel"),
+        'T' => Some("the signal SIGCONT"),
+        't' => Some("a debugger"),
+        'S' => {
+            let wchan = wchan?;
+            let known = WAITS.iter().find(|(part, _)| wchan.contains(part));
+            known.map(|(_, words)| *words)
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_may_contain_spaces_and_parentheses() {
+        let stat = "17 (a) R (b) S 1 17 17 0";
+        assert_eq!(name_and_state(stat), Some(("a) R (b", 'S')));
+    }
+
+    #[test]
+    fn a_process_that_does_not_exist_is_named() {
+        let error = threads(u32::MAX).unwrap_err().to_string();
+        assert!(error.starts_with("reading /proc/4294967295/task failed"));
+    }
+}
