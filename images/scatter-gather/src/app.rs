@@ -1,6 +1,8 @@
 //! Starts the process from its configuration: the listener, the routes, metrics, health checks and admin
 //! endpoints. Also stops and reloads it.
 
+mod calls;
+
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
@@ -8,20 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use axum::extract::State;
-use axum::response::Html;
-use axum::routing::on;
-use axum::{Json, Router};
+use axum::Router;
 use management::{
-    AdminCall, Builder, ConfigError, Critical, Drain, Handle, Listener, Loaded, RELOAD, ReloadOn,
-    Reloaded, Scope, Subcommand, docs,
+    Builder, ConfigError, Critical, Drain, Handle, Listener, Loaded, RELOAD, ReloadOn, Reloaded,
+    Subcommand, docs,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::warn;
 
+use self::calls::CALLS;
 use crate::config::{self, Args, Route};
 use crate::room::Room;
 use crate::root::{Root, reply_without_room};
@@ -43,26 +43,6 @@ const CALL_BYTES: u64 = 32 * 1024;
 const CONNECTION_BYTES: u64 = 32 * 1024;
 /// A client connection is closed after this time, so that clients that read nothing cannot hold connections for ever.
 const CONNECTION_LIFE_MAX: Duration = Duration::from_mins(10);
-
-/// The admin endpoints that only this image has.
-const CALLS: &[AdminCall<Arc<Root>>] = &[
-    AdminCall::get(
-        "/mgmt/v1/shards",
-        Scope::Read,
-        "Each shard with its replicas, their latencies and failures, and how often it was the slowest",
-        |method| {
-            on(method, async |State(root): State<Arc<Root>>| {
-                Json(shards_json(&root))
-            })
-        },
-    ),
-    AdminCall::get(
-        "/mgmt/v1/page",
-        Scope::Read,
-        "Live page for the browser with the figures of `/mgmt/v1/shards`",
-        |method| on(method, async || Html(include_str!("app/page.html"))),
-    ),
-];
 
 /// The listener for requests, which a drain closes and may open again.
 struct RequestListener(Listener);
@@ -267,14 +247,6 @@ fn add_management(handle: &Handle, root: &Arc<Root>) {
     );
 
     handle.add_admin_calls(CALLS, Arc::clone(root));
-}
-
-/// The answer of `/mgmt/v1/shards`.
-fn shards_json(root: &Root) -> Value {
-    let now_us = root.now_us();
-    let sites = root.sites();
-    let routes: Vec<Value> = sites.iter().map(|site| site.to_json(now_us)).collect();
-    json!({ "routes": routes })
 }
 
 impl Drain for RequestListener {

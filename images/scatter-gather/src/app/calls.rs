@@ -1,0 +1,40 @@
+//! The admin endpoints that only this image has.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::Html;
+use axum::routing::on;
+use management::{AdminCall, Scope};
+use serde_json::{Value, json};
+
+use crate::root::Root;
+
+/// The admin endpoints that only this image has.
+pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
+    AdminCall::get(
+        "/mgmt/v1/shards",
+        Scope::Read,
+        "Each shard with its replicas, their latencies and failures, and how often it was the slowest",
+        |method| {
+            on(method, async |State(root): State<Arc<Root>>| {
+                Json(shards_json(&root))
+            })
+        },
+    ),
+    AdminCall::get(
+        "/mgmt/v1/page",
+        Scope::Read,
+        "Live page for the browser with the figures of `/mgmt/v1/shards`",
+        |method| on(method, async || Html(include_str!("page.html"))),
+    ),
+];
+
+/// The answer of `/mgmt/v1/shards`.
+fn shards_json(root: &Root) -> Value {
+    let now_us = root.now_us();
+    let sites = root.sites();
+    let routes: Vec<Value> = sites.iter().map(|site| site.to_json(now_us)).collect();
+    json!({ "routes": routes })
+}
