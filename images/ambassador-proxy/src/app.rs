@@ -2,6 +2,7 @@
 
 mod background;
 mod offline;
+mod work;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -11,25 +12,30 @@ use std::time::Duration;
 use anyhow::Context;
 use management::settings::Source;
 use management::{
-    Builder, ConfigError, Critical, Drain, Handle, Listener, Load, LoadError, Loaded, Location,
-    ReloadOn, Signal, Subcommand,
+    Builder, ConfigError, Critical, Handle, Listener, LoadError, Loaded, Location, ReloadOn,
+    Signal, Subcommand,
 };
 use tracing::info;
 
 use crate::IMAGE;
 use crate::config::args::{self, Args};
-use crate::config::{self, Pools};
+use crate::config::{self, Config, Pools};
 use crate::reload::{reload, report_findings};
 use crate::stats_port::StatsPort;
 use crate::worker::Worker;
 use crate::workers::{ServedPool, Workers, WorkersConfig};
 use crate::{addresses, docs, health_check, metrics};
+use work::Work;
 
 /// How long the workers may still send replies after the shutdown has ended, before the process ends.
 const LAST_REPLIES_MAX: Duration = Duration::from_millis(900);
 
 /// Most connections to the statistics port. A further one replaces the one that has been idle for longest.
 const STATISTICS_CONNECTIONS_MAX: usize = 64;
+
+/// The answer to `ctl state`.
+const NO_SAVED_STATE: &str = "ambassador-proxy keeps no data, so it has no state to save; all keys are on \
+    the Redis or memcached servers, so back up those servers instead";
 
 /// Runs the process. `main.rs` only calls this function.
 pub fn main() -> ExitCode {
@@ -74,7 +80,7 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
         return Err(ConfigError::message(Location::File(path, None), expected).into());
     }
 
-    let file = config::read(&path)?;
+    let file = Config::load(&path)?;
     match &loaded.subcommand {
         Subcommand::Check(_) => offline::check(&path, &file),
         Subcommand::Other(_, matches) => offline::locate(matches, &file),
@@ -108,7 +114,7 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     }
     let handle = builder.start()?;
     report_findings(&pools);
-    let runtime = handle.start_runtime("control", None)?;
+    let runtime = handle.start_runtime("io", None)?;
     let known_addresses = runtime.block_on(addresses::look_ahead(&pools));
 
     let config = WorkersConfig {
@@ -143,7 +149,7 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     }
     background::tell_parent(&args)?;
     handle.set_ready(true);
-    let reason = handle.run(workers);
+    let reason = handle.run(Arc::new(Work::new(workers)));
     wait_for_last_replies(threads);
     if let Some(pid_file) = &args.pid_file {
         // The file may have been deleted already.
@@ -156,11 +162,18 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
 fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
     let source = Arc::clone(workers);
     let reload_counter = handle.clone();
-    handle.set_metrics(move |all| {
+    handle.set_metrics(move |families| {
         let [(_, successful_reloads), _] = reload_counter.reloads();
-        metrics::read(&source.pools(), source.handles(), successful_reloads, all);
+        metrics::read(
+            &source.pools(),
+            source.handles(),
+            successful_reloads,
+            families,
+        );
     });
+    handle.set_charts(&metrics::CHARTS);
     handle.set_network(Arc::<Workers>::clone(workers));
+    handle.without_saved_state(NO_SAVED_STATE);
 
     let source = Arc::clone(workers);
     let second = Duration::from_secs(1);
@@ -284,29 +297,5 @@ fn wait_for_last_replies(threads: Vec<std::thread::JoinHandle<()>>) {
         });
     if joiner.is_ok() {
         let _ = all_done.recv_timeout(LAST_REPLIES_MAX);
-    }
-}
-
-// === impl Drain for Workers ===
-
-impl Drain for Workers {
-    fn load(&self) -> Load {
-        // A client may send its next request at any time. So a shutdown waits until the clients have disconnected.
-        Load {
-            in_flight: self.clients(),
-            taken: self.accepted(),
-        }
-    }
-
-    fn stop_accepting(&self) {
-        self.drain();
-    }
-
-    fn close(&self) {
-        Workers::close(self);
-    }
-
-    fn undrain(&self) -> Result<(), String> {
-        Workers::undrain(self).map_err(|error| error.to_string())
     }
 }

@@ -42,17 +42,9 @@ pub fn load() -> Result<Invocation<args::Args>, LoadError> {
                 // The default file may be missing, because commands such as `-V` need none.
                 return Ok(FileSettings::default());
             }
-            Ok(read(path)?.settings)
+            Ok(Config::load(path)?.settings)
         },
     )
-}
-
-/// Reads the configuration file, with its pools and the settings of the process.
-///
-/// # Errors
-/// The file cannot be read or is not valid. The error has all problems with their lines.
-pub fn read(path: &Path) -> Result<ParsedFile, ConfigError> {
-    parse_pools(path, &yaml::read_file(path)?)
 }
 
 /// The protocol of a pool, for clients and servers.
@@ -190,7 +182,7 @@ pub struct Pools(pub Vec<PoolConfig>);
 
 /// The content of a configuration file.
 #[derive(Clone, Debug)]
-pub struct ParsedFile {
+pub struct Config {
     /// The pools, at least one.
     pub pools: Pools,
     /// The settings of the process under the key [`SETTINGS_KEY`], by the names of their flags. They are checked later,
@@ -198,6 +190,18 @@ pub struct ParsedFile {
     pub settings: FileSettings,
     /// Problems that do not keep the file from being used.
     pub warnings: Vec<ConfigError>,
+}
+
+// === impl Config ===
+
+impl Config {
+    /// Reads the configuration file, with its pools and the settings of the process.
+    ///
+    /// # Errors
+    /// The file cannot be read or is not valid. The error has all problems with their lines.
+    pub fn load(path: &Path) -> Result<Config, ConfigError> {
+        parse_pools(path, &yaml::read_file(path)?)
+    }
 }
 
 // === impl Address, Listen, Protocol ===

@@ -16,7 +16,7 @@ pub(crate) fn splice_all(text: &str) -> Result<String, MarkerError> {
         &IMAGE,
         &command(),
         &[management::RELOAD],
-        &metrics::all(),
+        &metrics::declared(),
     )
 }
 

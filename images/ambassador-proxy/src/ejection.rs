@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ord
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use management::{LoggedReasons, lock};
+use management::{LoggedReasons, NamedMutex, lock};
 use tokio::sync::Notify;
 
 use crate::config::{Address, Compat, PoolConfig};
@@ -34,7 +34,7 @@ pub(crate) struct Server {
     /// Unix time at which the server was last ejected, in µs. 0 if never.
     ejected_at_us: AtomicU64,
     /// The address to which the host name has resolved. Set by [`crate::addresses`].
-    resolved: Mutex<Option<SocketAddr>>,
+    resolved: NamedMutex<Option<SocketAddr>>,
     /// Notified when the host name should be looked up again.
     pub lookup_wanted: Notify,
     /// The [`Version`] of the server. 0 if it is not known yet.
@@ -122,7 +122,7 @@ impl Server {
             refuses_login: AtomicBool::new(false),
             logged_refusals: Mutex::default(),
             ejected_at_us: AtomicU64::new(0),
-            resolved: Mutex::new(None),
+            resolved: NamedMutex::new("server addresses", None),
             lookup_wanted: Notify::new(),
             version: AtomicU64::new(0),
             ejected: Notify::new(),
@@ -192,12 +192,12 @@ impl Server {
 
     /// The address to which the host name has resolved. `None` if it never has.
     pub(crate) fn resolved(&self) -> Option<SocketAddr> {
-        *lock(&self.resolved)
+        *self.resolved.lock()
     }
 
     /// Sets the address to which the host name has resolved. Returns whether it has changed.
     pub(crate) fn set_resolved(&self, address: SocketAddr) -> bool {
-        let mut resolved = lock(&self.resolved);
+        let mut resolved = self.resolved.lock();
         resolved.replace(address) != Some(address)
     }
 }

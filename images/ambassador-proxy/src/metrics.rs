@@ -1,8 +1,10 @@
 //! The metrics of the proxy. They are calculated from the counters of the workers when a client reads them.
 
+use std::fmt::Display;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use management::{Families, Metric, Traffic, TrafficKind, TrafficSource};
+use management::{Chart, Families, Metric, Traffic, TrafficKind, TrafficSource};
 
 use crate::counters::{Descriptions, PoolStats, ServerStats, WorkerStats};
 use crate::stats_port::{add_up, pool_values, server_values};
@@ -23,20 +25,43 @@ const OLD_WORKER_NAMES: [&str; 9] = [
 ];
 const OLD_NAME: &str = "Old name of the metric without the second `proxy_`";
 
+/// The charts on the page for people.
+pub(crate) const CHARTS: [Chart; 5] = [
+    Chart::new(
+        "Requests to servers",
+        "ambassador_proxy_server_requests_total",
+    ),
+    Chart::new(
+        "Failed requests",
+        "ambassador_proxy_pool_forward_error_total",
+    ),
+    Chart::new("Clients", "ambassador_proxy_pool_client_connections"),
+    Chart::new("Servers in use", "ambassador_proxy_server_live"),
+    Chart::new(
+        "Buffered requests and replies",
+        "ambassador_proxy_held_bytes",
+    ),
+];
+
 /// All metrics, for the README.
-pub(crate) fn all() -> Vec<Metric> {
-    let mut all = Families::default();
-    read(&[], &[], 0, &mut all);
-    all.declared()
+pub(crate) fn declared() -> Vec<Metric> {
+    let mut families = Families::default();
+    read(&[], &[], 0, &mut families);
+    families.declared()
 }
 
-/// Adds the metrics of these workers and pools to `all`. `reloads` is the number of successful reloads.
-pub(crate) fn read(pools: &[ServedPool], workers: &[Handle], reloads: u64, all: &mut Families) {
+/// Adds the metrics of these workers and pools to `families`. `reloads` is the number of successful reloads.
+pub(crate) fn read(
+    pools: &[ServedPool],
+    workers: &[Handle],
+    reloads: u64,
+    families: &mut Families,
+) {
     let pool_rows: Vec<_> = pools
         .iter()
         .map(|pool| ([pool.conf.name.as_str()], pool_values(pool)))
         .collect();
-    add_table(all, PoolStats::DESCRIPTIONS, &pool_rows);
+    add_table(families, PoolStats::DESCRIPTIONS, &pool_rows);
 
     let servers = || {
         pools.iter().flat_map(|pool| {
@@ -48,7 +73,7 @@ pub(crate) fn read(pools: &[ServedPool], workers: &[Handle], reloads: u64, all: 
     let server_rows: Vec<_> = servers()
         .map(|(pool, index, _, labels)| (labels, server_values(pool, index)))
         .collect();
-    add_table(all, ServerStats::DESCRIPTIONS, &server_rows);
+    add_table(families, ServerStats::DESCRIPTIONS, &server_rows);
 
     let sum = add_up(workers.iter().map(|worker| worker.stats.values()));
     let old_names = OLD_WORKER_NAMES.iter().zip(WorkerStats::DESCRIPTIONS);
@@ -58,21 +83,21 @@ pub(crate) fn read(pools: &[ServedPool], workers: &[Handle], reloads: u64, all: 
             help: OLD_NAME,
             ..description.metric
         };
-        all.put(
+        families.put(
             metric,
             [([""; 0], sum.get(column).copied().unwrap_or_default())],
         );
     }
-    add_table(all, WorkerStats::DESCRIPTIONS, &[([], sum)]);
-    all.gauges(
+    add_table(families, WorkerStats::DESCRIPTIONS, &[([], sum)]);
+    families.gauges(
         "ambassador_proxy_server_live",
         &["pool", "server"],
         "1 if the server gets requests, 0 while it is ejected because it failed too often",
         servers().map(|(_, _, server, labels)| (labels, server.is_live())),
     );
-    all.gauge("ambassador_proxy_workers", "Worker threads", workers.len());
-    all.gauge("ambassador_proxy_proxy_workers", OLD_NAME, workers.len());
-    all.counter(
+    families.gauge("ambassador_proxy_workers", "Worker threads", workers.len());
+    families.gauge("ambassador_proxy_proxy_workers", OLD_NAME, workers.len());
+    families.counter(
         "ambassador_proxy_proxy_reloads_total",
         "Old metric for the successful reloads in `mgmt_reloads_total`",
         reloads,
@@ -82,7 +107,7 @@ pub(crate) fn read(pools: &[ServedPool], workers: &[Handle], reloads: u64, all: 
         let column = columns.find(|(column, _)| column.metric.name.ends_with("ejected_at_seconds"));
         column.map_or(0, |(_, microseconds)| *microseconds)
     };
-    all.gauges(
+    families.gauges(
         "ambassador_proxy_server_ejected_at_microseconds",
         &["pool", "server"],
         "Old metric with the time of `ambassador_proxy_server_ejected_at_seconds` in microseconds",
@@ -92,7 +117,7 @@ pub(crate) fn read(pools: &[ServedPool], workers: &[Handle], reloads: u64, all: 
 
 /// Adds a metric for each column of a table of counters. Each row has its labels and its values.
 fn add_table<const N: usize>(
-    all: &mut Families,
+    families: &mut Families,
     descriptions: Descriptions,
     rows: &[([&str; N], Vec<u64>)],
 ) {
@@ -105,8 +130,14 @@ fn add_table<const N: usize>(
         };
         let value = |values: &[u64]| values.get(column).map_or(0.0, |value| *value as f64 / unit);
         let samples = rows.iter().map(|(labels, values)| (*labels, value(values)));
-        all.put(description.metric, samples);
+        families.put(description.metric, samples);
     }
+}
+
+/// The address for `/mgmt/v1/network`, which finds the kernel's round-trip times by IP address and port. Unix sockets
+/// and host names that were not resolved appear as they are configured.
+fn traffic_address(socket: Option<SocketAddr>, configured: &impl Display) -> String {
+    socket.map_or_else(|| configured.to_string(), |socket| socket.to_string())
 }
 
 impl TrafficSource for Workers {
@@ -126,7 +157,7 @@ impl TrafficSource for Workers {
             traffic.push(Traffic {
                 kind: TrafficKind::Listener,
                 name: pool.conf.name.clone(),
-                address: pool.conf.listen.to_string(),
+                address: traffic_address(pool.bound_address, &pool.conf.listen),
                 open: u64::from(pool.health.clients.load(Relaxed)),
                 connections: clients(|stats| {
                     stats.client_eof.get() + stats.client_err.get() + stats.client_connections.get()
@@ -147,7 +178,7 @@ impl TrafficSource for Workers {
                 traffic.push(Traffic {
                     kind: TrafficKind::Upstream,
                     name: format!("{}/{}", pool.conf.name, server.label),
-                    address: server.address.to_string(),
+                    address: traffic_address(server.resolved(), &server.address),
                     open: sum(|stats| stats.server_connections.get()),
                     connections: sum(|stats| {
                         stats.server_eof.get()

@@ -9,7 +9,7 @@ use tracing::{debug, warn};
 
 use crate::addresses;
 use crate::config::args::Args;
-use crate::config::{self, Pools, lint};
+use crate::config::{Config, Pools, lint};
 use crate::workers::Workers;
 
 /// Reads the configuration file, and serves its pools instead of the present ones.
@@ -23,7 +23,7 @@ pub(crate) async fn reload(
     moved_max: f64,
 ) -> Result<Reloaded, String> {
     let path = loaded.shared.config.as_deref().unwrap_or(Path::new(""));
-    let pools = config::read(path).map_err(|error| error.to_string())?.pools;
+    let pools = Config::load(path).map_err(|error| error.to_string())?.pools;
     report_findings(&pools);
     // Without this, requests to servers with new host names would fail until the names are looked up.
     let known = addresses::look_ahead(&pools).await;

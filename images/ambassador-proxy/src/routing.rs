@@ -19,6 +19,7 @@
 //! | `answers`, `scan`, `transaction` | commands that need more than that |
 //! | `streaming` | passes large requests on while they arrive |
 //! | `upstreams`, `upstream`, `pool` | the way from a key to a connection, and what is sent there |
+//! | `pause` | holds the requests of all clients for a while |
 //! | `reload` | replaces the pools while clients are connected |
 
 mod answers;
@@ -29,6 +30,7 @@ mod failure;
 mod forward;
 mod fragments;
 mod memcache;
+mod pause;
 mod pool;
 mod redis;
 mod reload;
@@ -104,6 +106,8 @@ pub(crate) struct Core {
     active_clients: u32,
     /// When to look for clients that delay others by not reading their replies, in µs.
     slow_client_check_us: u64,
+    /// Since when the requests of all clients are held, in µs. `None` if the proxy is not paused.
+    held_since_us: Option<u64>,
     stats: Arc<WorkerStats>,
 }
 
@@ -144,6 +148,7 @@ impl Core {
             active_clients_now: 0,
             active_clients: 0,
             slow_client_check_us: upstream::NEVER,
+            held_since_us: None,
             stats,
         }
     }

@@ -165,6 +165,7 @@ impl Worker {
 
             let wait_start_us = self.clock_us();
             match self.poll.poll(&mut events, Some(wait)) {
+                // A signal or the profiler has interrupted the wait. `events` is empty, and no event is lost.
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 result => result?,
             }
@@ -378,13 +379,7 @@ impl Worker {
                 self.flush_client(index);
             }
 
-            self.core.take_clients_to_resume(&mut list);
-            for index in list.drain(..) {
-                if self.core.has_client(index) {
-                    self.core.client_resume(index);
-                    self.read_client(index);
-                }
-            }
+            self.resume_clients(&mut list);
             self.core.take_upstreams_to_resume(&mut list);
             for index in list.drain(..) {
                 self.read_upstream(index);
@@ -392,6 +387,18 @@ impl Worker {
             self.spare_list = list;
             if upstream_count == 0 && client_count == 0 {
                 return;
+            }
+        }
+    }
+
+    /// Reads from the clients that had to wait and may send requests again. `list` is empty before and afterwards.
+    #[inline]
+    fn resume_clients(&mut self, list: &mut Vec<u32>) {
+        self.core.take_clients_to_resume(list);
+        for index in list.drain(..) {
+            if self.core.has_client(index) {
+                self.core.client_resume(index);
+                self.read_client(index);
             }
         }
     }

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use management::lock;
+use management::NamedMutex;
 use tokio::sync::watch;
 
 use crate::config::{Listen, PoolConfig, Pools};
@@ -29,6 +30,8 @@ pub(crate) struct WorkersConfig {
 pub(crate) struct ServedPool {
     /// The pool as the configuration file describes it.
     pub conf: Arc<PoolConfig>,
+    /// The IP address and port on which the pool listens. `None` for a Unix socket.
+    pub bound_address: Option<SocketAddr>,
     /// Which servers are ejected.
     pub health: Arc<PoolHealth>,
     /// The counters of each worker.
@@ -89,7 +92,7 @@ pub(crate) struct Workers {
     config: WorkersConfig,
     handles: Vec<Handle>,
     /// The lock is held while commands are sent, so that a reload and a shutdown reach all workers in the same order.
-    service: Mutex<Service>,
+    service: NamedMutex<Service>,
     clock: Instant,
     /// Notified after each successful reload.
     pub reloaded: watch::Sender<()>,
@@ -124,10 +127,13 @@ impl Workers {
         let workers = Workers {
             config,
             handles,
-            service: Mutex::new(Service {
-                pools: Vec::new(),
-                accepts_clients: true,
-            }),
+            service: NamedMutex::new(
+                "pools",
+                Service {
+                    pools: Vec::new(),
+                    accepts_clients: true,
+                },
+            ),
             clock,
             reloaded: watch::Sender::new(()),
         };
@@ -139,7 +145,7 @@ impl Workers {
 
     /// The pools that are served.
     pub(crate) fn pools(&self) -> Vec<ServedPool> {
-        lock(&self.service).pools.clone()
+        self.service.lock().pools.clone()
     }
 
     /// For each worker the handle that sends commands to it.
@@ -235,7 +241,7 @@ impl Workers {
         listeners: Vec<Option<Vec<Listener>>>,
         prepare: impl Fn(&ServedPool),
     ) -> Vec<mpsc::Receiver<()>> {
-        let mut service = lock(&self.service);
+        let mut service = self.service.lock();
         let old_pools: HashMap<&str, &ServedPool> = service
             .pools
             .iter()
@@ -243,9 +249,12 @@ impl Workers {
             .collect();
         let workers = self.config.count;
         let mut new_pools = Vec::with_capacity(pools.0.len());
-        for conf in pools.0 {
+        for (conf, listeners) in pools.0.into_iter().zip(&listeners) {
             let old = old_pools.get(conf.name.as_str()).copied();
-            let pool = ServedPool::new(conf, old, workers);
+            let mut pool = ServedPool::new(conf, old, workers);
+            if let Some(listeners) = listeners {
+                pool.bound_address = listeners.first().and_then(Listener::address);
+            }
             prepare(&pool);
             new_pools.push(pool);
         }
@@ -287,9 +296,23 @@ impl Workers {
         }
     }
 
+    /// Holds the requests of all clients until [`Workers::resume`]. Replies to earlier requests are still delivered.
+    pub(crate) fn pause(&self) {
+        for worker in &self.handles {
+            worker.send(Command::Pause);
+        }
+    }
+
+    /// Handles the requests that were held since [`Workers::pause`].
+    pub(crate) fn resume(&self) {
+        for worker in &self.handles {
+            worker.send(Command::Resume);
+        }
+    }
+
     /// Stops accepting clients. Connected clients are still served.
     pub(crate) fn drain(&self) {
-        let mut service = lock(&self.service);
+        let mut service = self.service.lock();
         service.accepts_clients = false;
         for worker in &self.handles {
             worker.send(Command::Drain);
@@ -302,15 +325,16 @@ impl Workers {
     /// The address of a pool cannot be bound: another process uses it, or a worker has not closed its listener yet. No
     /// pool then accepts clients.
     pub(crate) fn undrain(&self) -> Result<(), ReloadError> {
-        let mut service = lock(&self.service);
+        let mut service = self.service.lock();
         let mut per_worker: Vec<Vec<Listener>> = self.handles.iter().map(|_| Vec::new()).collect();
-        for pool in &service.pools {
+        for pool in &mut service.pools {
             let listeners = worker::bind(&pool.conf, self.config.count, false);
             let listeners = listeners.map_err(|error| ReloadError::Bind {
                 pool: pool.conf.name.clone(),
                 listen: pool.conf.listen.to_string(),
                 error,
             })?;
+            pool.bound_address = listeners.first().and_then(Listener::address);
             for (worker, listener) in per_worker.iter_mut().zip(listeners) {
                 worker.push(listener);
             }
@@ -372,6 +396,7 @@ impl ServedPool {
         }
         ServedPool {
             conf: Arc::new(conf),
+            bound_address: previous.and_then(|previous| previous.bound_address),
             health: Arc::new(health),
             counters,
         }

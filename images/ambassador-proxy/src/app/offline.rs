@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::ArgMatches;
 
-use crate::config::ParsedFile;
+use crate::config::Config;
 use crate::config::args::Args;
 use crate::config::lint::lint;
 use crate::{IMAGE, NUTCRACKER_VERSION, locate, stats_port};
@@ -34,7 +34,7 @@ pub(super) fn test_conf(path: &Path) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints settings that may not do what the user wants, and the number of pools and servers (`check`).
-pub(super) fn check(path: &Path, file: &ParsedFile) -> anyhow::Result<ExitCode> {
+pub(super) fn check(path: &Path, file: &Config) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout().lock();
     for warning in &file.warnings {
         writeln!(out, "{warning}")?;
@@ -50,7 +50,7 @@ pub(super) fn check(path: &Path, file: &ParsedFile) -> anyhow::Result<ExitCode> 
 }
 
 /// Prints for each key the server that has it, and why (`locate`).
-pub(super) fn locate(matches: &ArgMatches, file: &ParsedFile) -> anyhow::Result<ExitCode> {
+pub(super) fn locate(matches: &ArgMatches, file: &Config) -> anyhow::Result<ExitCode> {
     let name = matches
         .get_one::<String>("pool")
         .context("missing argument --pool NAME: the pool that has the keys")?;

@@ -9,7 +9,7 @@ use management::{ConfigError, Location, Secret};
 
 use super::keys::POOL_KEYS;
 use super::values::{SERVER_FORM, duration, hash_tag, listen, number, server};
-use super::{Compat, EjectMode, Listen, ParsedFile, PoolConfig, Pools, Protocol};
+use super::{Compat, Config, EjectMode, Listen, PoolConfig, Pools, Protocol};
 use crate::placement::{Distribution, Hash, KeyBytes, Rules};
 
 /// The key in the configuration file under which the settings of the process stand. If it has `servers`, it is a pool
@@ -22,7 +22,7 @@ const REQUEST_MAX_MIN: u64 = 1 << 10;
 ///
 /// # Errors
 /// The file is not valid. The error has all problems, or only the first one if the text is not YAML.
-pub fn parse_pools(path: &Path, text: &str) -> Result<ParsedFile, ConfigError> {
+pub fn parse_pools(path: &Path, text: &str) -> Result<Config, ConfigError> {
     let (root, problems) = Node::parse_lenient(path, text)?;
     let settings = FileSettings {
         path: path.to_owned(),
@@ -50,7 +50,7 @@ pub fn parse_pools(path: &Path, text: &str) -> Result<ParsedFile, ConfigError> {
     }
     pools.sort_by(|a, b| nutcracker_order(&a.name, &b.name));
     warnings.sort_by_key(ConfigError::line);
-    Ok(ParsedFile {
+    Ok(Config {
         pools: Pools(pools),
         settings,
         warnings,

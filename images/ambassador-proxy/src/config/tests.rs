@@ -12,7 +12,7 @@ use super::*;
 const HEAD: &str = "alpha:\n  listen: 127.0.0.1:6379\n";
 const SERVERS: &str = "  servers:\n   - h:6379:1\n";
 
-fn parse(text: &str) -> Result<ParsedFile, ConfigError> {
+fn parse(text: &str) -> Result<Config, ConfigError> {
     parse_pools(Path::new("nutcracker.yml"), text)
 }
 

@@ -141,6 +141,17 @@ pub(crate) struct Session {
 // === impl Session ===
 
 impl Session {
+    /// Extends the time for which a refused `WATCH` or `MULTI` affects later commands by the length of a pause.
+    /// Otherwise a `MULTI` that was held would start a transaction without its `WATCH`.
+    pub(crate) fn extend_refusals(&mut self, pause_us: u64) {
+        if let Some(refused_us) = &mut self.watch_refused_us {
+            *refused_us += pause_us;
+        }
+        if let Some(Refusing::Multi { since_us }) = &mut self.refusing {
+            *since_us += pause_us;
+        }
+    }
+
     /// Notes that a command was refused. If it is part of a transaction, `EXEC` executes nothing.
     pub(crate) fn abort_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
@@ -177,6 +188,8 @@ pub(crate) struct Client {
     /// Whether the client has sent memcached requests with `noreply`. Without replies, the proxy
     /// does not know when the server has executed them.
     pub(crate) sends_noreply: bool,
+    /// Most requests without a reply: [`IN_FLIGHT_MAX`], or 0 while the proxy is paused.
+    pub(crate) in_flight_max: usize,
     /// No further request is handled until all earlier ones have their replies.
     pub(crate) barrier: bool,
     /// Number of the last request after whose failure the connection is closed.
@@ -228,6 +241,7 @@ impl Client {
             ending: Ending::Open,
             eof: false,
             sends_noreply: false,
+            in_flight_max: IN_FLIGHT_MAX,
             barrier: false,
             closes_on_failure: None,
             streaming: None,
@@ -256,7 +270,7 @@ impl Client {
     #[inline]
     pub(crate) fn takes_requests(&self) -> bool {
         self.ending == Ending::Open
-            && self.slots.len() < IN_FLIGHT_MAX
+            && self.slots.len() < self.in_flight_max
             && self.out.len() + self.waiting_bytes() < OUT_BYTES_HIGH
             && (!self.barrier || self.slots.is_empty())
     }

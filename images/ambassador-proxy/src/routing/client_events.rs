@@ -39,6 +39,9 @@ impl Core {
         };
         let mut client = Client::new(id, pool, served.protocol, now_us);
         client.session.authenticated = served.plan.conf.redis_auth.is_none();
+        if self.held_since_us.is_some() {
+            client.in_flight_max = 0;
+        }
         entry.insert(client);
         served.clients += 1;
         served.plan.counters.pool.client_connections.add(1);

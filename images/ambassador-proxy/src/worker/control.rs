@@ -1,4 +1,4 @@
-//! Commands for a worker from other threads: new pools, a shutdown, and changed addresses of servers.
+//! Commands for a worker from other threads: new pools, a pause, a shutdown, and changed addresses of servers.
 
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -27,6 +27,10 @@ pub(crate) enum Command {
     },
     /// The address of this server has changed. Connections to the old address finish their requests and close.
     LeaveAddress(Arc<Server>),
+    /// Hold the requests of all clients. New clients are still accepted.
+    Pause,
+    /// Handle the requests that were held.
+    Resume,
     /// Close the listeners. Connected clients are served until they are idle.
     Drain,
     /// Accept clients again, on these listeners. Their order is that of the pools in the last reload.
@@ -78,6 +82,12 @@ impl Worker {
                     let _ = done.send(());
                 }
                 Command::LeaveAddress(server) => self.core.leave_address(&server),
+                Command::Pause => self.core.hold_requests(),
+                Command::Resume => {
+                    self.core.release_requests();
+                    // `flush` would read these clients too, but would send their requests only in the next turn.
+                    self.resume_clients(&mut Vec::new());
+                }
                 Command::Drain => {
                     self.phase = self.phase.max(Phase::Draining);
                     self.accept_waiting();

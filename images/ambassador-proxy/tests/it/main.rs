@@ -16,6 +16,7 @@ mod fault;
 mod limits;
 mod management;
 mod offered;
+mod pause;
 mod placement;
 mod readme;
 mod refusals;

@@ -1,9 +1,11 @@
-//! Runs the tests that all images have in common.
+//! Runs the tests that all images have in common, and tests what the proxy adds to the management interface.
 
 use std::path::Path;
 
 use testing::conformance::{CANARY, Port, Setup, Subject};
-use testing::free_address;
+use testing::{Signal, free_address, free_port, http};
+
+use crate::support::{self, Client, Proxy, Server};
 
 testing::conformance!(Subject {
     program: env!("CARGO_BIN_EXE_ambassador-proxy").into(),
@@ -54,4 +56,83 @@ fn setup(folder: &Path, host: &str) -> Setup {
         ],
         ..Setup::default()
     }
+}
+
+/// Starts a proxy with a Redis pool whose addresses are host names.
+fn proxy_with_host_names(server: &Server) -> Proxy {
+    let port = free_port();
+    let entry = server.entry("a").replace("127.0.0.1", "localhost");
+    let config = format!("redis:\n  listen: localhost:{port}\n  redis: true\n  servers:\n{entry}");
+    Proxy::start(&config, &[])
+}
+
+#[test]
+fn charts_locks_and_state_are_described() {
+    let server = Server::redis(&[]);
+    let proxy = proxy_with_host_names(&server);
+
+    let metrics = http::get(proxy.probe, "/metrics").unwrap().text();
+    let charts = http::get(proxy.admin, "/mgmt/v1/charts").unwrap().json();
+    let charts = charts["charts"].as_array().unwrap();
+    assert_eq!(charts[0]["title"], "Requests to servers");
+    for chart in charts {
+        let name = chart["metric"].as_str().unwrap();
+        assert!(metrics.contains(&format!("# TYPE {name} ")), "{name}");
+    }
+
+    let locks = http::get(proxy.admin, "/mgmt/v1/locks").unwrap().text();
+    assert!(locks.contains("\"pools\""), "{locks}");
+    assert!(locks.contains("\"server addresses\""), "{locks}");
+
+    let state = http::get(proxy.admin, "/mgmt/v1/state").unwrap();
+    assert_eq!(state.status, 501);
+    assert!(state.text().contains("keeps no data"), "{}", state.text());
+}
+
+#[test]
+fn the_network_statistics_have_ip_addresses_instead_of_host_names() {
+    let server = Server::redis(&[]);
+    let proxy = proxy_with_host_names(&server);
+    assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
+
+    let network = http::get(proxy.admin, "/mgmt/v1/network").unwrap().json();
+    let traffic = network["traffic"].as_array().unwrap();
+    assert_eq!(traffic.len(), 2);
+    for entry in traffic {
+        let address = entry["address"].as_str().unwrap();
+        assert!(address.parse::<std::net::SocketAddr>().is_ok(), "{entry}");
+    }
+}
+
+/// `epoll_wait` fails with `EINTR` after its thread was stopped, by a signal or by the profiler.
+#[test]
+fn workers_go_on_after_their_wait_was_interrupted() {
+    let servers = [Server::redis(&[]), Server::memcached(&[])];
+    let ports = [free_port(), free_port()];
+    let config = format!(
+        "redis:\n  listen: 127.0.0.1:{}\n  redis: true\n  servers:\n{}\
+         cache:\n  listen: 127.0.0.1:{}\n  servers:\n{}",
+        ports[0],
+        servers[0].entry("a"),
+        ports[1],
+        servers[1].entry("b"),
+    );
+    let proxy = Proxy::start(&config, &[]);
+    let mut client = Client::connect(ports[0]);
+    for _ in 0..20 {
+        proxy.child.freeze();
+        proxy.child.signal(Signal::SIGCONT);
+        assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    }
+
+    let load = support::load(4, ports[0], ports[1]);
+    for path in ["/mgmt/v1/threads", "/mgmt/v1/profile?seconds=0.5&hz=999"] {
+        let status = http::get(proxy.admin, path).unwrap().status;
+        // The answer is 501 where the system does not allow ptrace.
+        assert!(matches!(status, 200 | 501), "{path}: {status}");
+        println!("{path}: {status}");
+    }
+    load.wait_for_rounds(100);
+    load.finish();
+    assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
 }

@@ -1,0 +1,172 @@
+//! Tests that a pause holds requests, and that all of them are answered afterwards.
+
+use std::time::Duration;
+
+use ambassador_proxy::config::Protocol;
+use testing::{Signal, http};
+
+use crate::support::{self, Client, End, Proxy, Server, free_port, listen_to, request, wait_until};
+
+struct Setting {
+    redis: Server,
+    _memcached: Server,
+    redis_port: u16,
+    memcached_port: u16,
+    proxy: Proxy,
+}
+
+impl Setting {
+    fn start(timeout_ms: u32) -> Setting {
+        let redis = Server::redis(&[]);
+        let memcached = Server::memcached(&[]);
+        let redis_port = free_port();
+        let memcached_port = free_port();
+        let config = format!(
+            "redis:\n  listen: 127.0.0.1:{redis_port}\n  redis: true\n  timeout: {timeout_ms}\n  servers:\n{}\
+             cache:\n  listen: 127.0.0.1:{memcached_port}\n  timeout: {timeout_ms}\n  servers:\n{}",
+            redis.entry("a"),
+            memcached.entry("b"),
+        );
+        Setting {
+            redis,
+            _memcached: memcached,
+            redis_port,
+            memcached_port,
+            proxy: Proxy::start(&config, &[]),
+        }
+    }
+
+    /// Pauses the proxy, and waits until the workers have been told.
+    fn pause(&self) {
+        self.end_pause_in("10m");
+        wait_until("the pause has begun", || {
+            self.proxy.has_logged(0, &["paused: no new work"])
+        });
+        assert_eq!(self.proxy.ready_status(), 503);
+    }
+
+    fn end_pause_in(&self, time: &str) {
+        let path = format!("/mgmt/v1/lifecycle/pause?for={time}");
+        assert_eq!(self.proxy.post(&path).status, 202);
+    }
+
+    fn resume(&self) {
+        assert_eq!(self.proxy.post("/mgmt/v1/lifecycle/resume").status, 202);
+    }
+
+    fn wait_for_forwarded_request(&self) {
+        let series = r#"ambassador_proxy_server_requests_total{pool="redis",server="a"}"#;
+        wait_until("the request is forwarded", || {
+            self.proxy.metric(series) > 0.0
+        });
+    }
+}
+
+/// Checks that a client gets no reply for a moment, and that its connection stays open.
+fn assert_held(client: &mut Client) {
+    let outcome = client.outcome(Protocol::Redis, 1, Duration::from_millis(200));
+    assert_eq!((outcome.end, outcome.bytes), (End::Hung, Vec::new()));
+    let timeout = Some(support::WAIT_MAX);
+    client.stream.set_read_timeout(timeout).unwrap();
+}
+
+#[test]
+fn a_pause_that_is_longer_than_the_timeout_fails_no_request_and_ends_by_itself() {
+    let setting = Setting::start(3000);
+    let load = support::load(8, setting.redis_port, setting.memcached_port);
+    load.wait_for_rounds(100);
+    let mut old_client = Client::connect(setting.redis_port);
+    assert_eq!(old_client.ask(&["PING"]), "+PONG\r\n");
+
+    setting.pause();
+    let mut new_client = Client::connect(setting.redis_port);
+    // These are more requests than a client may have without a reply.
+    old_client.send(&request(&["INCR", "old"]).repeat(1500));
+    new_client.send(&request(&["INCR", "new"]).repeat(1500));
+    new_client.half_close();
+    assert_held(&mut old_client);
+    assert_held(&mut new_client);
+    assert_eq!(
+        setting.redis.client().ask(&["EXISTS", "old", "new"]),
+        ":0\r\n"
+    );
+    assert!(
+        listen_to(setting.proxy.stats)
+            .unwrap()
+            .contains("\"redis\"")
+    );
+    assert_eq!(
+        http::get(setting.proxy.probe, "/livez").unwrap().status,
+        200
+    );
+
+    setting.end_pause_in("4s");
+    for client in [&mut old_client, &mut new_client] {
+        for count in 1..=1500 {
+            assert_eq!(client.resp().unwrap(), format!(":{count}\r\n").as_bytes());
+        }
+    }
+    assert!(new_client.is_closed());
+    wait_until("the proxy is ready", || setting.proxy.ready_status() == 200);
+    load.wait_for_rounds(100);
+    load.finish();
+}
+
+#[test]
+fn the_reply_to_an_earlier_request_is_delivered_during_the_pause() {
+    let setting = Setting::start(60_000);
+    let mut client = Client::connect(setting.redis_port);
+    setting.redis.freeze();
+    client.send(&request(&["INCR", "k"]));
+    setting.wait_for_forwarded_request();
+
+    setting.pause();
+    client.send(&request(&["INCR", "k"]));
+    setting.redis.thaw();
+    assert_eq!(client.resp().unwrap(), b":1\r\n");
+    assert_held(&mut client);
+
+    setting.resume();
+    assert_eq!(client.resp().unwrap(), b":2\r\n");
+}
+
+#[test]
+fn a_large_request_that_has_begun_is_finished_during_the_pause() {
+    let setting = Setting::start(60_000);
+    let mut client = Client::connect(setting.redis_port);
+    let large_request = request(&["SET", "k", &"v".repeat(1 << 20)]);
+    let (beginning, rest) = large_request.split_at(1000);
+    client.send(beginning);
+    setting.wait_for_forwarded_request();
+
+    setting.pause();
+    client.send(rest);
+    assert_eq!(client.resp().unwrap(), b"+OK\r\n");
+}
+
+#[test]
+fn a_held_multi_is_refused_if_its_watch_was_refused() {
+    let setting = Setting::start(60_000);
+    let mut client = Client::connect(setting.redis_port);
+    assert!(client.ask(&["WATCH", "k"]).starts_with("-ERR"));
+
+    // Without a pause, the proxy forgets a refused `WATCH` after one second.
+    setting.pause();
+    setting.end_pause_in("1500ms");
+    let reply = client.ask(&["MULTI"]);
+    assert!(reply.contains("the WATCH before it was refused"), "{reply}");
+}
+
+#[test]
+fn a_shutdown_during_a_pause_answers_the_held_requests() {
+    let mut setting = Setting::start(60_000);
+    setting.pause();
+    let mut client = Client::connect(setting.redis_port);
+    client.send(&request(&["INCR", "k"]));
+    assert_held(&mut client);
+
+    setting.proxy.child.signal(Signal::SIGTERM);
+    assert_eq!(client.resp().unwrap(), b":1\r\n");
+    drop(client);
+    assert_eq!(setting.proxy.child.end().code(), Some(0));
+}
