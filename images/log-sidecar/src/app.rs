@@ -1,19 +1,19 @@
 //! Starts and stops the process: opens the journal and the store, starts the threads, and adds health checks.
 
+mod pauses;
 pub(crate) mod tailer;
 mod uploads;
 mod watch;
+mod work;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use management::{
-    Builder, Critical, Drain, Handle, Load, Loaded, ReloadOn, Subcommand, docs, lock,
-};
+use management::{Builder, Critical, Handle, Loaded, ReloadOn, Subcommand, docs};
 use serde_json::json;
 use tracing::{info, warn};
 
@@ -27,9 +27,14 @@ use crate::store::remote::Remote;
 use crate::tail::Tail;
 use crate::{IMAGE, metrics, recovery, spare};
 pub(crate) use tailer::{Snapshot, Tailer};
+use work::Work;
 
 /// Exit code if the process ends with unsaved lines.
 const UNSAVED: u8 = 3;
+
+/// The answer to `ctl state`.
+const NO_SAVED_STATE: &str = "log-sidecar needs no saved state, because its journal is written with every \
+    upload and can be recovered from the store; to move it, start it with the same logs and the same store";
 
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
@@ -77,16 +82,18 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     }
 
     let handle = builder.start()?;
+    handle.set_charts(&metrics::CHARTS);
+    handle.without_saved_state(NO_SAVED_STATE);
     let runtime = handle.start_runtime("io", None)?;
     info!(
         result = spare::standing(),
         "checked whether the application gets the processor first"
     );
-    let opening = Arc::new(Opening::default());
+    let work = Arc::new(Work::default());
     let logs = config.logs.clone();
     // Opening the store can be slow, so it has its own thread. A process that is asked to stop meanwhile still
     // saves its logs first.
-    let thread_opening = Arc::clone(&opening);
+    let thread_work = Arc::clone(&work);
     let thread_handle = handle.clone();
     thread::Builder::new()
         .name("open".to_owned())
@@ -95,7 +102,7 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
                 let tailer = Arc::new(tailer);
                 observe(&thread_handle, &tailer, &runtime);
                 tailer.start(&thread_handle)?;
-                thread_opening.done(tailer);
+                thread_work.set_tailer(tailer);
                 Ok(())
             });
             match result {
@@ -104,12 +111,12 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
             }
         })?;
     if drain.is_some() {
-        handle.set_drain(Arc::<Opening>::clone(&opening));
+        handle.set_drain(Arc::<Work>::clone(&work));
         handle.shutdown();
     }
 
-    let reason = handle.run(Arc::<Opening>::clone(&opening));
-    let unsaved_bytes = match &lock(&opening.0).tailer {
+    let reason = handle.run(Arc::<Work>::clone(&work));
+    let unsaved_bytes = match work.tailer() {
         Some(tailer) => tailer.unsaved(),
         // The process was stopped before it had opened the journal, so no file is known to be saved.
         None => Local::new(logs)
@@ -204,65 +211,6 @@ fn opened(config: &Config) -> io::Result<(Folder, Memory)> {
     }
 }
 
-/// Holds the [`Tailer`] once it exists, and remembers a stop request that arrives before then.
-#[derive(Default)]
-struct Opening(Mutex<Opened>);
-
-#[derive(Default)]
-struct Opened {
-    tailer: Option<Arc<Tailer>>,
-    stopping: bool,
-}
-
-impl Opening {
-    fn done(&self, tailer: Arc<Tailer>) {
-        let mut opened = lock(&self.0);
-        if opened.stopping {
-            tailer.stop_accepting();
-        }
-        opened.tailer = Some(tailer);
-    }
-}
-
-impl Drain for Opening {
-    fn load(&self) -> Load {
-        let opened = lock(&self.0);
-        let load_before_start = Load {
-            in_flight: opened.stopping.into(),
-            taken: 0,
-        };
-        opened
-            .tailer
-            .as_ref()
-            .map_or(load_before_start, |tailer| tailer.load())
-    }
-
-    fn stop_accepting(&self) {
-        let mut opened = lock(&self.0);
-        opened.stopping = true;
-        opened
-            .tailer
-            .iter()
-            .for_each(|tailer| tailer.stop_accepting());
-    }
-
-    fn close(&self) {
-        lock(&self.0)
-            .tailer
-            .iter()
-            .for_each(|tailer| tailer.close());
-    }
-
-    fn undrain(&self) -> Result<(), String> {
-        let mut opened = lock(&self.0);
-        opened.stopping = false;
-        opened
-            .tailer
-            .as_ref()
-            .map_or(Ok(()), |tailer| tailer.undrain())
-    }
-}
-
 fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Handle) {
     let _entered = runtime.enter();
     let tailer_to_reload = Arc::clone(tailer);
@@ -273,7 +221,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     let metrics_tailer = Arc::clone(tailer);
     handle.set_metrics(move |families| {
         let redaction = &metrics_tailer.config.redaction;
-        let snapshot = lock(&metrics_tailer.snapshot);
+        let snapshot = metrics_tailer.snapshot.lock();
         metrics::read(&metrics_tailer.counters, &snapshot, redaction, families);
     });
     handle.set_network(tailer.store.counters());
@@ -281,7 +229,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     let second = Duration::from_secs(1);
     let check_tailer = Arc::clone(tailer);
     handle.check("saving", Critical::Yes, second, second, move || {
-        std::future::ready(keeps_up(&lock(&check_tailer.snapshot), &check_tailer))
+        std::future::ready(keeps_up(&check_tailer.snapshot.lock(), &check_tailer))
     });
     let journal = Arc::clone(&tailer.journal);
     handle.check("journal", Critical::No, second, second, move || {
@@ -290,6 +238,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
 }
 
 /// The health check `saving`: fails if a file cannot be read, or if uploads are overdue by more than `max_lag`.
+/// The time of pauses does not count.
 fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let more = snapshot.unread.len() - 1;
@@ -299,7 +248,7 @@ fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
         ));
     }
 
-    let overdue = Duration::from_millis(snapshot.lag.overdue_ms);
+    let overdue = Duration::from_millis(snapshot.overdue_without_pauses_ms);
     if overdue <= tailer.config.spare.max_lag {
         return Ok(());
     }

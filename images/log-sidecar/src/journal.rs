@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use flate2::Crc;
-use management::{LoggedReasons, lock};
+use management::{LoggedReasons, NamedMutex, lock};
 use rustix::fs::{FallocateFlags, fallocate};
 use serde::{Deserialize, Serialize};
 
@@ -99,7 +99,7 @@ pub struct Journal {
     size: AtomicU64,
     /// Lines of generations that are being uploaded, by their folders. [`Journal::compact`] adds them, because its
     /// caller may not know of these uploads yet.
-    sent: Mutex<BTreeMap<String, Vec<u8>>>,
+    sent: NamedMutex<BTreeMap<String, Vec<u8>>>,
     /// The error of the last write, if it failed.
     last_error: Mutex<Option<String>>,
     /// Why writes have failed since the last successful one.
@@ -220,7 +220,7 @@ impl Journal {
             medium,
             compact_size: AtomicU64::default(),
             size: AtomicU64::default(),
-            sent: Mutex::default(),
+            sent: NamedMutex::new("journal", BTreeMap::new()),
             last_error: Mutex::default(),
             failures: Mutex::default(),
         };
@@ -240,7 +240,7 @@ impl Journal {
             line.insert(0, b'\n');
         }
         // The lock is held until the line is written. Otherwise `compact` could drop the line.
-        let mut upload_lines = lock(&self.sent);
+        let mut upload_lines = self.sent.lock();
         if let Entry::Generation(generation) = entry {
             match generation.intent {
                 Some(_) => upload_lines.insert(generation.folder(), line.clone()),
@@ -265,7 +265,7 @@ impl Journal {
 
     /// Replaces all lines by these entries.
     pub fn compact(&self, entries: impl Iterator<Item = Entry>) {
-        let upload_lines = lock(&self.sent);
+        let upload_lines = self.sent.lock();
         let lines = entries
             .map(|entry| line(&entry))
             .chain(upload_lines.values().cloned());

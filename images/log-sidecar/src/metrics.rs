@@ -1,72 +1,80 @@
 //! The image's own metrics.
 
-use management::Families;
-use management::Metric;
+use management::{Chart, Families, Metric};
 
 use crate::app::tailer::{Counters, Snapshot};
 use crate::redaction::Redaction;
+
+/// The charts on the page for people.
+pub(crate) const CHARTS: [Chart; 5] = [
+    Chart::new("Saved log lines", "log_sidecar_saved_bytes_total"),
+    Chart::new("Not saved yet", "log_sidecar_unsaved_bytes"),
+    Chart::new("Seconds overdue", "log_sidecar_overdue_seconds"),
+    Chart::new("Lost log lines", "log_sidecar_lost_bytes_total"),
+    Chart::new("Watched files", "log_sidecar_files"),
+];
 
 /// Writes the metrics of log-sidecar.
 pub(crate) fn read(
     counters: &Counters,
     snapshot: &Snapshot,
     redaction: &Redaction,
-    all: &mut Families,
+    families: &mut Families,
 ) {
     let help = "Bytes of log lines saved to the store, before compression";
-    all.counter("log_sidecar_saved_bytes_total", help, &counters.bytes);
-    all.counter(
+    families.counter("log_sidecar_saved_bytes_total", help, &counters.bytes);
+    families.counter(
         "log_sidecar_objects_total",
         "Objects written to the store",
         &counters.objects,
     );
     let help = "Bytes written to the store, after compression";
-    all.counter("log_sidecar_stored_bytes_total", help, &counters.stored);
+    families.counter("log_sidecar_stored_bytes_total", help, &counters.stored);
     let lag = snapshot.lag;
-    all.gauge(
+    families.gauge(
         "log_sidecar_files",
         "Log files that are watched for new lines",
         lag.files,
     );
     let help = "Bytes of logs that are not saved yet";
-    all.gauge("log_sidecar_unsaved_bytes", help, lag.unsaved_bytes);
+    families.gauge("log_sidecar_unsaved_bytes", help, lag.unsaved_bytes);
     let help = "How much longer than `cut.age` the oldest unsaved line has waited";
-    all.gauge(
+    families.gauge(
         "log_sidecar_overdue_seconds",
         help,
         std::time::Duration::from_millis(lag.overdue_ms).as_secs_f64(),
     );
     let help = "Bytes of deleted log files that still take space on the disk until they are saved";
-    all.gauge("log_sidecar_pinned_bytes", help, lag.pinned_bytes);
+    families.gauge("log_sidecar_pinned_bytes", help, lag.pinned_bytes);
     let help =
         "Log files and folders that cannot be read; /readyz names one of them and the reason";
-    all.gauge("log_sidecar_unread_files", help, snapshot.unread.len());
+    families.gauge("log_sidecar_unread_files", help, snapshot.unread.len());
     let help = "Bytes of log lines that were lost before they could be saved";
     let lost = snapshot
         .lost
         .iter()
         .map(|(cause, bytes)| ([*cause], *bytes));
-    all.counters("log_sidecar_lost_bytes_total", &["cause"], help, lost);
+    families.counters("log_sidecar_lost_bytes_total", &["cause"], help, lost);
     let help = "Uploads that found an object of the same name from another process; two sidecars save to the same place in the store";
-    all.counter("log_sidecar_conflicts_total", help, snapshot.conflicts);
+    families.counter("log_sidecar_conflicts_total", help, snapshot.conflicts);
     let help = "Files that were saved once more, because they were overwritten with the same lines, or may differ from what is in the store";
-    all.counter("log_sidecar_saved_again_total", help, snapshot.saved_again);
+    families.counter("log_sidecar_saved_again_total", help, snapshot.saved_again);
     let help = "0 while uploads to the store fail, otherwise 1, also before the first upload";
-    all.gauge("log_sidecar_store_up", help, snapshot.store_error.is_none());
+    families.gauge("log_sidecar_store_up", help, snapshot.store_error.is_none());
     let help = "Secrets that `redact` replaced before upload";
     let replaced = redaction.counts().map(|(rule, count)| ([rule], count));
-    all.counters("log_sidecar_redacted_total", &["rule"], help, replaced);
+    families.counters("log_sidecar_redacted_total", &["rule"], help, replaced);
 }
 
 /// The metrics of log-sidecar with their help texts, for the README.
 #[must_use]
 pub(crate) fn declared() -> Vec<Metric> {
-    let mut all = Families::default();
+    let mut families = Families::default();
     read(
         &Counters::default(),
         &Snapshot::default(),
         &Redaction::default(),
-        &mut all,
+        &mut families,
     );
-    all.declared()
+    families.declared()
 }

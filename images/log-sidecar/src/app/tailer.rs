@@ -11,10 +11,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
 use management::duration::millis;
-use management::{Drain, Handle, LoggedReasons, Reloaded, lock};
+use management::{Drain, Handle, LoggedReasons, NamedMutex, Reloaded};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
 
+use super::pauses::Pauses;
 use crate::config::Config;
 use crate::disk::local::Local;
 use crate::generation::Cause;
@@ -30,11 +31,11 @@ pub(crate) struct Tailer {
     pub(crate) config: Config,
     pub(crate) store: Remote,
     pub(crate) journal: Arc<Journal>,
-    tail: Mutex<Tail<Local>>,
+    tail: NamedMutex<Tail<Local>>,
     /// Wakes upload threads: there may be something to save, or the process ends.
     pub(super) changed: Condvar,
     /// A copy of the state for metrics and health checks, which cannot wait for `tail`.
-    pub(crate) snapshot: Mutex<Snapshot>,
+    pub(crate) snapshot: NamedMutex<Snapshot>,
     /// Why uploads have failed since the last successful one.
     pub(super) upload_failures: Mutex<LoggedReasons>,
     pub(crate) counters: Counters,
@@ -65,6 +66,9 @@ pub(crate) struct Counters {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) lag: Lag,
+    /// [`Lag::overdue_ms`] without the time in which uploads were paused.
+    pub(crate) overdue_without_pauses_ms: u64,
+    pauses: Pauses,
     /// Files and folders that cannot be read, with the reason.
     pub(crate) unread: BTreeMap<PathBuf, String>,
     /// Lost bytes by cause.
@@ -95,9 +99,9 @@ impl Tailer {
             config,
             store,
             journal,
-            tail: Mutex::new(tail),
+            tail: NamedMutex::new("logs", tail),
             changed: Condvar::new(),
-            snapshot: Mutex::default(),
+            snapshot: NamedMutex::new("statistics", Snapshot::default()),
             upload_failures: Mutex::default(),
             counters: Counters::default(),
             is_recovered: Mutex::new(is_recovered),
@@ -133,8 +137,13 @@ impl Tailer {
         self.draining_ms.load(Ordering::Relaxed) > 0
     }
 
+    /// Whether no new upload may begin. Files are watched and held open during a pause too.
+    pub(super) fn is_paused(&self) -> bool {
+        self.snapshot.lock().pauses.is_paused()
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, Tail<Local>> {
-        lock(&self.tail)
+        self.tail.lock()
     }
 
     /// Wakes the thread that looks at files.
@@ -145,8 +154,11 @@ impl Tailer {
 
     pub(super) fn take_snapshot(&self, tail: &Tail<Local>) {
         let lost = Cause::ALL.map(|cause| (cause.as_str(), tail.lost(cause)));
-        let mut snapshot = lock(&self.snapshot);
-        snapshot.lag = tail.lag(self.now());
+        let mut snapshot = self.snapshot.lock();
+        let now = self.now();
+        let lag = tail.lag(now);
+        snapshot.lag = lag;
+        snapshot.overdue_without_pauses_ms = snapshot.pauses.subtract_from(lag.overdue_ms, now.ms);
         snapshot.unread.clone_from(tail.unread());
         snapshot.lost = lost.into();
         snapshot.conflicts = tail.conflicts();
@@ -194,14 +206,14 @@ impl Tailer {
     pub(crate) fn unsaved(&self) -> u64 {
         // If something is unsaved, its exact size does not matter, and looking at thousands of files again could
         // take longer than the process has.
-        let last_unsaved_bytes = lock(&self.snapshot).lag.unsaved_bytes;
+        let last_unsaved_bytes = self.snapshot.lock().lag.unsaved_bytes;
         if last_unsaved_bytes == 0 {
             let mut tail = self.lock();
             tail.look(self.now());
             self.take_snapshot(&tail);
         }
 
-        let snapshot = lock(&self.snapshot);
+        let snapshot = self.snapshot.lock();
         let mut unsaved_bytes = snapshot.lag.unsaved_bytes;
         for path in snapshot.unread.keys() {
             if let Ok(metadata) = path.metadata()
@@ -220,7 +232,7 @@ impl Drain for Tailer {
         if draining_ms == 0 {
             return management::Load::default();
         }
-        let snapshot = lock(&self.snapshot);
+        let snapshot = self.snapshot.lock();
         let lag = snapshot.lag;
         // An application that stops at the same time writes its last lines now.
         let quiet_ms = self.now().ms.saturating_sub(draining_ms.max(lag.grown_ms));
@@ -234,6 +246,16 @@ impl Drain for Tailer {
 
     fn stop_accepting(&self) {
         self.draining_ms.store(self.now().ms, Ordering::Relaxed);
+        self.wake();
+    }
+
+    fn pause(&self) {
+        self.snapshot.lock().pauses.begin(self.now().ms);
+    }
+
+    fn resume(&self) {
+        self.snapshot.lock().pauses.end(self.now().ms);
+        // The thread that looks at files wakes the upload threads if lines are due.
         self.wake();
     }
 

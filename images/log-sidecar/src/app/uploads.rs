@@ -27,7 +27,7 @@ impl Tailer {
     /// leave idle priority without privileges, so a new group of threads replaces the current one. Groups with
     /// odd numbers have normal priority.
     pub(super) fn adjust_priority(self: &Arc<Self>) {
-        let lag = lock(&self.snapshot).lag;
+        let lag = self.snapshot.lock().lag;
         let is_stopping = self.is_draining() && lag.unsaved_bytes > 0;
         let is_late = Duration::from_millis(lag.overdue_ms) > self.config.spare.max_lag;
         let needs_priority = is_stopping || is_late;
@@ -80,7 +80,12 @@ impl Tailer {
 
         let mut tail = self.lock();
         while !self.is_ending() && is_current() {
-            let Some(job) = tail.next(self.now()) else {
+            let job = if self.is_paused() {
+                None
+            } else {
+                tail.next(self.now())
+            };
+            let Some(job) = job else {
                 let wait_result = self.changed.wait(tail);
                 tail = wait_result.unwrap_or_else(PoisonError::into_inner);
                 continue;
@@ -131,7 +136,7 @@ impl Tailer {
     /// Logs the end of an outage.
     fn store_has_answered(&self) {
         lock(&self.upload_failures).clear();
-        if lock(&self.snapshot).store_error.take().is_some() {
+        if self.snapshot.lock().store_error.take().is_some() {
             info!("uploads to the store work again");
         }
     }
@@ -150,7 +155,7 @@ impl Tailer {
         let deadline = Instant::now() + pause.min(RETRY_MAX).mul_f64(0.75 + jitter);
 
         let reason = failure.to_string();
-        lock(&self.snapshot).store_error = Some(reason.clone());
+        self.snapshot.lock().store_error = Some(reason.clone());
         if lock(&self.upload_failures).is_new(&reason) {
             warn!(reason = %failure, "uploading to the store failed; trying again. No line is lost while its log file exists");
         }

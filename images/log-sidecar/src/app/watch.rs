@@ -67,7 +67,7 @@ impl Tailer {
                 }
             }
             self.take_snapshot(&tail);
-            if tail.is_due(self.now()) {
+            if !self.is_paused() && tail.is_due(self.now()) {
                 self.changed.notify_all();
             }
             drop(tail);

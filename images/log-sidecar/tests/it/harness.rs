@@ -156,10 +156,15 @@ impl Rig {
 
     /// The same, with its probes here.
     pub(crate) fn start_at(&self, probe: SocketAddr) -> Child {
-        let (probe, admin) = (probe.to_string(), free_address().to_string());
+        self.start_with_ports(probe, free_address())
+    }
+
+    /// Starts saving with these addresses for the probes and the admin interface.
+    pub(crate) fn start_with_ports(&self, probe: SocketAddr, admin: SocketAddr) -> Child {
+        let probe = probe.to_string();
         let mut command = self.command(&["run", "--probe-addr", &probe, "--log-format", "json"]);
         // Flags that are not global have variables.
-        command.env("LOG_SIDECAR_ADMIN_ADDR", admin);
+        command.env("LOG_SIDECAR_ADMIN_ADDR", admin.to_string());
         let child = Child::start(command);
         child.logged("following logs");
         child

@@ -15,6 +15,7 @@ mod layouts;
 mod commands;
 mod crashes;
 mod environment;
+mod lifecycle;
 mod management;
 mod offered;
 mod reading;

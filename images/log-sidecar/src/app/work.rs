@@ -1,0 +1,82 @@
+//! Passes pauses, drains and the shutdown on to the [`Tailer`], which exists only when the store has been opened.
+
+use std::sync::{Arc, Mutex};
+
+use management::{Drain, Load, lock};
+
+use super::Tailer;
+
+/// Holds the [`Tailer`] once it exists, and remembers a stop request that arrives before then.
+#[derive(Default)]
+pub(super) struct Work(Mutex<Opened>);
+
+#[derive(Default)]
+struct Opened {
+    tailer: Option<Arc<Tailer>>,
+    stopping: bool,
+}
+
+impl Work {
+    /// Takes the tailer when the journal and the store have been opened.
+    pub(super) fn set_tailer(&self, tailer: Arc<Tailer>) {
+        let mut opened = lock(&self.0);
+        if opened.stopping {
+            tailer.stop_accepting();
+        }
+        opened.tailer = Some(tailer);
+    }
+
+    /// The tailer; `None` while the journal and the store are being opened.
+    pub(super) fn tailer(&self) -> Option<Arc<Tailer>> {
+        lock(&self.0).tailer.clone()
+    }
+}
+
+impl Drain for Work {
+    fn load(&self) -> Load {
+        let opened = lock(&self.0);
+        match &opened.tailer {
+            Some(tailer) => tailer.load(),
+            None => Load {
+                in_flight: opened.stopping.into(),
+                taken: 0,
+            },
+        }
+    }
+
+    fn stop_accepting(&self) {
+        let mut opened = lock(&self.0);
+        opened.stopping = true;
+        if let Some(tailer) = &opened.tailer {
+            tailer.stop_accepting();
+        }
+    }
+
+    fn pause(&self) {
+        // Only a process that has become ready can be paused, and such a process has its tailer.
+        if let Some(tailer) = self.tailer() {
+            tailer.pause();
+        }
+    }
+
+    fn resume(&self) {
+        if let Some(tailer) = self.tailer() {
+            tailer.resume();
+        }
+    }
+
+    fn close(&self) {
+        if let Some(tailer) = self.tailer() {
+            tailer.close();
+        }
+    }
+
+    fn undrain(&self) -> Result<(), String> {
+        let mut opened = lock(&self.0);
+        opened.stopping = false;
+        match &opened.tailer {
+            Some(tailer) => tailer.undrain(),
+            None => Ok(()),
+        }
+    }
+}
