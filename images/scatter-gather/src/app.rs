@@ -2,6 +2,7 @@
 //! endpoints. Also stops and reloads it.
 
 mod calls;
+mod work;
 
 use std::io::Write;
 use std::path::Path;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use anyhow::Result;
 use axum::Router;
 use management::{
-    Builder, ConfigError, Critical, Drain, Handle, Listener, Loaded, RELOAD, ReloadOn, Reloaded,
+    Builder, ConfigError, Critical, Handle, Listener, Loaded, RELOAD, ReloadOn, Reloaded,
     Subcommand, docs,
 };
 use serde_json::json;
@@ -22,7 +23,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::warn;
 
 use self::calls::CALLS;
-use crate::config::{self, Args, Route};
+use self::work::Work;
+use crate::config::{self, Args, Config, Route};
 use crate::room::Room;
 use crate::root::{Root, reply_without_room};
 use crate::trace::Exporter;
@@ -43,9 +45,6 @@ const CALL_BYTES: u64 = 32 * 1024;
 const CONNECTION_BYTES: u64 = 32 * 1024;
 /// A client connection is closed after this time, so that clients that read nothing cannot hold connections for ever.
 const CONNECTION_LIFE_MAX: Duration = Duration::from_mins(10);
-
-/// The listener for requests, which a drain closes and may open again.
-struct RequestListener(Listener);
 
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
@@ -72,25 +71,38 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
 
 /// Checks the routes, and the files that they and the flags name.
 fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
-    let config = config::routes(loaded.shared.config.as_deref())?;
+    let config = Config::load(loaded.shared.config.as_deref())?;
     tls(loaded)?;
-    for route in &config.routes {
-        if let Some(file) = &route.leaf.file {
-            leaves::file::check(file, route.shards)?;
-        }
-    }
+    let summary = summary(&config.routes)?;
 
     let mut out = std::io::stdout().lock();
     for warning in &config.warnings {
         writeln!(out, "warning: {warning}")?;
     }
+    writeln!(out, "{summary}")?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Describes the routes in one line. Fails if a route names an invalid file of leaves.
+fn summary(routes: &[Route]) -> Result<String, ConfigError> {
+    let mut descriptions = Vec::new();
+    for route in routes {
+        let replicas = match &route.leaf.file {
+            Some(file) => leaves::file::count_replicas(file, route.shards)?,
+            None => route.leaf.targets.iter().map(Vec::len).sum(),
+        };
+        let Route { path, shards, .. } = route;
+        descriptions.push(format!(
+            "{path} (shards: {shards}, replicas in all: {replicas})"
+        ));
+    }
+    Ok(format!("ok, routes: {}", descriptions.join(", ")))
 }
 
 /// Answers requests until the process is asked to stop.
 fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let args = &loaded.args;
-    let config = config::routes(loaded.shared.config.as_deref())?;
+    let config = Config::load(loaded.shared.config.as_deref())?;
     let tls = tls(loaded)?;
 
     let handle = Builder::new(IMAGE, &loaded.shared)?
@@ -111,22 +123,24 @@ fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     }
     tracing::info!(listen = %listener.addr(), "accepting requests");
     handle.add_listener(&listener);
-    add_management(&handle, &root);
+    let listener = Arc::new(listener);
+    add_management(&handle, &root, &listener);
 
-    let listener = Arc::new(RequestListener(listener));
-    let accepting = Arc::clone(&listener);
+    let work = Arc::new(Work {
+        root: Arc::clone(&root),
+        listener: Arc::clone(&listener),
+    });
     let router = Router::new().fallback(move |request| {
         let root = Arc::clone(&root);
         async move { root.answer(request).await }
     });
     handle.spawn("requests", async move {
-        let listener = &accepting.0;
         listener
             .serve_http(router, CONNECTION_LIFE_MAX, || tls.clone())
             .await;
     });
     handle.set_ready(true);
-    Ok(handle.run(listener).into())
+    Ok(handle.run(work).into())
 }
 
 /// Starts the task that sends trace spans to the collector of `--otlp`, if there is one.
@@ -209,7 +223,7 @@ fn log_warnings(warnings: &[String]) {
 
 /// Reads the routes from the configuration file again, and serves them instead of the previous ones.
 fn reload(root: &Root, config: Option<&Path>) -> Result<Reloaded, String> {
-    let config = config::routes(config).map_err(|error| error.to_string())?;
+    let config = Config::load(config).map_err(|error| error.to_string())?;
     log_warnings(&config.warnings);
     let count = config.routes.len();
     root.serve(config.routes)
@@ -221,7 +235,7 @@ fn reload(root: &Root, config: Option<&Path>) -> Result<Reloaded, String> {
 }
 
 /// Adds what operators use: reload, metrics, the health check `leaves`, and the admin endpoints.
-fn add_management(handle: &Handle, root: &Arc<Root>) {
+fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
     let runtime = tokio::runtime::Handle::current();
     let reloaded_root = Arc::clone(root);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
@@ -231,7 +245,15 @@ fn add_management(handle: &Handle, root: &Arc<Root>) {
 
     let measured_root = Arc::clone(root);
     handle.set_metrics(move |families| metrics::read(&measured_root, families));
-    handle.set_network(Arc::new(metrics::Leaves(Arc::clone(root))));
+    handle.set_charts(metrics::CHARTS);
+    handle.set_network(Arc::new(metrics::Network {
+        root: Arc::clone(root),
+        listener: Arc::clone(listener),
+    }));
+    handle.without_saved_state(
+        "scatter-gather keeps nothing between requests that a new process would need; start \
+         another process with the same configuration",
+    );
 
     // Some routes may answer without the missing shard, so the process stays ready.
     let checked_root = Arc::clone(root);
@@ -247,19 +269,4 @@ fn add_management(handle: &Handle, root: &Arc<Root>) {
     );
 
     handle.add_admin_calls(CALLS, Arc::clone(root));
-}
-
-impl Drain for RequestListener {
-    fn stop_accepting(&self) {
-        self.0.close();
-    }
-
-    fn undrain(&self) -> Result<(), String> {
-        self.0.reopen().map_err(|error| {
-            format!(
-                "cannot listen on {} again after the drain: {error}; trying until it works",
-                self.0.addr()
-            )
-        })
-    }
 }

@@ -4,8 +4,8 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -13,7 +13,7 @@ use axum::http::{HeaderValue, Request, Response, StatusCode, Uri, Version, heade
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use management::lock;
+use management::NamedMutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
@@ -48,7 +48,7 @@ pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     protocol: Protocol,
     tls: Option<Tls>,
-    idle: Mutex<VecDeque<Idle>>,
+    idle: NamedMutex<VecDeque<Idle>>,
     /// One connection serves all requests.
     shared: tokio::sync::Mutex<Option<http2::SendRequest<Body>>>,
     pub(crate) counters: Counters,
@@ -116,7 +116,7 @@ impl Peer {
             address,
             protocol,
             tls,
-            idle: Mutex::default(),
+            idle: NamedMutex::new("idle connections", VecDeque::new()),
             shared: tokio::sync::Mutex::default(),
             counters: Counters::default(),
         }
@@ -174,7 +174,7 @@ impl Peer {
 
     /// Connections that are kept.
     pub(crate) fn open(&self) -> u64 {
-        lock(&self.idle).len() as u64
+        self.idle.lock().len() as u64
     }
 
     async fn send_alone(
@@ -211,7 +211,7 @@ impl Peer {
 
     /// Takes an idle connection that was used within `idle_for`. The one that was used last comes first.
     fn idle(&self, idle_for: Duration) -> Option<http1::SendRequest<Body>> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         // The first ones were unused for longest.
         let now = Instant::now();
         let is_over = |idle: &Idle| idle.sender.is_closed() || idle.until <= now;
@@ -229,7 +229,7 @@ impl Peer {
 
     /// The body of an answer was read to its end.
     pub(crate) fn keep(&self, Lease(leased): Lease) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         if let Some(leased) = leased.filter(|_| idle.len() < IDLE_MAX) {
             let now = Instant::now();
             idle.push_back(Idle {

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use management::lock;
+use management::{NamedMutex, lock};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tracing::info;
@@ -32,7 +32,7 @@ const PLACES_SPARE: usize = 64;
 pub(crate) struct Leaves {
     protocol: Protocol,
     tls: Option<Tls>,
-    state: Mutex<State>,
+    state: NamedMutex<State>,
     /// Notified when a leaf could not be reached. The names of all leaves are then looked up again, because an
     /// address may have changed.
     pub(crate) lookup_wanted: Arc<Notify>,
@@ -74,7 +74,7 @@ impl Leaves {
         let leaves = Arc::new(Self {
             protocol: leaf.protocol,
             tls,
-            state: Mutex::new(state),
+            state: NamedMutex::new("leaves", state),
             lookup_wanted: Arc::default(),
             followers: Mutex::default(),
         });
@@ -90,22 +90,22 @@ impl Leaves {
 
     /// Runs a function with exclusive access to the fleet.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Fleet) -> T) -> T {
-        work(&mut lock(&self.state).fleet)
+        work(&mut self.state.lock().fleet)
     }
 
     /// The connections to an endpoint.
     pub(crate) fn peer(&self, endpoint: usize) -> Arc<Peer> {
-        Arc::clone(&lock(&self.state).peers[endpoint])
+        Arc::clone(&self.state.lock().peers[endpoint])
     }
 
     /// The connections to all endpoints, also to those that have disappeared.
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
-        lock(&self.state).peers.clone()
+        self.state.lock().peers.clone()
     }
 
     /// Names of the parameters that tell a leaf its shard, such as `part` in `?part={shard}`.
     pub(crate) fn reserved_parameters(&self) -> Vec<String> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let targets = state.targets.iter().flatten();
         let names: BTreeSet<&String> = targets.flat_map(|target| &target.reserved).collect();
         names.into_iter().cloned().collect()
@@ -134,7 +134,7 @@ impl Leaves {
 
     /// The shards for which the last call to every leaf has failed, with the addresses of these leaves.
     pub(crate) fn failing_shards(&self) -> Vec<(usize, Vec<SocketAddr>)> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let mut failing = Vec::new();
         for (shard, endpoints) in state.fleet.shards.iter().enumerate() {
             if state.fleet.all_failed(endpoints) {
@@ -151,27 +151,29 @@ impl Leaves {
         for target in targets.iter().flatten() {
             names.insert(target.authority.clone());
         }
-        lock(&self.state).targets = targets;
+        self.state.lock().targets = targets;
 
         let mut followers = lock(&self.followers);
         for name in names {
             if let Ok(address) = name.parse() {
                 self.set_addresses(&name, vec![address]);
-            } else if !lock(&self.state).addresses.contains_key(&name) {
-                lock(&self.state).addresses.insert(name.clone(), Vec::new());
+            } else if !self.state.lock().addresses.contains_key(&name) {
+                self.state.lock().addresses.insert(name.clone(), Vec::new());
                 let lookup_wanted = Arc::clone(&self.lookup_wanted);
                 followers.spawn(follow_name(Arc::downgrade(self), name, lookup_wanted));
             }
         }
         drop(followers);
-        lock(&self.state).update_shards(self.protocol, self.tls.as_ref());
+        self.state
+            .lock()
+            .update_shards(self.protocol, self.tls.as_ref());
     }
 
     /// Stores the result of a lookup, and calls these addresses from now on.
     fn set_addresses(&self, name: &str, mut addresses: Vec<SocketAddr>) {
         addresses.sort_unstable();
         addresses.dedup();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.addresses.get(name) == Some(&addresses) {
             return;
         }

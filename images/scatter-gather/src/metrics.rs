@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use management::{Families, Metric, Traffic, TrafficKind, TrafficSource};
+use management::{Chart, Families, Listener, Metric, Traffic, TrafficKind, TrafficSource};
 
 use crate::client::Peer;
 use crate::policy::OUTCOMES;
@@ -11,6 +11,14 @@ use crate::room::Room;
 use crate::root::{Root, ShardCounters, Site};
 
 type Sites = [Arc<Site>];
+
+/// The metrics that the page on the admin port shows as charts.
+pub(crate) const CHARTS: &[Chart] = &[
+    Chart::new("Requests", "scatter_gather_requests_total"),
+    Chart::new("Requests in progress", "scatter_gather_in_flight"),
+    Chart::new("Refused as busy", "scatter_gather_refused_total"),
+    Chart::new("Retries", "scatter_gather_retries_total"),
+];
 
 /// Adds the current values of all metrics.
 pub(crate) fn read(root: &Root, families: &mut Families) {
@@ -191,13 +199,37 @@ pub(crate) fn declared() -> Vec<Metric> {
     families.declared()
 }
 
-/// Reports the traffic with each leaf and each merge container.
-pub(crate) struct Leaves(pub(crate) Arc<Root>);
+/// Reports the traffic with the clients, with each leaf and with each merge container.
+pub(crate) struct Network {
+    pub(crate) root: Arc<Root>,
+    pub(crate) listener: Arc<Listener>,
+}
 
-impl TrafficSource for Leaves {
+impl Network {
+    fn clients(&self) -> Traffic {
+        let connections = self.listener.connections();
+        let requests = self.listener.load();
+        Traffic {
+            kind: TrafficKind::Listener,
+            name: "requests".to_owned(),
+            address: self.listener.addr().to_string(),
+            open: connections.open,
+            connections: connections.accepted,
+            bytes_in: self.root.bytes_in.load(Relaxed),
+            bytes_out: self.root.bytes_out.load(Relaxed),
+            messages_in: requests.taken,
+            messages_out: requests.taken.saturating_sub(requests.in_flight),
+            errors: connections.refused
+                + self.listener.tls_failed()
+                + self.root.refused.load(Relaxed),
+        }
+    }
+}
+
+impl TrafficSource for Network {
     fn snapshot(&self) -> Vec<Traffic> {
-        let mut traffic = Vec::new();
-        for site in self.0.sites().iter() {
+        let mut traffic = vec![self.clients()];
+        for site in self.root.sites().iter() {
             traffic.extend(site.leaves.peers().iter().map(|peer| read_traffic(peer)));
             if let Some(container) = &site.merge {
                 traffic.extend(container.peers().iter().map(|peer| read_traffic(peer)));

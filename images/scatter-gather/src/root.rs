@@ -16,8 +16,8 @@ mod site;
 mod tls;
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::task::{self, Poll};
 use std::time::Instant;
 
@@ -25,7 +25,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use hyper::body::{Frame, SizeHint};
-use management::lock;
+use management::NamedMutex;
 
 use crate::config::Route;
 use crate::room::{Held, Room};
@@ -43,12 +43,17 @@ const WAITING_SHARE: f64 = 0.5;
 
 /// All routes, and the limits that they share.
 pub(crate) struct Root {
-    sites: Mutex<Arc<Vec<Arc<Site>>>>,
+    sites: NamedMutex<Arc<Vec<Arc<Site>>>>,
     pub(crate) in_flight: Arc<AtomicU64>,
     in_flight_max: u64,
     room: Room,
     /// Requests that were refused because the root was busy.
     pub(crate) refused: AtomicU64,
+    /// Bytes in the bodies of the requests that were accepted.
+    pub(crate) bytes_in: AtomicU64,
+    /// Bytes in the bodies of the answers to those requests.
+    pub(crate) bytes_out: Arc<AtomicU64>,
+    is_paused: AtomicBool,
     started: Instant,
     ids: Ids,
     exporter: Option<Exporter>,
@@ -71,6 +76,7 @@ impl Drop for Admitted {
 /// The body of an answer. The request counts as in progress until the body was sent.
 struct AdmittedBody {
     body: Body,
+    bytes_out: Arc<AtomicU64>,
     _admitted: Arc<Admitted>,
 }
 
@@ -82,7 +88,13 @@ impl HttpBody for AdmittedBody {
         mut self: Pin<&mut Self>,
         context: &mut task::Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let polled = Pin::new(&mut self.body).poll_frame(context);
+        if let Poll::Ready(Some(Ok(frame))) = &polled
+            && let Some(data) = frame.data_ref()
+        {
+            self.bytes_out.fetch_add(data.len() as u64, Relaxed);
+        }
+        polled
     }
 
     fn is_end_stream(&self) -> bool {
@@ -99,11 +111,14 @@ impl HttpBody for AdmittedBody {
 impl Root {
     pub(crate) fn new(in_flight_max: u64, room: Room, exporter: Option<Exporter>) -> Self {
         Self {
-            sites: Mutex::default(),
+            sites: NamedMutex::new("routes", Arc::default()),
             in_flight: Arc::default(),
             in_flight_max,
             room,
             refused: AtomicU64::new(0),
+            bytes_in: AtomicU64::new(0),
+            bytes_out: Arc::default(),
+            is_paused: AtomicBool::new(false),
             started: Instant::now(),
             ids: Ids::new(),
             exporter,
@@ -126,12 +141,17 @@ impl Root {
             };
             sites.push(site);
         }
-        *lock(&self.sites) = Arc::new(sites);
+        *self.sites.lock() = Arc::new(sites);
         Ok(())
     }
 
     pub(crate) fn sites(&self) -> Arc<Vec<Arc<Site>>> {
-        Arc::clone(&lock(&self.sites))
+        Arc::clone(&self.sites.lock())
+    }
+
+    /// Refuses new requests with status 503, or ends that. Requests in progress finish.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Relaxed);
     }
 
     /// Microseconds since the process started.
@@ -146,6 +166,9 @@ impl Root {
         // Routes may overlap, such as `/` and `/search`. The longest path is the most specific one.
         let matching = sites.iter().filter(|site| site.takes(path));
         let Some(site) = matching.max_by_key(|site| site.route.path_length()) else {
+            if self.is_paused.load(Relaxed) {
+                return Refusal::paused().into_response();
+            }
             let detail = format!("no route has the path {path}");
             return Refusal::new(StatusCode::NOT_FOUND, "no_route", detail).into_response();
         };
@@ -161,8 +184,11 @@ impl Root {
         answer
     }
 
-    /// Answers a request, unless too many others are in progress.
+    /// Answers a request, unless the process is paused or too many others are in progress.
     async fn admit(&self, site: &Site, request: Request<Body>) -> Response<Body> {
+        if self.is_paused.load(Relaxed) {
+            return Refusal::paused().into_response();
+        }
         if self.in_flight.fetch_add(1, Relaxed) >= self.in_flight_max {
             self.in_flight.fetch_sub(1, Relaxed);
             self.refused.fetch_add(1, Relaxed);
@@ -190,6 +216,7 @@ impl Root {
         answer.map(|body| {
             Body::new(AdmittedBody {
                 body,
+                bytes_out: Arc::clone(&self.bytes_out),
                 _admitted: admitted,
             })
         })
@@ -217,6 +244,7 @@ impl Root {
         admitted: &Admitted,
     ) -> Result<Response<Body>, Refusal> {
         let checked = request::check(site, request, trace).await?;
+        self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
         let time = TimeLimit {
             begun,
             timeout: checked.timeout,

@@ -44,14 +44,18 @@ pub(super) async fn follow(leaves: Weak<Leaves>, path: PathBuf, shards: usize) {
     }
 }
 
-/// Checks a file of leaves. A file that is missing or empty is accepted, because another program may write it later.
+/// Counts the replicas of all shards in a file of leaves. A file that is missing or empty has none. That is not an
+/// error, because another program may write the file later.
 ///
 /// # Errors
 /// The file is invalid. The error names the line.
-pub(crate) fn check(path: &Path, shards: usize) -> Result<(), ConfigError> {
+pub(crate) fn count_replicas(path: &Path, shards: usize) -> Result<usize, ConfigError> {
     match read_file(path) {
-        Ok(text) if !text.trim().is_empty() => parse(path, &text, shards).map(drop),
-        _ => Ok(()),
+        Ok(text) if !text.trim().is_empty() => {
+            let targets = parse(path, &text, shards)?;
+            Ok(targets.iter().map(Vec::len).sum())
+        }
+        _ => Ok(0),
     }
 }
 

@@ -49,6 +49,12 @@ impl Refusal {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", detail)
     }
 
+    /// An operator has paused the process, and the client may try again.
+    pub(super) fn paused() -> Self {
+        let detail = "the process is paused; try again later";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "paused", detail)
+    }
+
     /// The answers of the leaves could not be merged.
     pub(super) fn merge_failed(error: &str, coverage: Coverage) -> Self {
         let detail = format!("merging the answers of the leaves failed: {error}");

@@ -39,6 +39,8 @@ pub(super) struct CheckedRequest {
     /// Numbers of the shards that the client wants.
     pub(super) shards: Vec<usize>,
     pub(super) policy: Policy,
+    /// Length of the body as the client has sent it.
+    pub(super) body_bytes: u64,
     /// One body for each shard, or a single body for all shards.
     pub(super) bodies: Vec<Bytes>,
     /// The header `Scatter-Path`, which lists the roots that the request came through.
@@ -86,6 +88,7 @@ pub(super) async fn check(
         headers: passed_headers(route, &head.headers),
         body: read_body(route, body, timeout).await?,
     };
+    let body_bytes = request.body.len() as u64;
     if route.split.is_some() && request.headers.contains_key(header::CONTENT_ENCODING) {
         // A list can be divided only in plain JSON, and the leaves get their parts like that.
         request.body = request_body::decompressed(site, &request)?;
@@ -105,6 +108,7 @@ pub(super) async fn check(
         timeout,
         shards,
         policy,
+        body_bytes,
         bodies,
         path: path.map(str::to_owned),
         page_merger,

@@ -16,6 +16,7 @@ pub(crate) struct Root {
     pub(crate) child: Child,
     pub(crate) at: SocketAddr,
     pub(crate) probe: SocketAddr,
+    pub(crate) admin: SocketAddr,
 }
 
 impl Root {
@@ -34,7 +35,7 @@ impl Root {
         let [at, probe, admin] = [free_address(), free_address(), free_address()];
         let config = folder.path().join("routes.yml");
         write(&config, routes);
-        let (listen, probe_addr, admin) = (at.to_string(), probe.to_string(), admin.to_string());
+        let [listen, probe_addr, admin_addr] = [at, probe, admin].map(|it| it.to_string());
         let mut command = child::command(
             PROGRAM,
             &["run", "--log-format", "json", "--listen", &listen],
@@ -44,7 +45,7 @@ impl Root {
                 "--probe-addr",
                 &probe_addr,
                 "--admin-addr",
-                &admin,
+                &admin_addr,
                 "--config",
             ])
             .arg(config);
@@ -55,6 +56,7 @@ impl Root {
             child,
             at,
             probe,
+            admin,
         };
         wait::until("it is ready", || {
             http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)

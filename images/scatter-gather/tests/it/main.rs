@@ -13,6 +13,7 @@ mod management;
 mod mergers;
 mod merging;
 mod offered;
+mod operation;
 mod peers;
 mod policies;
 mod readme;

@@ -1,0 +1,103 @@
+//! Pauses, charts, network statistics and `check`.
+
+use std::sync::{Mutex, mpsc};
+
+use testing::server::Server;
+use testing::{child, http, wait};
+
+use crate::harness::{PROGRAM, Root, leaf};
+
+fn start(leaf: &Server) -> Root {
+    let url = format!("http://{}", leaf.address);
+    let route = format!("path: /, timeout: 50s, leaf: {{url: '{url}'}}, merge: raw");
+    Root::start(&[&route])
+}
+
+fn pause(root: &Root, time: &str) {
+    let path = format!("/mgmt/v1/lifecycle/pause?for={time}");
+    let answer = http::post(root.admin, &path, "{}").unwrap();
+    assert!(answer.status < 300, "{}", answer.text());
+}
+
+#[test]
+fn a_pause_refuses_new_requests_finishes_the_others_and_ends_by_itself() {
+    let (arrived, arrivals) = mpsc::channel();
+    let (release, released) = mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    let leaf = Server::start(move |request| {
+        if request.path.contains("slow") {
+            arrived.send(()).unwrap();
+            released.lock().unwrap().recv().unwrap();
+        }
+        (200, "{}".to_owned())
+    });
+    let root = start(&leaf);
+    let at = root.at;
+    let under_way = std::thread::spawn(move || http::get(at, "/?slow").unwrap());
+    arrivals.recv_timeout(wait::LONGEST).unwrap();
+
+    pause(&root, "10m");
+    let refused = wait::until_some("requests are refused", || {
+        Some(root.get("/")).filter(|answer| answer.status == 503)
+    });
+    assert_eq!(refused.header("retry-after"), Some("1"));
+    assert_eq!(refused.json()["error"], "paused");
+    release.send(()).unwrap();
+    assert_eq!(under_way.join().unwrap().status, 200);
+
+    pause(&root, "50ms");
+    wait::until("the pause ends", || root.get("/").status == 200);
+}
+
+#[test]
+fn the_listener_is_counted_and_there_is_no_state() {
+    let leaf = leaf();
+    let root = start(&leaf);
+    let answer = http::post(root.at, "/", "[1]").unwrap();
+    assert_eq!(answer.status, 200);
+
+    let network = http::get(root.admin, "/mgmt/v1/network").unwrap().json();
+    let listener = &network["traffic"][0];
+    assert_eq!(listener["address"], root.at.to_string());
+    assert_eq!(listener["messages_in"], 1);
+    assert_eq!(listener["bytes_in"], 3);
+    assert_eq!(listener["bytes_out"], answer.text().len());
+
+    let state = http::get(root.admin, "/mgmt/v1/state").unwrap();
+    assert_eq!(state.status, 501);
+    assert!(state.text().contains("same configuration"));
+}
+
+#[test]
+fn each_chart_names_a_metric() {
+    let leaf = leaf();
+    let root = start(&leaf);
+    let metrics = http::get(root.probe, "/metrics").unwrap().text();
+    let charts = http::get(root.admin, "/mgmt/v1/charts").unwrap().json();
+    let charts = charts["charts"].as_array().unwrap();
+    assert!(charts.len() > 4);
+    for chart in charts {
+        let name = chart["metric"].as_str().unwrap();
+        assert!(metrics.contains(&format!("# TYPE {name} ")), "{name}");
+    }
+}
+
+#[test]
+fn check_says_what_it_found() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("routes.yml");
+    let routes = "routes:
+- {path: /a, shards: 3, merge: raw, leaf: {url: 'http://127.0.0.1:1/{shard}'}}
+- {path: /b, shards: 1, merge: raw, leaf: {file: leaves.yml}}
+";
+    std::fs::write(&config, routes).unwrap();
+    let leaves = "0: [http://127.0.0.1:1, http://127.0.0.1:2]\n";
+    std::fs::write(folder.path().join("leaves.yml"), leaves).unwrap();
+
+    let args = ["check", "--config", config.to_str().unwrap()];
+    let output = child::command(PROGRAM, &args).output().unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "ok, routes: /a (shards: 3, replicas in all: 3), /b (shards: 1, replicas in all: 2)\n"
+    );
+}
