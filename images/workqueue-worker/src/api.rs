@@ -15,7 +15,7 @@ use axum::extract::{DefaultBodyLimit, Extension, Path as Named, Query, RawPathPa
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{get, on};
 use axum::{Json, Router};
 use calls::{Access, CALLS, Call, LastState, Received};
 use futures_util::{TryStreamExt, stream};
@@ -107,7 +107,7 @@ impl Api {
         received: &Received,
     ) -> Result<Response, Problem> {
         self.admit(headers, call.scope)?;
-        let request = (call.read)(received);
+        let request = (call.handler)(received);
         let request = request.map_err(|error| Problem::bad_request(error.to_string()))?;
         if let Request::Submit(submission) = &request {
             let mut files = submission.items.iter().flat_map(|item| &item.files);
@@ -302,14 +302,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             api.call(call, &headers, &Received { name, query, body })
                 .await
         };
-        router = router.route(
-            call.path,
-            if call.method == "get" {
-                get(answer)
-            } else {
-                post(answer)
-            },
-        );
+        router = router.route(call.path, on(call.filter(), answer));
     }
     router
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))

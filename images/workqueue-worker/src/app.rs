@@ -2,7 +2,9 @@
 
 mod folder;
 mod run_page;
+mod saved_queue;
 mod scaling;
+mod work;
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -14,11 +16,14 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::ArgMatches;
 use management::{
-    Builder, Critical, Drain, Handle, Listener, Load, Loaded, LoggedReasons, RELOAD, ReloadOn,
-    Reloaded, Subcommand, docs,
+    Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
+    Subcommand, docs, serve_connection,
 };
 use serde_json::json;
+use tokio::net::TcpStream;
 
+use self::saved_queue::SavedQueue;
+use self::work::Work;
 use crate::api::{self, Api, Tokens};
 use crate::blobs::{Blobs, Local};
 use crate::broker::Broker;
@@ -31,6 +36,7 @@ use crate::queue::{Reply, Request};
 use crate::source::Source;
 use crate::store::disk::is_full;
 use crate::store::redis::NotYet;
+use crate::traffic::{ApiTraffic, QueueTraffic};
 use crate::worker::{Machine, Worker};
 use crate::{IMAGE, commands, metrics};
 
@@ -43,13 +49,6 @@ const CONNECTION_LIFE_MAX: Duration = Duration::from_hours(1);
 const LAST_PATIENCE: Duration = Duration::from_millis(900);
 /// Time between two removals of old items and blobs.
 const COLLECT_EVERY: Duration = Duration::from_mins(10);
-
-/// The parts of the process that finish their work before it ends.
-#[derive(Default)]
-struct Work {
-    worker: Option<Arc<Worker>>,
-    listener: Option<Arc<Listener>>,
-}
 
 /// Runs the command line, and returns the exit code of the process.
 pub fn main() -> ExitCode {
@@ -128,13 +127,8 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             if args.is_shared() {
                 warn_of_local_blobs(&config, &state);
             }
-            let (broker, blobs) = open_patiently(|| {
-                let mut store = args.open_store()?;
-                let folder = state.join("blobs");
-                let blobs = Blobs::open(config.blobs.as_ref(), &folder, &mut store, &runtime)?;
-                let broker = Broker::start(store, config.pipeline.clone(), &tokens, &handle)?;
-                Ok((broker, blobs))
-            })?;
+            let (broker, blobs) = open_queue(args, &config, &tokens, &handle)?;
+            work.queue = Some(broker.clone());
             shared_queue = args.is_shared().then(|| broker.clone());
             observe(&handle, &broker, &state);
             reload(&handle, &broker, &config);
@@ -156,6 +150,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         }
         None => {
             let client = Client::new(&args.url, &tokens, runtime.clone())?;
+            observe_client(&handle, &client);
             pipeline = runtime.block_on(commands::pipeline(&client));
             source = Arc::new(client);
         }
@@ -185,6 +180,43 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         queue.end();
     }
     Ok(reason.into())
+}
+
+/// Opens the queue and its blobs. A new queue in files begins with the state in `--save-dir`.
+fn open_queue(
+    args: &Args,
+    config: &Config,
+    tokens: &Tokens,
+    handle: &Handle,
+) -> Result<(Broker, Blobs)> {
+    if args.is_shared() {
+        handle.without_saved_state(
+            "the Redis server keeps this queue; for a copy in a file, stop all its processes and \
+             use `workqueue-worker export FILE`",
+        );
+    }
+    let blob_folder = args.state_folder()?.join("blobs");
+    let runtime = tokio::runtime::Handle::current();
+    let saved_queue = Arc::new(SavedQueue::default());
+    open_patiently(|| {
+        let mut store = args.open_store()?;
+        if !store.is_shared() {
+            store = saved_queue.restore_at_start(store, handle)?;
+        }
+        let blobs = Blobs::open(config.blobs.as_ref(), &blob_folder, &mut store, &runtime)?;
+        let broker = Broker::start(store, config.pipeline.clone(), tokens, handle)?;
+        saved_queue.set_broker(&broker);
+        Ok((broker, blobs))
+    })
+}
+
+/// Adds the network statistics and the charts of a process that uses the queue of another one.
+fn observe_client(handle: &Handle, client: &Client) {
+    handle.set_network(Arc::<QueueTraffic>::clone(&client.traffic));
+    handle.set_charts(metrics::CLIENT_CHARTS);
+    handle.without_saved_state(
+        "this process has no items of its own; save the state of the process that serves the queue",
+    );
 }
 
 /// Warns if the blobs of a queue on Redis are in a folder, which processes on other machines may not have.
@@ -237,12 +269,23 @@ fn serve_api(handle: &Handle, api: &Arc<Api>, listen: SocketAddr) -> Result<Arc<
     handle.add_listener(&listener);
     tracing::info!(listen = %listener.addr(), "serving the queue");
 
+    let traffic = Arc::new(ApiTraffic::new(Arc::clone(&listener)));
+    handle.set_network(Arc::<ApiTraffic>::clone(&traffic));
+
     let router = api::router(api);
+    let serve = move |stream: TcpStream, slot| {
+        // `TCP_NODELAY` sends the last, short packet of an answer at once. The connection also works without it.
+        let _ = stream.set_nodelay(true);
+        serve_connection(
+            traffic.count(stream),
+            slot,
+            router.clone(),
+            CONNECTION_LIFE_MAX,
+        )
+    };
     let serving = Arc::clone(&listener);
     handle.spawn("api", async move {
-        serving
-            .serve_http(router, CONNECTION_LIFE_MAX, || None)
-            .await;
+        serving.serve(serve).await;
     });
     Ok(listener)
 }
@@ -268,6 +311,9 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     let builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
     // The worker is in the same pod, so its ports may be taken.
     let handle = builder.any_port_if_taken().start()?;
+    handle.without_saved_state(
+        "a shim only runs commands; save the state of the process that serves the queue",
+    );
     supervisor::adopt_orphans()?;
     memory::start_measuring()?;
     let shim = Shim::start(
@@ -347,7 +393,8 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
 /// Adds the metrics and the health check of the queue.
 fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let queue = broker.clone();
-    handle.set_metrics(move |all| metrics::read(&queue.figures(), all));
+    handle.set_metrics(move |families| metrics::read(&queue.figures(), families));
+    handle.set_charts(metrics::QUEUE_CHARTS);
 
     let queue = broker.clone();
     let state = state.to_owned();
@@ -366,25 +413,4 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
         });
         std::future::ready(queue.error().or(replaced).map_or(Ok(()), Err))
     });
-}
-
-impl Drain for Work {
-    fn load(&self) -> Load {
-        let worker = self.worker.as_ref();
-        worker.map(|worker| worker.load()).unwrap_or_default()
-    }
-
-    fn stop_accepting(&self) {
-        self.worker.iter().for_each(|worker| worker.pause(true));
-        self.listener.iter().for_each(|listener| listener.close());
-    }
-
-    fn undrain(&self) -> Result<(), String> {
-        self.worker.iter().for_each(|worker| worker.pause(false));
-        let reopen = |it: &Arc<Listener>| {
-            it.reopen()
-                .map_err(|error| format!("listening on {} again failed: {error}", it.addr()))
-        };
-        self.listener.as_ref().map_or(Ok(()), reopen)
-    }
 }

@@ -5,12 +5,14 @@
 mod forward;
 mod thread;
 
+use std::io::{self, PipeWriter, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
-use management::{Handle, lock};
+use management::{Handle, NamedMutex};
 use tokio::sync::{oneshot, watch};
 
 use self::thread::QueueThread;
@@ -52,9 +54,11 @@ pub(crate) struct Figures {
 /// The state after the latest transaction. Other threads read it here without waiting for the queue.
 struct Latest {
     service: watch::Sender<Service>,
-    figures: Mutex<Figures>,
+    figures: NamedMutex<Figures>,
     /// Number of transactions. Each one wakes the receivers.
     transactions: watch::Sender<u64>,
+    /// Whether the process is paused, so that workers get no items.
+    is_paused: AtomicBool,
 }
 
 /// Where requests are answered.
@@ -77,6 +81,7 @@ type AnswerSender = oneshot::Sender<Result<Reply, Unavailable>>;
 )]
 enum Message {
     Ask(PendingRequest),
+    Export(PendingExport),
     /// The thread must end. It drops the sender then.
     End(Sender<()>),
 }
@@ -84,6 +89,12 @@ enum Message {
 struct PendingRequest {
     request: Request,
     answer: AnswerSender,
+}
+
+/// A request to write all records.
+struct PendingExport {
+    output: PipeWriter,
+    result: Sender<Result<()>>,
 }
 
 // === impl Broker ===
@@ -102,8 +113,9 @@ impl Broker {
             messages: sender,
             latest: Arc::new(Latest {
                 service: watch::Sender::new(Service::Here),
-                figures: Mutex::default(),
+                figures: NamedMutex::new("queue figures", Figures::default()),
                 transactions: watch::Sender::new(0),
+                is_paused: AtomicBool::new(false),
             }),
             runtime: tokio::runtime::Handle::current(),
         };
@@ -143,6 +155,28 @@ impl Broker {
         let _ = self.messages.send(Message::Ask(pending));
     }
 
+    /// Stops giving items to workers, or continues. All other requests are answered as usual.
+    pub(crate) fn pause(&self, is_paused: bool) {
+        self.latest.is_paused.store(is_paused, Ordering::Relaxed);
+        if !is_paused {
+            // Any request starts a transaction, in which the waiting workers get their items.
+            drop(self.send(Request::Status));
+        }
+    }
+
+    /// Writes all records as `export` does. Other requests wait meanwhile, so the records fit together.
+    pub(crate) fn export(&self, to: &mut dyn Write) -> Result<()> {
+        let (mut records, output) = io::pipe()?;
+        let (result, receiver) = channel();
+        let sent = self
+            .messages
+            .send(Message::Export(PendingExport { output, result }));
+        sent.map_err(|_| Unavailable::ending())?;
+
+        io::copy(&mut records, to)?;
+        receiver.recv().map_err(|_| Unavailable::ending())?
+    }
+
     /// Closes the queue, so that another process can open it at once. All requests must have been answered.
     pub(crate) fn end(&self) {
         let (ended, receiver) = channel();
@@ -164,7 +198,7 @@ impl Broker {
 
     /// The numbers after the latest transaction. The status is empty while another process serves the queue.
     pub(crate) fn figures(&self) -> Figures {
-        lock(&self.latest.figures).clone()
+        self.latest.figures.lock().clone()
     }
 
     /// Returns a receiver that is woken by each transaction.

@@ -1,6 +1,8 @@
 //! The queue of another process, over HTTP.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,6 +13,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tower::util::MapResponseLayer;
 
 use crate::api::Tokens;
 use crate::api::calls::sent;
@@ -18,6 +21,7 @@ use crate::blobs::{chunks, patiently};
 use crate::broker::{UNAVAILABLE, Unavailable};
 use crate::queue::{Reply, Request};
 use crate::source::{Answer, Source};
+use crate::traffic::QueueTraffic;
 
 /// Longest time for a request. Workers may wait for an item for a shorter time.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -31,13 +35,22 @@ pub(crate) struct Client {
     url: Url,
     token: Option<management::Secret>,
     runtime: Handle,
+    pub(crate) traffic: Arc<QueueTraffic>,
 }
 
 // === impl Client ===
 
 impl Client {
     pub(crate) fn new(url: &str, tokens: &Tokens, runtime: Handle) -> Result<Self> {
-        let http = http_client::builder(&[url]).connect_timeout(Duration::from_secs(10));
+        let traffic = Arc::new(QueueTraffic::default());
+        let counted_traffic = Arc::clone(&traffic);
+        let count_connection = MapResponseLayer::new(move |connection| {
+            counted_traffic.connections.fetch_add(1, Relaxed);
+            connection
+        });
+        let http = http_client::builder(&[url])
+            .connect_timeout(Duration::from_secs(10))
+            .connector_layer(count_connection);
         let http = http_client::build(http)?;
         let url: Url = url
             .parse()
@@ -51,6 +64,7 @@ impl Client {
             url,
             token: tokens.best().cloned(),
             runtime,
+            traffic,
         })
     }
 
@@ -73,6 +87,29 @@ impl Client {
             Some(token) => request.bearer_auth(token.expose()),
             None => request,
         }
+    }
+
+    /// Sends an HTTP request, and counts it.
+    async fn execute(&self, request: RequestBuilder) -> reqwest::Result<Response> {
+        let request = request.build()?;
+        let traffic = &self.traffic;
+        let body = request.body().and_then(reqwest::Body::as_bytes);
+        let body_bytes = body.map_or(0, <[u8]>::len);
+
+        let _waiting = traffic.begin();
+        let answer = self.http.execute(request).await;
+        let answer = answer.inspect_err(|_| {
+            traffic.errors.fetch_add(1, Relaxed);
+        })?;
+        traffic.bytes.add_sent(body_bytes);
+        traffic.answers.fetch_add(1, Relaxed);
+        if answer.status().is_server_error() {
+            traffic.errors.fetch_add(1, Relaxed);
+        }
+        if let Some(peer) = answer.remote_addr() {
+            traffic.peer.get_or_init(|| peer);
+        }
+        Ok(answer)
     }
 
     /// The URL without its password.
@@ -122,9 +159,10 @@ impl Client {
             _ if value.is_null() => self.request(Method::POST, &path, &[]),
             _ => self.request(Method::POST, &path, &[]).json(&value),
         };
-        let answer = asked.timeout(TIMEOUT).send().await?;
+        let answer = self.execute(asked.timeout(TIMEOUT)).await?;
         let status = answer.status();
         let body = http_client::body(answer, ANSWER_BYTES_MAX).await?;
+        self.traffic.bytes.add_received(body.len());
         if status.is_success() {
             return serde_json::from_slice(&body).map_err(|error| Error::Lost(error.to_string()));
         }
@@ -150,7 +188,10 @@ impl Client {
             let body = reqwest::Body::wrap_stream(chunks(file.take(length)));
             let request = self.blob(Method::PUT, key);
             let request = request.header(CONTENT_LENGTH, length).body(body);
-            let answer = request.send().await;
+            let answer = self.execute(request).await;
+            if answer.is_ok() {
+                self.traffic.bytes.add_sent(usize::try_from(length)?);
+            }
             match answer {
                 // No other client uses this key, so an earlier try has succeeded and its answer was lost.
                 Ok(answer) if answer.status() == StatusCode::CONFLICT => Ok(()),
@@ -171,9 +212,10 @@ impl Client {
         key: &str,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<()> {
-        let answer = self.blob(Method::GET, key).send().await;
+        let answer = self.execute(self.blob(Method::GET, key)).await;
         let mut answer = well(answer).await?;
         while let Some(chunk) = answer.chunk().await.map_err(away)? {
+            self.traffic.bytes.add_received(chunk.len());
             to.write_all(&chunk).await?;
         }
         Ok(to.flush().await?)

@@ -1,69 +1,20 @@
 //! Flags, subcommands, and the file with the pipeline.
 
+mod args;
 mod command;
 mod file;
 mod place;
 mod scale;
 mod stage;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-
 use management::settings::ProcessEnvironment;
 use management::{Invocation, LoadError};
 
 use crate::IMAGE;
-use crate::store::redis::Durability;
+pub(crate) use args::Args;
 pub(crate) use command::command;
 pub(crate) use file::{Config, read_settings};
-pub(crate) use place::StorePlace;
 pub(crate) use scale::{Platform, ScaleConfig};
-
-/// The image's own flags.
-#[derive(clap::Args, Clone, Debug)]
-pub(crate) struct Args {
-    /// Address on which the queue serves its API and its web page. An address that other machines reach needs
-    /// --token-file
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8650")]
-    pub(crate) listen: SocketAddr,
-    /// Folder for the data of the queue and for the files of running commands. Each queue and each
-    /// worker needs its own. Default of `run --each`: OUT/.workqueue
-    #[arg(long, value_name = "DIR", default_value = "workqueue")]
-    pub(crate) state: PathBuf,
-    /// Where the queue keeps its items: `redb:DIR` for files in a folder, or the URL of a Redis or Valkey server, such
-    /// as `redis://localhost:6379`. With a server, several processes can serve the queue, and it goes on if one
-    /// of them fails
-    /// [default: files in --state]
-    #[arg(long, value_name = "STORE", value_parser = place::StorePlace::parse)]
-    pub(crate) store: Option<StorePlace>,
-    /// When a change counts as stored in Redis: `async`, as soon as the server has it; `wait:N`, when N replicas have
-    /// it; `waitaof`, when it is on the disk of the server
-    #[arg(long, value_name = "WHEN", default_value = "async", value_parser = Durability::parse)]
-    pub(crate) redis_durability: Durability,
-    /// File with the password for Redis. It is read again for each connection
-    #[arg(long, value_name = "FILE")]
-    pub(crate) redis_password_file: Option<PathBuf>,
-    /// Beginning of all keys in Redis. Each queue needs its own
-    #[arg(long, value_name = "PREFIX", default_value = "workqueue", value_parser = place::redis_prefix)]
-    pub(crate) redis_prefix: String,
-    /// URL at which the other processes of a queue on Redis reach this one. Default: the address with which this
-    /// machine reaches Redis, and the port of --listen
-    #[arg(long, value_name = "URL", value_parser = place::http_url)]
-    pub(crate) advertise_url: Option<String>,
-    /// How many commands may run at the same time. 0 means one for each processor
-    #[arg(long, short, value_name = "N", default_value_t = 0)]
-    pub(crate) jobs: u64,
-    /// URL of the queue, for `work` and for commands such as `submit` and `status`
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8650")]
-    pub(crate) url: String,
-    /// Unix socket of a `workqueue-worker shim` in another container. The worker runs all commands there
-    #[arg(long, value_name = "SOCKET")]
-    pub(crate) shim: Option<PathBuf>,
-    /// File with access tokens, one a line: `submit TOKEN`, `work TOKEN` or `admin TOKEN`. The queue accepts all
-    /// of them; workers and commands send the one with the most rights
-    #[arg(long, value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
-}
 
 /// Reads flags, environment and file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {

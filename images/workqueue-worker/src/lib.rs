@@ -33,6 +33,7 @@ mod commands;
 mod each;
 mod metrics;
 mod scale;
+mod traffic;
 
 use management::Image;
 

@@ -1,13 +1,27 @@
 //! The image's own metrics.
 
-use management::Families;
-use management::Metric;
+use management::{Chart, Families, Metric};
 
 use crate::broker::Figures;
 use crate::queue::{StageStatus, State};
 
-/// Reads all of them.
-pub(crate) fn read(figures: &Figures, all: &mut Families) {
+/// The charts on the admin port of a process that has a queue.
+pub(crate) const QUEUE_CHARTS: &[Chart] = &[
+    Chart::new("Items done", "workqueue_worker_done_total"),
+    Chart::new("Items ready or running", "workqueue_worker_demand_items"),
+    Chart::new("Failed attempts", "workqueue_worker_failures_total"),
+    Chart::new("Expired leases", "workqueue_worker_leases_lost_total"),
+];
+
+/// The charts on the admin port of a process that uses the queue of another one.
+pub(crate) const CLIENT_CHARTS: &[Chart] = &[
+    Chart::new("Messages to and from the queue", "net_messages_total"),
+    Chart::new("Traffic with the queue", "net_bytes_total"),
+    Chart::new("Failed requests to the queue", "net_errors_total"),
+];
+
+/// Adds the current values of all metrics.
+pub(crate) fn read(figures: &Figures, families: &mut Families) {
     let Figures {
         status, counters, ..
     } = figures;
@@ -17,7 +31,7 @@ pub(crate) fn read(figures: &Figures, all: &mut Families) {
         };
         stage.items.iter().map(sample).collect::<Vec<_>>()
     });
-    all.gauges(
+    families.gauges(
         "workqueue_worker_items",
         &["stage", "state"],
         "Items by state: ready (can start), leased (running), delayed (waits for a time, such as \
@@ -32,12 +46,12 @@ pub(crate) fn read(figures: &Figures, all: &mut Families) {
         )
     });
     let help = "How long the next item of the stage has been ready to start. 0 if no item is ready";
-    all.gauges("workqueue_worker_waited_seconds", &["stage"], help, waited);
+    families.gauges("workqueue_worker_waited_seconds", &["stage"], help, waited);
     let paused = status
         .stages
         .iter()
         .map(|stage| ([stage.name.clone()], stage.paused.is_some()));
-    all.gauges(
+    families.gauges(
         "workqueue_worker_paused",
         &["stage"],
         "1 if the stage is paused and starts no items, otherwise 0. A stage pauses itself if its command cannot be run",
@@ -49,24 +63,24 @@ pub(crate) fn read(figures: &Figures, all: &mut Families) {
         .map(|stage| ([stage.name.clone()], demand(stage)));
     let help = "Items that are running or could start now. An autoscaler divides this by the --jobs of a \
                 worker to get the number of workers";
-    all.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
-    all.counter(
+    families.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
+    families.counter(
         "workqueue_worker_done_total",
         "Items that succeeded, with their outputs saved",
         counters.done,
     );
-    all.counter(
+    families.counter(
         "workqueue_worker_failures_total",
         "Attempts that failed, including crashes, expired leases and those that are tried again",
         counters.failed,
     );
     let help = "Leases that expired because the worker did not renew them, for example after a \
                 crash. The item is tried again, up to `retry.crashes` times";
-    all.counter("workqueue_worker_leases_lost_total", help, counters.lost);
+    families.counter("workqueue_worker_leases_lost_total", help, counters.lost);
     let help = "Results that were rejected because the lease of the item had expired or the item \
                 was cancelled";
-    all.counter("workqueue_worker_fenced_total", help, counters.fenced);
-    all.counter(
+    families.counter("workqueue_worker_fenced_total", help, counters.fenced);
+    families.counter(
         "workqueue_worker_transactions_lost_total",
         "Confirmed changes of the queue that the Redis server lost in a restart or failover",
         figures.lost_transactions,
@@ -82,10 +96,10 @@ fn demand(stage: &StageStatus) -> u64 {
     }
 }
 
-/// All of them, for the README.
+/// Names and help texts of all metrics, for the README.
 #[must_use]
 pub(crate) fn declared() -> Vec<Metric> {
-    let mut all = Families::default();
-    read(&Figures::default(), &mut all);
-    all.declared()
+    let mut families = Families::default();
+    read(&Figures::default(), &mut families);
+    families.declared()
 }

@@ -593,6 +593,12 @@ impl Leases {
 
 // === Records ===
 
+/// Whether an item was ever added to the queue with these records, even if it has been removed since.
+pub(crate) fn has_had_items(records: &dyn Records) -> Result<bool> {
+    let summary: Option<Summary> = read(records, key::SUMMARY)?;
+    Ok(summary.is_some_and(|summary| summary.next > 0))
+}
+
 fn read<T: DeserializeOwned>(records: &dyn Records, key: &[u8]) -> Result<Option<T>> {
     let Some(bytes) = records.get(key)? else {
         return Ok(None);

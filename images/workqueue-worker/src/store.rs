@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 pub mod disk;
+pub(crate) mod export;
 pub mod queue_store;
 pub mod redis;
 mod wal;

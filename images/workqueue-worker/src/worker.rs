@@ -16,7 +16,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use management::{Handle, Load, lock};
+use management::{Handle, Load, NamedMutex, lock};
 use rustix::fs::OFlags;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
@@ -89,13 +89,13 @@ pub(crate) struct Worker {
     name: String,
     source: Arc<dyn Source>,
     /// The latest pipeline. Running commands finish with the one with which they began.
-    pipeline: Mutex<Arc<Pipeline>>,
+    pipeline: NamedMutex<Arc<Pipeline>>,
     machine: Machine,
     /// Keeps other workers out of the folder. They would report the running commands as crashed.
     _lock: fs::File,
     means: Means,
     watcher: Watcher,
-    state: Mutex<State>,
+    state: NamedMutex<State>,
     idle_threads: Mutex<Vec<IdleThread>>,
     /// Stops of finished items, for the next items. Each new `Stop` would cost three system calls.
     spare_stops: Mutex<Vec<Arc<Stop>>>,
@@ -167,12 +167,12 @@ impl Worker {
         let worker = Self {
             name,
             source,
-            pipeline: Mutex::new(Arc::new(pipeline)),
+            pipeline: NamedMutex::new("pipeline", Arc::new(pipeline)),
             machine,
             _lock: lock,
             means,
             watcher,
-            state: Mutex::default(),
+            state: NamedMutex::new("running items", State::default()),
             idle_threads: Mutex::default(),
             spare_stops: Mutex::default(),
             processes: Mutex::default(),
@@ -192,7 +192,7 @@ impl Worker {
 
     /// The number of running commands, and of all that were started.
     pub(crate) fn load(&self) -> Load {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         Load {
             in_flight: state.unfinished,
             taken: state.started,
@@ -201,18 +201,18 @@ impl Worker {
 
     /// Stops starting commands, or continues.
     pub(crate) fn pause(&self, is_paused: bool) {
-        lock(&self.state).is_paused = is_paused;
+        self.state.lock().is_paused = is_paused;
         self.changed.notify_one();
     }
 
     /// Stops the running commands, and waits up to `patience` until their items are back in the queue.
     pub(crate) fn end(&self, patience: Duration) {
         self.pause(true);
-        for running in lock(&self.state).running.values() {
+        for running in self.state.lock().running.values() {
             running.stop.ask();
         }
         let deadline = Instant::now() + patience;
-        while lock(&self.state).unfinished > 0 && Instant::now() < deadline {
+        while self.state.lock().unfinished > 0 && Instant::now() < deadline {
             thread::park_timeout(Duration::from_millis(5));
         }
     }
@@ -270,7 +270,7 @@ impl Worker {
 
     /// Folder to which the results of an item are published.
     fn results_folder(&self, item: &Item) -> Option<PathBuf> {
-        let pipeline = lock(&self.pipeline);
+        let pipeline = self.pipeline.lock();
         let stage = &pipeline.stages[pipeline.index(&item.stage)?];
         let folder = stage.run.as_ref()?.publish.as_ref()?;
         Some(OsString::from_vec(decoded(folder)).into())
@@ -314,7 +314,7 @@ impl Worker {
             version = pipeline.version,
             "received a new pipeline from the queue; running commands finish as they began"
         );
-        *lock(&self.pipeline) = Arc::new(pipeline);
+        *self.pipeline.lock() = Arc::new(pipeline);
         let old_processes = std::mem::take(&mut *lock(&self.processes));
         for process in old_processes.into_values().flatten() {
             // Ending a command can take some time.
@@ -327,7 +327,7 @@ impl Worker {
         if self.error().is_some() {
             return None;
         }
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let free_slots = self
             .machine
             .slots
@@ -346,7 +346,7 @@ impl Worker {
         if self.error().is_some() {
             return None;
         }
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if state.is_paused {
             return None;
         }
@@ -366,7 +366,7 @@ impl Worker {
         Claim {
             worker: self.name.clone(),
             stages: Vec::new(),
-            version: lock(&self.pipeline).version.clone(),
+            version: self.pipeline.lock().version.clone(),
             max,
             free: Resources {
                 cpu: total.cpu.saturating_sub(used.cpu),
@@ -408,13 +408,13 @@ impl Worker {
     fn add_running(&self, item: Item, folder: PathBuf) -> io::Result<Work> {
         let spare_stop = lock(&self.spare_stops).pop();
         let stop = spare_stop.map_or_else(Stop::new, Ok)?;
-        let pipeline = Arc::clone(&lock(&self.pipeline));
+        let pipeline = Arc::clone(&self.pipeline.lock());
         let Some(stage) = pipeline.index(&item.stage) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let needs = pipeline.stages[stage].needs_of_machine;
 
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.used.cpu += needs.cpu;
         state.used.memory += needs.memory;
         state.started += 1;
@@ -439,7 +439,7 @@ impl Worker {
 
     /// Removes an item from the running ones.
     fn remove_running(&self, lease: &LeaseKey) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let Some(ended) = state.running.remove(lease) else {
             return;
         };
@@ -452,7 +452,7 @@ impl Worker {
 
     /// Starts a thread that runs one command after the other in a folder of its own.
     fn start_thread(self: &Arc<Self>) -> io::Result<IdleThread> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.folders += 1;
         let number = state.folders;
         drop(state);
@@ -500,7 +500,7 @@ impl Worker {
             let cleared = attempt_folder.clear();
             let folder = attempt_folder.path();
             next = self.report(&work.item, folder, report);
-            lock(&self.state).unfinished -= 1;
+            self.state.lock().unfinished -= 1;
             // After the report, no other thread can ask this item to stop.
             if !work.stop.is_asked() {
                 lock(&self.spare_stops).push(work.stop);
@@ -545,7 +545,7 @@ impl Worker {
 
     /// Returns an item whose command was not started.
     fn give_back(&self, work: &Work) {
-        lock(&self.state).unfinished -= 1;
+        self.state.lock().unfinished -= 1;
         self.remove_running(&lease_key(&work.item));
         self.release(&work.item);
     }
@@ -597,7 +597,7 @@ impl Worker {
     /// Keeps a command for the next item of its stage. A command that has failed, or that belongs to an old
     /// pipeline, is ended.
     fn keep_process(&self, process: Persistent, work: &Work) {
-        let is_current = Arc::ptr_eq(&work.pipeline, &lock(&self.pipeline));
+        let is_current = Arc::ptr_eq(&work.pipeline, &self.pipeline.lock());
         if !process.ready || !is_current {
             process.end();
             return;
@@ -659,7 +659,7 @@ impl Worker {
                 continue;
             };
             for (beat, is_held) in beats.into_iter().zip(held) {
-                let state = lock(&self.state);
+                let state = self.state.lock();
                 let running = state.running.get(&(beat.id, beat.epoch));
                 if let Some(running) = running.filter(|_| !is_held) {
                     running.stop.ask();
@@ -669,7 +669,7 @@ impl Worker {
     }
 
     fn pause_between_beats(&self) -> Duration {
-        let pipeline = lock(&self.pipeline);
+        let pipeline = self.pipeline.lock();
         let leases = pipeline.stages.iter().map(|stage| stage.lease_ms);
         let shortest_lease = Duration::from_millis(leases.min().unwrap_or(u64::MAX));
         (shortest_lease / 3).min(BEAT_EVERY)
@@ -679,7 +679,7 @@ impl Worker {
     fn beats(&self) -> Vec<Beat> {
         // The lock is not held while files are read.
         let mut folders = Vec::new();
-        for (lease, running) in &lock(&self.state).running {
+        for (lease, running) in &self.state.lock().running {
             folders.push((lease.clone(), running.folder.clone()));
         }
         let mut beats = Vec::with_capacity(folders.len());

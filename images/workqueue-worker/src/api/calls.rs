@@ -4,8 +4,9 @@
 use std::num::NonZeroU64;
 
 use axum::body::Bytes;
+use management::calls::Describe;
 use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Error, Map, Value, json};
@@ -19,26 +20,11 @@ use crate::queue::{
     Status, Submission, Usage,
 };
 
-/// An HTTP call, and the request to the queue that it stands for.
-#[derive(Clone, Copy)]
-pub(super) struct Call {
-    /// `get` or `post`.
-    pub(super) method: &'static str,
-    /// Path. A name in braces stands for a part that differs between requests, such as an id.
-    pub(super) path: &'static str,
-    /// Rights that the token needs.
-    pub(super) scope: Scope,
-    about: &'static str,
-    /// Makes the request to the queue.
-    pub(super) read: fn(&Received) -> Result<Request, Error>,
-    takes: Option<Describe>,
-    gives: Option<Describe>,
-}
+/// An HTTP call, whose handler makes the request to the queue that the call stands for.
+pub(super) type Call = management::calls::Call<Scope, fn(&Received) -> Result<Request, Error>>;
 
 /// The beginning of metadata in a body.
 const META_FIELD: &[u8] = b"\"meta\"";
-
-type Describe = fn(&mut SchemaGenerator) -> Schema;
 
 /// The parts of an HTTP request that belong to a call.
 pub(super) struct Received {
@@ -152,14 +138,14 @@ const fn one() -> NonZeroU64 {
 pub(super) const CALLS: [Call; 23] = {
     use Scope::{Admin, Submit, Work};
     [
-        get(
+        Call::get(
             "/v1/status",
             Submit,
             "Number of items in each stage and state",
             |_| Ok(Request::Status),
         )
         .gives::<Status>(),
-        get(
+        Call::get(
             "/scale",
             Submit,
             "How many workers the queue needs, for autoscalers such as KEDA",
@@ -170,7 +156,7 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Workers>()
         .gives::<Scale>(),
-        get(
+        Call::get(
             "/scale/{stage}",
             Submit,
             "How many workers a stage needs",
@@ -182,46 +168,46 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Workers>()
         .gives::<Scale>(),
-        get("/v1/pipeline", Submit, "Stages of the pipeline", |_| {
+        Call::get("/v1/pipeline", Submit, "Stages of the pipeline", |_| {
             Ok(Request::Pipeline)
         })
         .gives::<Pipeline>(),
-        post("/v1/items", Submit, "Submit items", |it| {
+        Call::post("/v1/items", Submit, "Submit items", |it| {
             it.body().map(Request::Submit)
         })
         .takes::<Submission>()
         .gives::<Receipt>(),
-        get("/v1/items", Submit, "List items", |it| {
+        Call::get("/v1/items", Submit, "List items", |it| {
             it.query().map(Request::List)
         })
         .takes::<Choice>()
         .gives::<Page>(),
-        get("/v1/items/{id}", Submit, "Get an item", |it| {
+        Call::get("/v1/items/{id}", Submit, "Get an item", |it| {
             Ok(Request::Item(it.name.clone()))
         })
         .gives::<Item>(),
-        get(
+        Call::get(
             "/v1/causes",
             Submit,
             "Failed items, grouped by their causes",
             |_| Ok(Request::Causes),
         )
         .gives::<CauseList>(),
-        get(
+        Call::get(
             "/v1/runs",
             Submit,
             "The 50 latest submissions, unfinished ones first",
             |_| Ok(Request::Runs(None)),
         )
         .gives::<RunList>(),
-        get(
+        Call::get(
             "/v1/runs/{run}",
             Submit,
             "Number of items of a submission in each state",
             |it| Ok(Request::Run(it.name.clone())),
         )
         .gives::<Run>(),
-        post(
+        Call::post(
             "/v1/known",
             Submit,
             "Progress of submitted items, with all items that came from them",
@@ -229,7 +215,7 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Ids>()
         .gives::<Known>(),
-        post(
+        Call::post(
             "/v1/claim",
             Work,
             "Get items to process, each with a lease",
@@ -237,7 +223,7 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Claim>()
         .gives::<Page>(),
-        post(
+        Call::post(
             "/v1/beat",
             Work,
             "Renew the leases of items that are still running",
@@ -245,17 +231,17 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Vec<Beat>>()
         .gives::<Held>(),
-        post("/v1/complete", Work, "Report items that succeeded", |it| {
+        Call::post("/v1/complete", Work, "Report items that succeeded", |it| {
             it.ended(|Outputs { outputs }| Outcome::Done(outputs))
         })
         .takes::<Vec<Ended<Outputs>>>()
         .gives::<Held>(),
-        post("/v1/fail", Work, "Report items that failed", |it| {
+        Call::post("/v1/fail", Work, "Report items that failed", |it| {
             it.ended(Outcome::Failed)
         })
         .takes::<Vec<Ended<Failure>>>()
         .gives::<Held>(),
-        post(
+        Call::post(
             "/v1/release",
             Work,
             "Return items that were not finished; this does not count as an attempt",
@@ -263,12 +249,12 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Vec<Ended<Nothing>>>()
         .gives::<Held>(),
-        post("/v1/requeue", Admin, "Try dead items again", |it| {
+        Call::post("/v1/requeue", Admin, "Try dead items again", |it| {
             it.body().map(Request::Requeue)
         })
         .takes::<Choice>()
         .gives::<Changed>(),
-        post("/v1/cancel", Admin, "Cancel items", |it| {
+        Call::post("/v1/cancel", Admin, "Cancel items", |it| {
             let choice: Choice = it.body()?;
             // A forgotten field must not cancel all items.
             match choice.is_all() {
@@ -280,7 +266,7 @@ pub(super) const CALLS: [Call; 23] = {
         })
         .takes::<Choice>()
         .gives::<Changed>(),
-        post(
+        Call::post(
             "/v1/pause",
             Admin,
             "Stop starting items, of one stage or of all",
@@ -294,7 +280,7 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Paused>()
         .gives::<Changed>(),
-        post(
+        Call::post(
             "/v1/resume",
             Admin,
             "Start items again after a pause",
@@ -308,21 +294,21 @@ pub(super) const CALLS: [Call; 23] = {
         )
         .takes::<Named>()
         .gives::<Changed>(),
-        post(
+        Call::post(
             "/v1/gc",
             Admin,
             "Remove items that finished longer than `retention` ago, and unneeded blobs",
             |_| Ok(Request::Forget(0)),
         )
         .gives::<Collected>(),
-        get(
+        Call::get(
             "/v1/gc",
             Admin,
             "List the blobs that `POST /v1/gc` would remove",
             |_| Ok(Request::Leftovers),
         )
         .gives::<Leftovers>(),
-        post(
+        Call::post(
             "/v1/fsck",
             Admin,
             "Check whether the data of the queue is damaged, or blobs are missing",
@@ -331,97 +317,6 @@ pub(super) const CALLS: [Call; 23] = {
         .gives::<Checked>(),
     ]
 };
-
-const fn get(
-    path: &'static str,
-    scope: Scope,
-    about: &'static str,
-    read: fn(&Received) -> Result<Request, Error>,
-) -> Call {
-    Call {
-        method: "get",
-        path,
-        scope,
-        about,
-        read,
-        takes: None,
-        gives: None,
-    }
-}
-
-const fn post(
-    path: &'static str,
-    scope: Scope,
-    about: &'static str,
-    read: fn(&Received) -> Result<Request, Error>,
-) -> Call {
-    Call {
-        method: "post",
-        ..get(path, scope, about, read)
-    }
-}
-
-// === impl Call ===
-
-impl Call {
-    const fn takes<T: JsonSchema>(self) -> Self {
-        Self {
-            takes: Some(SchemaGenerator::subschema_for::<T>),
-            ..self
-        }
-    }
-
-    const fn gives<T: JsonSchema>(self) -> Self {
-        Self {
-            gives: Some(SchemaGenerator::subschema_for::<T>),
-            ..self
-        }
-    }
-
-    fn describe(&self, generator: &mut SchemaGenerator) -> Value {
-        let mut operation = json!({
-            "summary": self.about,
-            "security": [{"token": [self.scope.as_str()]}],
-            "responses": {"default": {"description": "Error, as problem details of RFC 9457"}},
-        });
-        let mut parameters = Vec::new();
-        if let Some((_, name)) = self.path.split_once('{') {
-            let name = name.trim_end_matches('}');
-            parameters.push(
-                json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}),
-            );
-        }
-        match self.takes {
-            Some(takes) if self.method == "get" => {
-                // The schema is a reference to the definition of the type.
-                let schema = takes(generator);
-                let reference = schema.get("$ref").and_then(Value::as_str);
-                let definition = reference
-                    .and_then(|path| path.rsplit('/').next())
-                    .and_then(|name| generator.definitions().get(name));
-                let fields = definition
-                    .and_then(|definition| definition["properties"].as_object())
-                    .cloned();
-                let parameter =
-                    |(name, schema)| json!({"name": name, "in": "query", "schema": schema});
-                parameters.extend(fields.unwrap_or_default().into_iter().map(parameter));
-            }
-            Some(takes) => {
-                let content = json!({"application/json": {"schema": takes(generator)}});
-                operation["requestBody"] = json!({"required": true, "content": content});
-            }
-            None => {}
-        }
-        if !parameters.is_empty() {
-            operation["parameters"] = parameters.into();
-        }
-        if let Some(gives) = self.gives {
-            let content = json!({"application/json": {"schema": gives(generator)}});
-            operation["responses"]["200"] = json!({"description": "Success", "content": content});
-        }
-        operation
-    }
-}
 
 // === impl Received ===
 
@@ -603,7 +498,8 @@ pub(super) fn description() -> Value {
     let content = json!({"application/octet-stream": {}});
     paths["/v1/blobs/{key}"]["put"]["requestBody"] = json!({ "content": content });
     for call in &CALLS {
-        paths[call.path][call.method] = call.describe(&mut generator);
+        let method = call.method.to_lowercase();
+        paths[call.path][method] = call.operation(call.scope.as_str(), &mut generator);
     }
     json!({
         "openapi": "3.1.0",
@@ -664,7 +560,7 @@ mod tests {
                 let parts: Vec<_> = call.path.split('/').skip(1).collect();
                 let is_same =
                     |(part, sent): (&&str, &String)| part == sent || part.starts_with('{');
-                call.method == method
+                call.method.eq_ignore_ascii_case(method)
                     && parts.len() == path.len()
                     && parts.iter().zip(&path).all(is_same)
             };
@@ -678,7 +574,10 @@ mod tests {
                 },
                 body: value.to_string().into(),
             };
-            assert_eq!(format!("{:?}", (call.read)(&received).unwrap()), expected);
+            assert_eq!(
+                format!("{:?}", (call.handler)(&received).unwrap()),
+                expected
+            );
         }
     }
 
@@ -698,7 +597,7 @@ mod tests {
                 query: Vec::new(),
                 body: ended.to_string().into(),
             };
-            let error = (call.read)(&received).unwrap_err().to_string();
+            let error = (call.handler)(&received).unwrap_err().to_string();
             assert!(error.contains("unknown field"), "{path}: {error}");
         }
     }

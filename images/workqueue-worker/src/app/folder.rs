@@ -96,6 +96,9 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     let blobs = Blobs::open(None, &state.join("blobs"), &mut store, &runtime)?;
     let broker = Broker::start(store, pipeline.clone(), &Tokens::default(), &handle)?;
     observe(&handle, &broker, &state);
+    handle.without_saved_state(
+        "`run --each` keeps its progress in its state folder; repeat the call to continue a run",
+    );
     let page = RunPage::start(loaded, &broker, &blobs, &handle)?.map(Arc::new);
 
     // The worker must not begin with files of an earlier call.
@@ -136,7 +139,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
                 *lock(&driver_failure) = Some(error);
             }
             // A user who stops the run needs no notification of its end.
-            let has_ended_by_itself = driver.handle.state() == management::State::Running;
+            let has_ended_by_itself = !driver.is_stopped();
             if let Ok(outcome) = tally(&driver.broker, &lock(&driver.files)) {
                 if let Some(page) = driver_page {
                     page.end(outcome.clone());
@@ -150,6 +153,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
 
     let work = Work {
         worker: Some(Arc::clone(&worker)),
+        queue: Some(broker.clone()),
         listener: page.map(|page| Arc::clone(&page.listener)),
     };
     let reason = handle.run(Arc::new(work));
@@ -229,8 +233,7 @@ impl Driver {
             });
 
             let is_halted = self.each.halt.is_some_and(|halt| failed >= halt);
-            let is_stopped = self.handle.state() != management::State::Running;
-            if left == 0 || is_halted || is_stopped || self.each.has_lost_output() {
+            if left == 0 || is_halted || self.is_stopped() || self.each.has_lost_output() {
                 return Ok(());
             }
             if submitted_left == 0 && started.elapsed() >= GROWING_MAX {
@@ -245,6 +248,12 @@ impl Driver {
                 return Ok(());
             }
         }
+    }
+
+    /// Whether the process was asked to stop or to drain. After a pause, the run continues.
+    fn is_stopped(&self) -> bool {
+        use management::State::{Paused, Running};
+        !matches!(self.handle.state(), Running | Paused)
     }
 
     /// Submits the files that are complete, and returns the others.

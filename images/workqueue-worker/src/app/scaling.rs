@@ -1,6 +1,7 @@
 //! Runs the command `scale` until the process is stopped.
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use management::{Builder, Critical, Drain, Load, Loaded, LoggedReasons, lock};
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::read_tokens;
+use super::{observe_client, read_tokens};
 use crate::IMAGE;
 use crate::client::Client;
 use crate::config::{Args, ScaleConfig};
@@ -19,6 +20,8 @@ use crate::scale::Scaler;
 /// Connects the task of the scaler with the life cycle of the process.
 struct Scaling {
     is_drained: watch::Sender<bool>,
+    /// During a pause, the number of workers stays as it is.
+    is_paused: AtomicBool,
     /// Whether the scaler has stopped its workers after a drain.
     has_ended: Mutex<bool>,
     /// Why the last attempt to adjust the workers has failed.
@@ -35,9 +38,11 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
     let _entered = runtime.enter();
 
     let queue = Client::new(&loaded.args.url, &tokens, runtime.clone())?;
+    observe_client(&handle, &queue);
     let scaler = Scaler::new(&config, queue)?;
     let scaling = Arc::new(Scaling {
         is_drained: watch::Sender::new(false),
+        is_paused: AtomicBool::new(false),
         has_ended: Mutex::new(false),
         error: Mutex::default(),
     });
@@ -55,24 +60,31 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
 // === impl Scaling ===
 
 impl Scaling {
-    /// Adjusts the workers again and again, except while the process is drained.
+    /// Adjusts the workers once, and keeps the result for the health check.
+    async fn adjust(&self, scaler: &mut Scaler, logged: &mut LoggedReasons) {
+        let error = scaler.adjust().await.err();
+        let error = error.map(|error| format!("{error:#}"));
+        match &error {
+            None => logged.clear(),
+            Some(error) if logged.is_new(error) => {
+                warn!(
+                    error,
+                    "adjusting the number of workers failed; trying again"
+                );
+            }
+            Some(_) => {}
+        }
+        *lock(&self.error) = error;
+    }
+
+    /// Adjusts the workers again and again, except while the process is paused or drained.
     async fn repeat(self: Arc<Self>, mut scaler: Scaler, every: Duration) {
         let mut logged = LoggedReasons::default();
         let mut is_drained = self.is_drained.subscribe();
         loop {
-            let error = scaler.adjust().await.err();
-            let error = error.map(|error| format!("{error:#}"));
-            match &error {
-                None => logged.clear(),
-                Some(error) if logged.is_new(error) => {
-                    warn!(
-                        error,
-                        "adjusting the number of workers failed; trying again"
-                    );
-                }
-                Some(_) => {}
+            if !self.is_paused.load(Ordering::Relaxed) {
+                self.adjust(&mut scaler, &mut logged).await;
             }
-            *lock(&self.error) = error;
 
             let drained = is_drained.wait_for(|is_drained| *is_drained);
             if tokio::time::timeout(every, drained).await.is_err() {
@@ -104,6 +116,14 @@ impl Drain for Scaling {
 
     fn stop_accepting(&self) {
         self.is_drained.send_replace(true);
+    }
+
+    fn pause(&self) {
+        self.is_paused.store(true, Ordering::Relaxed);
+    }
+
+    fn resume(&self) {
+        self.is_paused.store(false, Ordering::Relaxed);
     }
 
     fn undrain(&self) -> Result<(), String> {

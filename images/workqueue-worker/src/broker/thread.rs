@@ -8,24 +8,28 @@
 
 mod recovery;
 
+use std::io::{BufWriter, Write};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use management::duration::millis;
-use management::{Handle, Heartbeat, LoggedReasons, lock};
+use management::{Handle, Heartbeat, LoggedReasons};
 use tracing::{error, info, warn};
 
 use self::recovery::Closed;
-use super::{AnswerSender, Broker, Latest, Message, PendingRequest, Service, Unavailable};
+use super::{
+    AnswerSender, Broker, Latest, Message, PendingExport, PendingRequest, Service, Unavailable,
+};
 use crate::api::Tokens;
 use crate::notify::Notifier;
 use crate::pipeline::Pipeline;
 use crate::queue::{Claim, Done, Outcome, Page, Queue, Reply, Report, Request, Status};
-use crate::store::Memory;
 use crate::store::queue_store::QueueStore;
+use crate::store::{Memory, export};
 
 /// Most requests in one transaction.
 const BATCH_MAX: usize = 512;
@@ -57,6 +61,8 @@ pub(super) struct QueueThread {
     messages: Receiver<Message>,
     /// Set when the thread must end.
     end: Option<Sender<()>>,
+    /// Exports that are written after the next transaction.
+    exports: Vec<PendingExport>,
     waiting_workers: Vec<WaitingWorker>,
     /// Items that go back to the queue, because their workers disconnected before they got the answer.
     returned_items: Vec<Report>,
@@ -115,6 +121,7 @@ impl QueueThread {
             closed: None,
             messages,
             end: None,
+            exports: Vec::new(),
             waiting_workers: Vec::new(),
             returned_items: Vec::new(),
             latest: Arc::clone(&broker.latest),
@@ -148,6 +155,10 @@ impl QueueThread {
             let sleep_started = Instant::now();
             let first = match self.messages.recv_timeout(pause) {
                 Ok(Message::Ask(first)) => Some(first),
+                Ok(Message::Export(export)) => {
+                    self.exports.push(export);
+                    None
+                }
                 Ok(Message::End(end)) => {
                     self.end = Some(end);
                     None
@@ -165,9 +176,27 @@ impl QueueThread {
             if !batch.is_empty() || is_due || self.has_waited_enough() {
                 due_ms = self.handle(batch);
             }
+            for pending in std::mem::take(&mut self.exports) {
+                self.export(pending);
+            }
             if self.end.is_some() {
                 return;
             }
+        }
+    }
+
+    /// Writes all records for another thread.
+    fn export(&mut self, pending: PendingExport) {
+        let started = Instant::now();
+        let mut output = BufWriter::new(pending.output);
+        let written = export::write(&mut self.store, &mut output, &|| self.heartbeat.beat());
+        let result = written.and_then(|_| Ok(output.flush()?));
+        // The caller may have gone.
+        let _ = pending.result.send(result);
+
+        if started.elapsed() > STOPPED_MIN {
+            // During the export, workers could not renew their leases.
+            self.queue.extend_all(self.clock.now_ms());
         }
     }
 
@@ -188,6 +217,7 @@ impl QueueThread {
         {
             match next {
                 Message::Ask(next) => batch.push(next),
+                Message::Export(export) => self.exports.push(export),
                 Message::End(end) => self.end = Some(end),
             }
         }
@@ -233,7 +263,9 @@ impl QueueThread {
             }
         }
 
-        let claims = workers.iter().map(|worker| &worker.claim);
+        let is_paused = self.latest.is_paused.load(Ordering::Relaxed);
+        let served_workers = if is_paused { &[] } else { workers.as_slice() };
+        let claims = served_workers.iter().map(|worker| &worker.claim);
         let queue = &mut self.queue;
         let transaction = self
             .store
@@ -248,7 +280,7 @@ impl QueueThread {
 
         let Done {
             replies,
-            given,
+            mut given,
             status,
             due,
         } = done;
@@ -262,6 +294,8 @@ impl QueueThread {
             // The caller may have gone.
             let _ = answer.send(Ok(reply));
         }
+        // During a pause, the queue has not seen the claims of the workers.
+        given.resize_with(workers.len(), || Reply::Items(Page::default()));
         self.give_items(workers, given);
         if !self.returned_items.is_empty() {
             return Some(now_ms);
@@ -301,7 +335,7 @@ impl QueueThread {
             self.latest.service.send_replace(Service::Here);
             info!("the queue can write its data again");
         }
-        let mut figures = lock(&self.latest.figures);
+        let mut figures = self.latest.figures.lock();
         figures.status = status;
         figures.counters = self.queue.counters;
         drop(figures);

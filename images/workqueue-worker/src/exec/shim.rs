@@ -229,6 +229,22 @@ impl Drain for Shim {
         }
     }
 
+    // A command that waited here would use up its timeout. A worker that finds no socket returns the item instead,
+    // without the loss of an attempt.
+    fn pause(&self) {
+        self.stop_accepting();
+    }
+
+    fn resume(&self) {
+        if let Err(error) = self.undrain() {
+            tracing::error!(
+                error,
+                socket = %self.socket.display(),
+                "putting the socket back after a pause failed; workers cannot reach this shim until it is restarted"
+            );
+        }
+    }
+
     fn undrain(&self) -> Result<(), String> {
         fs::rename(self.aside(), &self.socket).map_err(|error| error.to_string())
     }

@@ -18,6 +18,7 @@ mod memory;
 mod modes;
 mod notify;
 mod offered;
+mod operation;
 mod page;
 mod pipeline;
 mod readme;

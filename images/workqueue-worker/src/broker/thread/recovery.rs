@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use management::duration::millis;
-use management::lock;
 use tracing::{error, info};
 
 use super::{QueueClock, QueueThread, refuse};
@@ -91,7 +90,7 @@ impl QueueThread {
     pub(super) fn open_again(&mut self) {
         let previous_url = self.closed.take().and_then(|closed| closed.owner_url);
         let result = self.try_to_open(previous_url.as_deref());
-        lock(&self.latest.figures).lost_transactions = self.store.lost_transactions();
+        self.latest.figures.lock().lost_transactions = self.store.lost_transactions();
 
         let owner_url = match result {
             Ok(Owner::This) => {
@@ -167,7 +166,7 @@ impl QueueThread {
         self.latest.service.send_replace(Service::Elsewhere(client));
 
         // Only the owner reports items, so that the sum of the metrics of all processes is right.
-        lock(&self.latest.figures).status = Status::default();
+        self.latest.figures.lock().status = Status::default();
         self.latest.transactions.send_modify(|number| *number += 1);
         Ok(())
     }

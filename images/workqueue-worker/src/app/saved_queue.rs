@@ -1,0 +1,88 @@
+//! Saves a queue in files for `ctl state` and `--save-dir`, and restores it at the start.
+//!
+//! The records name the folder that has the blobs of the queue, and a running process has opened that folder. So the
+//! records can be replaced only before the blobs and the queue are opened.
+
+use std::io::{Read, Write};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use anyhow::{Context, Result, bail};
+use management::{Handle, SavedState, lock};
+
+use crate::broker::Broker;
+use crate::queue::has_had_items;
+use crate::store::queue_store::QueueStore;
+use crate::store::{INCOMPLETE, export};
+
+/// The state of a process that serves a queue. It has the same content as the file of `export`.
+#[derive(Default)]
+pub(super) struct SavedQueue {
+    /// The records, while [`SavedQueue::restore_at_start`] runs.
+    store: Mutex<Option<QueueStore>>,
+    /// The queue, as soon as it runs.
+    broker: OnceLock<Broker>,
+}
+
+impl SavedQueue {
+    /// Registers the state. If the queue is new, fills it from the file in `--save-dir`.
+    pub(super) fn restore_at_start(
+        self: &Arc<Self>,
+        store: QueueStore,
+        handle: &Handle,
+    ) -> Result<QueueStore> {
+        *lock(&self.store) = Some(store);
+        handle.keep_state(Arc::<Self>::clone(self));
+        let store = lock(&self.store).take();
+        store.context("internal error: the queue was closed while its saved state was restored")
+    }
+
+    /// Lets all saves read this queue. Earlier saves fail, and leave the file as it is.
+    pub(super) fn set_broker(&self, broker: &Broker) {
+        self.broker.get_or_init(|| broker.clone());
+    }
+}
+
+impl SavedState for SavedQueue {
+    fn version(&self) -> u32 {
+        1
+    }
+
+    fn save(&self, output: &mut dyn Write) -> Result<()> {
+        let broker = self.broker.get().context("the queue is not open yet")?;
+        broker.export(output)
+    }
+
+    fn restore(&self, _version: u32, mut input: &mut dyn Read) -> Result<()> {
+        let mut store = lock(&self.store);
+        let Some(store) = store.as_mut() else {
+            bail!(
+                "a running queue cannot be replaced; stop it, and read the file into a queue without \
+                 items with `workqueue-worker import FILE --state FOLDER`"
+            );
+        };
+        if let Err(error) = export::import(store, &mut input, "the saved queue") {
+            // If this fails too, the queue refuses to start and says that it is incomplete.
+            let _ = export::discard_unfinished(store);
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    fn is_restored_at_start(&self) -> bool {
+        // Records that cannot be read are not replaced. Opening the queue reports their error.
+        let mut store = lock(&self.store);
+        store
+            .as_mut()
+            .is_some_and(|store| is_new(store).unwrap_or(false))
+    }
+}
+
+/// Whether a queue has never had an item, or has only the rest of an interrupted restore. A queue whose items were all
+/// finished and removed is not new: an older file would make it process them again.
+fn is_new(store: &mut QueueStore) -> Result<bool> {
+    if store.write(|records| records.get(INCOMPLETE))?.is_some() {
+        return Ok(true);
+    }
+    let was_used = store.write(|records| has_had_items(records))?;
+    Ok(!was_used && export::may_be_replaced(store)?)
+}

@@ -1,0 +1,49 @@
+//! Pauses and drains the worker and the queue of this process.
+
+use std::sync::Arc;
+
+use management::{Drain, Listener, Load};
+
+use crate::broker::Broker;
+use crate::worker::Worker;
+
+/// The parts of the process that finish their work before it ends.
+#[derive(Default)]
+pub(super) struct Work {
+    pub(super) worker: Option<Arc<Worker>>,
+    pub(super) queue: Option<Broker>,
+    /// The listener of the API, if a drain closes it. It stays open during a pause, because workers must report.
+    pub(super) listener: Option<Arc<Listener>>,
+}
+
+impl Drain for Work {
+    fn load(&self) -> Load {
+        let worker = self.worker.as_ref();
+        worker.map(|worker| worker.load()).unwrap_or_default()
+    }
+
+    fn stop_accepting(&self) {
+        self.worker.iter().for_each(|worker| worker.pause(true));
+        self.listener.iter().for_each(|listener| listener.close());
+    }
+
+    fn pause(&self) {
+        self.queue.iter().for_each(|queue| queue.pause(true));
+        self.worker.iter().for_each(|worker| worker.pause(true));
+    }
+
+    fn resume(&self) {
+        // The worker comes first, because a paused worker would return the items that the queue gives it.
+        self.worker.iter().for_each(|worker| worker.pause(false));
+        self.queue.iter().for_each(|queue| queue.pause(false));
+    }
+
+    fn undrain(&self) -> Result<(), String> {
+        self.worker.iter().for_each(|worker| worker.pause(false));
+        let reopen = |it: &Arc<Listener>| {
+            it.reopen()
+                .map_err(|error| format!("listening on {} again failed: {error}", it.addr()))
+        };
+        self.listener.as_ref().map_or(Ok(()), reopen)
+    }
+}

@@ -1,0 +1,201 @@
+//! Pauses, saved state, charts and network statistics.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::process::Output;
+
+use serde_json::{Value, json};
+use testing::{Child, Signal, http, wait};
+
+use crate::harness::{Folder, PROGRAM, Served, program, told};
+
+const COPY: &str = "stages: {copy: {run: [cat, '{in}'], stdout: out}}";
+
+fn admin(process: &Child) -> SocketAddr {
+    process.address("admin")
+}
+
+fn wait_for_readiness(process: &Child, status: u16) {
+    let probe = process.address("probe");
+    wait::until("the readiness is as expected", || {
+        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == status)
+    });
+}
+
+fn pause(process: &Child, time: &str) {
+    let path = format!("/mgmt/v1/lifecycle/pause?for={time}");
+    wait::until("the pause is accepted", || {
+        http::post(admin(process), &path, "{}").unwrap().status < 300
+    });
+    // The management thread has told the image about the pause before it answers a further request.
+    http::get(admin(process), "/mgmt/v1/lifecycle").unwrap();
+}
+
+fn ctl(process: &Child, args: &[&str]) -> Output {
+    let url = format!("http://{}", admin(process));
+    let args = [&["ctl", "--url", &url], args].concat();
+    testing::child::command(PROGRAM, &args).output().unwrap()
+}
+
+fn submit(served: &Served, ids: Range<u32>) {
+    let item = |id: u32| json!({"id": id.to_string(), "files": [{"name": "a", "text": "a"}]});
+    let items: Vec<Value> = ids.map(item).collect();
+    let answer = http::post(
+        served.at,
+        "/v1/items",
+        &json!({ "items": items }).to_string(),
+    );
+    assert_eq!(answer.unwrap().status, 200);
+}
+
+fn count(served: &Served, state: &str) -> u64 {
+    let status = served.get("status");
+    status["stages"][0]["items"][state].as_u64().unwrap_or(0)
+}
+
+fn claim(served: &Served, wait_ms: u64) -> Vec<Value> {
+    let claim = json!({"worker": "a", "max": 1, "wait_ms": wait_ms});
+    let answer = http::post(served.at, "/v1/claim", &claim.to_string()).unwrap();
+    answer.json()["items"].as_array().unwrap().clone()
+}
+
+#[test]
+fn a_paused_queue_gives_no_items_and_accepts_everything_else() {
+    let served = Served::new(COPY);
+    let queue = served.start("serve", "queue", &[]);
+    submit(&served, 0..2);
+    let item = claim(&served, 0).remove(0);
+
+    pause(&queue, "10m");
+    assert!(claim(&served, 20).is_empty());
+    submit(&served, 2..3);
+    let lease = json!([{"id": item["id"], "epoch": item["epoch"]}]).to_string();
+    for path in ["/v1/beat", "/v1/complete"] {
+        let answer = http::post(served.at, path, &lease).unwrap();
+        assert_eq!(answer.json()["held"], json!([true]), "{path}");
+    }
+    assert_eq!(count(&served, "ready"), 2);
+
+    pause(&queue, "200ms");
+    assert_eq!(claim(&served, 60_000).len(), 1);
+}
+
+#[test]
+fn pauses_of_a_worker_and_its_shim_cost_no_attempts() {
+    let served = Served::new(COPY);
+    let _queue = served.start("serve", "queue", &[]);
+    let socket = served.folder.path("shim.sock");
+    let socket = socket.to_str().unwrap();
+    let mut shim = program(&["shim", socket]);
+    shim.env("PATH", "/usr/bin:/bin");
+    let shim = Child::start(shim);
+    wait_for_readiness(&shim, 200);
+    let worker = served.start("work", "worker", &["--shim", socket]);
+
+    submit(&served, 0..40);
+    pause(&worker, "10m");
+    submit(&served, 40..50);
+    wait::until("no item runs", || count(&served, "leased") == 0);
+    assert!(count(&served, "done") <= 40);
+
+    pause(&shim, "10m");
+    pause(&worker, "50ms");
+    worker.logged("this worker cannot run commands; trying again in 5 seconds");
+    pause(&shim, "50ms");
+    wait::until("all items are done", || count(&served, "done") == 50);
+    for item in served.items().values() {
+        assert_eq!(item["crashes"].as_u64().unwrap_or(0), 0, "{item}");
+        assert_eq!(item["failures"].as_u64().unwrap_or(0), 0, "{item}");
+    }
+}
+
+#[test]
+fn a_run_over_a_folder_continues_after_a_pause() {
+    let folder = Folder::new();
+    for name in ["a", "b", "c"] {
+        folder.write(&format!("in/{name}"), name);
+    }
+    let gate = folder.path("gate");
+    let script = r#"until test -e "$2"; do sleep 0.02; done; cp "$0" "$1""#;
+    let command = ["sh", "-c", script, "{in}", "{out}", gate.to_str().unwrap()];
+    let mut run = Child::start(folder.each(&["--jobs", "1", "--log", "info"], &command));
+
+    pause(&run, "1s");
+    folder.write("gate", "");
+    assert_eq!(run.end().code(), Some(0));
+    assert_eq!(folder.files("out").len(), 3);
+}
+
+#[test]
+fn the_saved_state_fills_only_a_new_queue() {
+    let served = Served::new(COPY);
+    let save_dir = served.folder.path("saved");
+    let flags = ["--save-dir", save_dir.to_str().unwrap()];
+    let mut first = served.start("serve", "first", &flags);
+    submit(&served, 0..900);
+    wait_for_readiness(&first, 200);
+    first.signal(Signal::SIGTERM);
+    assert_eq!(first.end().code(), Some(0));
+
+    let mut second = served.start("serve", "second", &flags);
+    assert_eq!(count(&served, "ready"), 900);
+    submit(&served, 900..901);
+    second.kill();
+
+    let _second = served.start("serve", "second", &flags);
+    assert_eq!(count(&served, "ready"), 901);
+    assert_eq!(served.ask(&["fsck"]).status.code(), Some(0));
+}
+
+#[test]
+fn a_snapshot_is_refused_by_a_running_queue_and_accepted_by_import() {
+    let served = Served::new(COPY);
+    let queue = served.start("serve", "queue", &[]);
+    submit(&served, 0..3);
+    let [file, state] = ["snapshot", "other"].map(|name| served.folder.path(name));
+    let [file, state] = [&file, &state].map(|path| path.to_str().unwrap());
+    let saved = ctl(&queue, &["state", "save", file]);
+    assert_eq!(saved.status.code(), Some(0), "{saved:?}");
+
+    pause(&queue, "10m");
+    let refused = ctl(&queue, &["state", "restore", file]);
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("import FILE"));
+
+    let imported = program(&["import", file, "--state", state]).output();
+    assert_eq!(told(&imported.unwrap()), ("items=3".to_owned(), Some(0)));
+}
+
+#[test]
+fn queue_and_worker_count_their_traffic_and_chart_metrics_that_exist() {
+    let served = Served::new(COPY);
+    let queue = served.start("serve", "queue", &[]);
+    let worker = served.start("work", "worker", &[]);
+    submit(&served, 0..2);
+    wait::until("all items are done", || count(&served, "done") == 2);
+
+    for (process, kind) in [(&queue, "listener"), (&worker, "upstream")] {
+        let network = http::get(admin(process), "/mgmt/v1/network")
+            .unwrap()
+            .json();
+        let traffic = &network["traffic"][0];
+        assert_eq!(traffic["kind"], kind);
+        assert_eq!(traffic["address"], served.at.to_string());
+        for counter in ["connections", "bytes_in", "bytes_out", "messages_in"] {
+            assert!(traffic[counter].as_u64().unwrap() > 0, "{traffic}");
+        }
+
+        let metrics = http::get(process.address("probe"), "/metrics")
+            .unwrap()
+            .text();
+        let charts = http::get(admin(process), "/mgmt/v1/charts").unwrap().json();
+        let charts = charts["charts"].as_array().unwrap();
+        assert!(charts.len() > 4);
+        for chart in charts {
+            let name = chart["metric"].as_str().unwrap();
+            assert!(metrics.contains(&format!("# TYPE {name} ")), "{name}");
+        }
+    }
+    let state = http::get(admin(&worker), "/mgmt/v1/state").unwrap();
+    assert_eq!(state.status, 501);
+}
