@@ -19,11 +19,11 @@ mod queries;
 mod shutdown;
 mod watcher;
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use management::lock;
+use management::NamedMutex;
 use raft_leases::Boottime;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -82,7 +82,7 @@ pub struct Counters {
 pub struct Agent {
     backend: Arc<dyn Backend>,
     config: AgentConfig,
-    leases: Mutex<Leases>,
+    leases: NamedMutex<Leases>,
     observers: Observers,
     counters: Counters,
     acquire_log: Arc<AcquireLog>,
@@ -90,7 +90,10 @@ pub struct Agent {
     new_deadline: Notify,
     /// Until when the liveness check fails, in nanoseconds since boot.
     broken_until: AtomicU64,
+    /// True while this sidecar may hold no leases, because of a pause, a drain or a shutdown.
     stopping: watch::Sender<bool>,
+    /// Whether a pause is the reason for `stopping`.
+    is_paused: AtomicBool,
     /// Resignations and actions that are in progress. A shutdown waits for them.
     tasks: TaskTracker,
     /// Tasks that watch elections.
@@ -107,18 +110,19 @@ impl Agent {
             acquire_log: backend.acquire_log(),
             backend,
             config,
-            leases: Mutex::default(),
+            leases: NamedMutex::new("leases", Leases::default()),
             observers: Observers::default(),
             counters: Counters::default(),
             new_deadline: Notify::new(),
             broken_until: AtomicU64::new(0),
             stopping: watch::Sender::new(false),
+            is_paused: AtomicBool::new(false),
             tasks: TaskTracker::new(),
             watchers: TaskTracker::new(),
         })
     }
 
-    /// Watches the deadlines, and gives up all leases at a shutdown. Never returns.
+    /// Watches the deadlines, and gives up all leases at a pause or a shutdown. Never returns.
     pub async fn run(self: Arc<Self>) {
         let mut stopping = self.stopping.subscribe();
         let margin = self.config.stop_margin;
@@ -407,7 +411,7 @@ impl Agent {
 
     fn leases(&self) -> MutexGuard<'_, Leases> {
         // A panic cannot leave these data half changed, so they can be used after one.
-        lock(&self.leases)
+        self.leases.lock()
     }
 }
 

@@ -2,15 +2,14 @@
 
 mod group;
 mod offline;
+mod work;
 
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use management::settings::ProcessEnvironment;
-use management::{Builder, Critical, Drain, Listener, Load, Loaded, State, Subcommand, docs};
-use tokio::sync::watch;
+use management::{Builder, Chart, Critical, Listener, Loaded, Subcommand, docs};
 use tracing::{info, warn};
 
 use crate::IMAGE;
@@ -22,9 +21,24 @@ use crate::backend::kubernetes::Kubernetes;
 use crate::backend::single::Single;
 use crate::campaign;
 use crate::config::{self, Args, BackendConfig, Config};
-use crate::driver::Input;
 use crate::metrics::{self, Parts};
 use group::Group;
+use work::Work;
+
+/// The charts on the page of the admin port.
+const CHARTS: &[Chart] = &[
+    Chart::new("Leases held", "leader_elector_leases_held"),
+    Chart::new("Renewals", "leader_elector_renewals_total"),
+    Chart::new("Leases lost", "leader_elector_losses_total"),
+    Chart::new("Requests", "leader_elector_api_requests_total"),
+    Chart::new("Quorum", "leader_elector_ready"),
+];
+
+/// The answer to `ctl state`.
+const WHY_NO_SAVED_STATE: &str = "leader-elector has no state to save: every change is on disk before \
+    it is confirmed (unless leases are kept in memory only), and restoring an old copy would give out \
+    fencing tokens twice; start a member that has lost its disk with an empty data folder, and it \
+    receives the state from the other members";
 
 /// The place where leases are stored, before it is started.
 enum LeaseStore {
@@ -47,12 +61,12 @@ fn dispatch(loaded: &Loaded<Args>) -> anyhow::Result<ExitCode> {
                 &IMAGE,
                 &config::command(),
                 &api::admin::endpoints(),
-                &metrics::all(),
+                &metrics::declared(),
             )?;
             docs::splice(&text, "calls", &api::route::table())
         });
     }
-    let config = Config::new(&loaded.args, &loaded.effective, &ProcessEnvironment)?;
+    let config = Config::load(&loaded.args, &loaded.effective, &ProcessEnvironment)?;
     offline::check_files(&config.backend)?;
     match loaded.subcommand {
         Subcommand::Check(_) => offline::summarize(loaded, &config),
@@ -72,7 +86,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     let _guard = runtime.enter();
     let (lease_store, backend) = runtime.block_on(bind_backend(&config))?;
     let group = match &lease_store {
-        LeaseStore::Group(group) => Some(group.parts()),
+        LeaseStore::Group(group) => Some(group),
         _ => None,
     };
     let listener = Listener::bind("api", &config.api.listen, api::CONNECTIONS_MAX)?;
@@ -97,11 +111,18 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
         agent: Arc::clone(&agent),
         api: Arc::clone(&api),
         http: http.to_string(),
-        group,
+        group: group.map(|group| group.parts()),
     });
-    let parts_of_metrics = Arc::clone(&parts);
-    handle.set_metrics(move |all| parts_of_metrics.read(all));
+    let work = Arc::new(Work {
+        agent: Arc::clone(&agent),
+        api: Arc::clone(&api),
+        mailbox: group.map(|group| group.mailbox()),
+        states: handle.states(),
+    });
     handle.set_network(Arc::<Parts>::clone(&parts));
+    handle.set_metrics(move |families| metrics::read(&parts, families));
+    handle.set_charts(CHARTS);
+    handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);
     let critical = if config.api.ready_needs_quorum {
         Critical::Yes
@@ -124,24 +145,9 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     if let Some(config) = config.campaign {
         handle.spawn("campaign", campaign::run(Arc::clone(&agent), config));
     }
-    handle.spawn("state", follow(handle.states(), agent));
+    handle.spawn("state", Arc::clone(&work).follow_states());
     handle.set_ready(true);
-    Ok(handle.run(parts).into())
-}
-
-/// Gives up all leases as soon as the process is asked to stop, without waiting for `--pre-drain`.
-/// Allows leases again if the stop is cancelled.
-async fn follow(mut states: watch::Receiver<State>, agent: Arc<Agent>) {
-    loop {
-        match *states.borrow_and_update() {
-            State::Draining if !agent.is_stopping() => agent.stop(),
-            State::Starting | State::Running if agent.is_stopping() => agent.resume(),
-            _ => {}
-        }
-        if states.changed().await.is_err() {
-            return;
-        }
-    }
+    Ok(handle.run(work).into())
 }
 
 async fn bind_backend(config: &Config) -> anyhow::Result<(LeaseStore, Arc<dyn Backend>)> {
@@ -169,30 +175,4 @@ async fn bind_backend(config: &Config) -> anyhow::Result<(LeaseStore, Arc<dyn Ba
             )
         }
     })
-}
-
-// === impl Parts ===
-
-impl Drain for Parts {
-    fn load(&self) -> Load {
-        let taken = self.api.counters().requests.load(Ordering::Relaxed);
-        Load {
-            in_flight: self.agent.in_flight(),
-            taken,
-        }
-    }
-
-    fn stop_accepting(&self) {
-        self.agent.stop();
-        if let Some(group) = &self.group {
-            // The Raft leader hands over the leadership of the group. If this input is lost, the members elect
-            // a new leader.
-            let _ = group.mailbox.send(Input::TransferLeadership);
-        }
-    }
-
-    fn undrain(&self) -> Result<(), String> {
-        self.agent.resume();
-        Ok(())
-    }
 }

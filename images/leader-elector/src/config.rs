@@ -119,7 +119,7 @@ impl Config {
     ///
     /// # Errors
     /// The first invalid value, with the flag, the variable or the line of the file that has set it.
-    pub fn new(
+    pub fn load(
         args: &Args,
         effective: &Effective,
         env: &dyn Environment,

@@ -11,7 +11,7 @@ use management::{Families, Metric, Traffic, TrafficKind, TrafficSource};
 use crate::agent::{Agent, AgentConfig, HeldLease};
 use crate::api::{Api, ApiConfig};
 use crate::backend::single::Single;
-use crate::driver::{self, Mailbox, Shared};
+use crate::driver::Shared;
 use crate::transport::{Counters, Refused};
 
 /// Data of a member of the group of sidecars.
@@ -22,11 +22,9 @@ pub(crate) struct GroupParts {
     pub counters: Arc<Counters>,
     /// Address of the peer port.
     pub listen: String,
-    /// Sends inputs to the driver.
-    pub mailbox: Mailbox,
 }
 
-/// The parts of a sidecar, for metrics and for the shutdown.
+/// The parts of a sidecar that have metrics.
 pub(crate) struct Parts {
     /// The leases of this sidecar.
     pub agent: Arc<Agent>,
@@ -40,10 +38,19 @@ pub(crate) struct Parts {
 
 /// Describes all metrics, for the README.
 #[must_use]
-pub(crate) fn all() -> Vec<Metric> {
+pub(crate) fn declared() -> Vec<Metric> {
     let mut all = Families::default();
-    parts_without_values().read(&mut all);
+    read(&parts_without_values(), &mut all);
     all.declared()
+}
+
+/// Reads the current values of all metrics.
+pub(crate) fn read(parts: &Parts, families: &mut Families) {
+    parts.leases(families);
+    parts.requests(families);
+    if let Some(group) = &parts.group {
+        group.read(families);
+    }
 }
 
 /// The parts of a sidecar that has just started, to list all metrics.
@@ -55,12 +62,10 @@ fn parts_without_values() -> Parts {
     let agent = Agent::new(Single::new("".into(), 0), config);
     let api = Api::new(Arc::clone(&agent), ApiConfig::default());
     let shared = Arc::new(Shared::new("".into(), 0));
-    let (mailbox, _) = driver::mailbox();
     let group = Some(GroupParts {
         shared,
         counters: Arc::default(),
         listen: String::new(),
-        mailbox,
     });
     Parts {
         agent,
@@ -73,15 +78,6 @@ fn parts_without_values() -> Parts {
 // === impl Parts ===
 
 impl Parts {
-    /// Reads the current values.
-    pub(crate) fn read(&self, all: &mut Families) {
-        self.leases(all);
-        self.requests(all);
-        if let Some(group) = &self.group {
-            group.read(all);
-        }
-    }
-
     fn leases(&self, all: &mut Families) {
         let now = raft_leases::Boottime::now();
         let elections = self.agent.config().elections.iter();
@@ -342,7 +338,7 @@ mod tests {
     #[test]
     fn every_metric_has_its_values() {
         let mut all = Families::default();
-        parts_without_values().read(&mut all);
+        read(&parts_without_values(), &mut all);
         let mut names = BTreeSet::new();
         for (metric, family) in all.declared().iter().zip(all.into_families()) {
             assert!(names.insert(metric.name), "{} is there twice", metric.name);

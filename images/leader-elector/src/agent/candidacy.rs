@@ -1,6 +1,7 @@
 //! Enters an election as a candidate, and cleans up if the caller has disconnected.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Agent, HeldLease};
@@ -95,7 +96,7 @@ impl Agent {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => {
                 attempt.revocable = is_new_session;
-                return Err(shutting_down());
+                return Err(self.why_stopping());
             }
             grant = self.backend.acquire(acquire, wait) => grant,
         };
@@ -181,7 +182,8 @@ impl Agent {
         });
     }
 
-    /// Makes sure that this sidecar may acquire and renew leases. It may not if it is a witness or is shutting down.
+    /// Makes sure that this sidecar may acquire and renew leases. It may not if it is a witness, is paused or is
+    /// shutting down.
     pub(super) fn may_lead(&self) -> Result<(), Failure> {
         if self.config.witness {
             // A sidecar holds every lease that is renewed through it, so a witness refuses renewals too.
@@ -192,10 +194,20 @@ impl Agent {
             ));
         }
         if self.is_stopping() {
-            Err(shutting_down())
+            Err(self.why_stopping())
         } else {
             Ok(())
         }
+    }
+
+    /// The failure of a request for a lease during a pause, a drain or a shutdown.
+    fn why_stopping(&self) -> Failure {
+        let reason = if self.is_paused.load(Ordering::Relaxed) {
+            "this sidecar is paused; try again later"
+        } else {
+            "this sidecar is shutting down"
+        };
+        Failure::NoQuorum(reason.to_owned())
     }
 }
 
@@ -207,10 +219,6 @@ impl Drop for Attempt {
             self.agent.abandon(&self.election, self.session);
         }
     }
-}
-
-fn shutting_down() -> Failure {
-    Failure::NoQuorum("this sidecar is shutting down".to_owned())
 }
 
 fn new_session() -> Result<Session, Failure> {

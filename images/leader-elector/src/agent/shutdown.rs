@@ -1,5 +1,5 @@
 //! Ends leadership that the application has not given up: starts the action for a loss, and gives
-//! up all leases before the sidecar stops.
+//! up all leases before the sidecar pauses or stops.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,15 +48,30 @@ impl Agent {
     /// Gives up all leases, and acquires none from now on. Returns at once; the work is done when
     /// [`Agent::in_flight`] is 0.
     pub fn stop(&self) {
-        self.stopping.send_replace(true);
+        self.is_paused.store(false, Ordering::Relaxed);
+        self.set_stopping(true);
+    }
+
+    /// Does the same as [`Agent::stop`], but refused requests name a pause as the reason.
+    pub fn pause(&self) {
+        self.is_paused.store(true, Ordering::Relaxed);
+        self.set_stopping(true);
     }
 
     /// Allows leases again.
     pub fn resume(&self) {
-        self.stopping.send_replace(false);
+        self.set_stopping(false);
     }
 
-    /// Whether [`Agent::stop`] was called.
+    fn set_stopping(&self, is_stopping: bool) {
+        // A notification without a change would make waiting candidates leave their queues.
+        self.stopping.send_if_modified(|stopping| {
+            let was_stopping = std::mem::replace(stopping, is_stopping);
+            was_stopping != is_stopping
+        });
+    }
+
+    /// Whether leases are forbidden by [`Agent::stop`] or [`Agent::pause`].
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
@@ -68,7 +83,7 @@ impl Agent {
         (self.held() + self.tasks.len()) as u64
     }
 
-    /// A receiver whose value is true after [`Agent::stop`], and false again after [`Agent::resume`].
+    /// A receiver whose value is true after [`Agent::stop`] or [`Agent::pause`], and false again after [`Agent::resume`].
     pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
         self.stopping.subscribe()
     }

@@ -116,8 +116,12 @@ impl Group {
             shared: Arc::clone(&self.shared),
             counters: self.transport.counters(),
             listen: self.listen.to_string(),
-            mailbox: self.mailbox.clone(),
         }
+    }
+
+    /// Sends inputs to the driver.
+    pub(super) fn mailbox(&self) -> Mailbox {
+        self.mailbox.clone()
     }
 
     /// Starts the thread of the driver. The connections run on the runtime of the caller.

@@ -16,8 +16,10 @@ fn read(flags: &str, env: &[(&str, &str)]) -> Result<Config, LoadError> {
     let env: &dyn Environment = &env;
     let file = yaml_settings_file;
     match load::<Args>(&IMAGE, command(), argv.map(OsString::from), env, file)? {
-        Invocation::Program(loaded) => Ok(Config::new(&loaded.args, &loaded.effective, env)?),
-        Invocation::Healthcheck(_) => panic!("these flags ask for a health check"),
+        Invocation::Program(loaded) => Ok(Config::load(&loaded.args, &loaded.effective, env)?),
+        Invocation::Healthcheck(_) | Invocation::Ctl(_) => {
+            panic!("these flags do not start the program")
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use management::lock;
+use management::{NamedMutex, lock};
 use raft_leases::Boottime;
 use raft_leases::bootstrap::Group;
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
@@ -36,9 +36,9 @@ pub struct Shared {
     id: u64,
     phase: Mutex<Phase>,
     group: Mutex<Option<Group>>,
-    status: Mutex<Status>,
+    status: NamedMutex<Status>,
     reachable: Mutex<Vec<u64>>,
-    elections: Mutex<HashMap<Arc<str>, WatchedElection>>,
+    elections: NamedMutex<HashMap<Arc<str>, WatchedElection>>,
     /// The version of all elections that are not in the map.
     forgotten_version: AtomicU64,
     /// When this member last heard from the leader of the group, in nanoseconds since boot.
@@ -90,7 +90,7 @@ impl Shared {
     /// State of the replica after its last turn.
     #[must_use]
     pub fn status(&self) -> Status {
-        lock(&self.status).clone()
+        self.status.lock().clone()
     }
 
     /// Ids of the members that answer.
@@ -123,7 +123,9 @@ impl Shared {
     /// An election, as this member has applied it.
     #[must_use]
     pub fn view(&self, election: &str) -> View {
-        let view = lock(&self.elections)
+        let view = self
+            .elections
+            .lock()
             .get(election)
             .map(|it| it.sender.borrow().clone());
         View {
@@ -135,7 +137,8 @@ impl Shared {
     /// The highest token of an election, as this member has applied it. 0 before the first lease.
     #[must_use]
     pub fn token_highest(&self, election: &str) -> u64 {
-        lock(&self.elections)
+        self.elections
+            .lock()
             .get(election)
             .map_or(0, |election| election.token)
     }
@@ -143,7 +146,7 @@ impl Shared {
     /// Follows an election from now on.
     #[must_use]
     pub fn watch(&self, election: &Arc<str>) -> watch::Receiver<View> {
-        let mut elections = lock(&self.elections);
+        let mut elections = self.elections.lock();
         if let Some(watched_election) = elections.get(election) {
             return watched_election.sender.subscribe();
         }
@@ -172,7 +175,7 @@ impl Shared {
     pub fn views(&self) -> Vec<(Arc<str>, View)> {
         let observed = self.last_confirmed();
         let mut views = Vec::new();
-        for (name, election) in &*lock(&self.elections) {
+        for (name, election) in &*self.elections.lock() {
             // An election without a token was watched, but never had a lease.
             if election.token > 0 {
                 let view = View {
@@ -196,9 +199,9 @@ impl Shared {
             id,
             phase: Mutex::default(),
             group: Mutex::default(),
-            status: Mutex::default(),
+            status: NamedMutex::new("group status", Status::default()),
             reachable: Mutex::default(),
-            elections: Mutex::default(),
+            elections: NamedMutex::new("elections", HashMap::new()),
             forgotten_version: AtomicU64::new(0),
             contact: AtomicU64::new(0),
             start: Boottime::now(),
@@ -226,7 +229,7 @@ impl Shared {
     }
 
     pub(super) fn set_status(&self, status: Status) {
-        *lock(&self.status) = status;
+        *self.status.lock() = status;
     }
 
     pub(super) fn set_reachable(&self, ids: &[u64]) {
@@ -257,7 +260,7 @@ impl Shared {
             .map(|change| (Arc::clone(&change.election), change))
             .collect();
 
-        let mut elections = lock(&self.elections);
+        let mut elections = self.elections.lock();
         for Change {
             election,
             version,
@@ -288,7 +291,7 @@ impl Shared {
         if self.forgotten_version.swap(version, Ordering::Relaxed) == version {
             return;
         }
-        lock(&self.elections).retain(|_, it| {
+        self.elections.lock().retain(|_, it| {
             let view = it.sender.borrow();
             view.version >= version || view.lease.is_some() || it.sender.receiver_count() > 0
         });

@@ -1,52 +1,52 @@
 //! Tests of the endpoints for operators.
 
-use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
+use leader_elector::IMAGE;
 use leader_elector::api::admin;
-use management::{Listener, serve_connection};
+use management::{Builder, Handle, SharedArgs};
 
-use crate::support::{Connection, Reply, Sidecar, WAIT_MAX, one, two_wait};
+use crate::support::{Connection, Reply, Sidecar, one, two_wait};
 
-/// Serves the routes like the management interface.
-async fn administered(sidecar: &mut Sidecar) -> SocketAddr {
-    let socket = TcpListener::bind("127.0.0.1:0").unwrap();
-    let listener = Listener::new("admin", socket, 8).unwrap();
-    let addr = listener.addr();
+/// Starts a management interface with the endpoints of the sidecar.
+fn management_of(sidecar: &Sidecar) -> Handle {
+    let mut shared = SharedArgs::defaults(&IMAGE);
+    shared.probe_addr = ([127, 0, 0, 1], 0).into();
+    shared.admin_addr = ([127, 0, 0, 1], 0).into();
+    let handle = Builder::detached(IMAGE, &shared).unwrap().start().unwrap();
     let runtime = tokio::runtime::Handle::current();
-    let router = admin::routes(sidecar.agent.clone(), runtime);
-    sidecar.tasks.spawn(async move {
-        let serve = |stream, slot| serve_connection(stream, slot, router.clone(), WAIT_MAX);
-        listener.serve(serve).await;
-    });
-    addr
+    admin::add_to(&handle, sidecar.agent.clone(), runtime);
+    handle
 }
 
-async fn call(addr: SocketAddr, method: &str, path: &str, body: &str) -> Reply {
+async fn call(handle: &Handle, method: &str, path: &str, body: &str) -> Reply {
     // `curl -d` sends this type.
-    let headers = [("Content-Type", "application/x-www-form-urlencoded")];
-    Connection::open(addr)
+    let headers = [
+        ("Content-Type", "application/x-www-form-urlencoded"),
+        ("X-Mgmt", "1"),
+    ];
+    Connection::open(handle.admin_addr())
         .await
-        .call(method, path, &headers, body)
+        .call(method, &format!("/mgmt/v1{path}"), &headers, body)
         .await
 }
 
 #[tokio::test]
 async fn the_group_is_shown_and_members_are_listed() {
-    let (_store, mut sidecar) = one().await;
-    let addr = administered(&mut sidecar).await;
-    let cluster = call(addr, "GET", "/cluster", "").await;
+    let (_store, sidecar) = one().await;
+    let handle = management_of(&sidecar);
+    let cluster = call(&handle, "GET", "/cluster", "").await;
     assert_eq!(
         (cluster.status, cluster.json()["backend"].as_str()),
         (200, Some("single"))
     );
     assert_eq!(cluster.json()["quorum"], true);
-    let members = call(addr, "GET", "/cluster/members", "").await;
+    let members = call(&handle, "GET", "/cluster/members", "").await;
     assert_eq!(members.json()[0]["name"], "solo");
-    let reply = call(addr, "DELETE", "/cluster/members/solo", "").await;
+    let reply = call(&handle, "DELETE", "/cluster/members/solo", "").await;
     assert_eq!(reply.status, 501, "{}", reply.body);
     assert_eq!(
-        call(addr, "DELETE", "/cluster/members/a%20b", "")
+        call(&handle, "DELETE", "/cluster/members/a%20b", "")
             .await
             .status,
         422
@@ -55,19 +55,19 @@ async fn the_group_is_shown_and_members_are_listed() {
 
 #[tokio::test]
 async fn a_lease_can_be_transferred_to_a_waiting_candidate() {
-    let (store, mut sidecar) = one().await;
-    let addr = administered(&mut sidecar).await;
+    let (store, sidecar) = one().await;
+    let handle = management_of(&sidecar);
     sidecar.lead("jobs", "").await;
     let _waiting = two_wait(&store).await;
     let path = "/elections/jobs/transfer";
-    let reply = call(addr, "POST", path, r#"{"to":"c"}"#).await;
+    let reply = call(&handle, "POST", path, r#"{"to":"c"}"#).await;
     assert_eq!(
         (reply.status, reply.json()["leader"]["holder"].as_str()),
         (200, Some("c"))
     );
     assert!(!sidecar.leads("jobs").await);
     // Another candidate leads now, so this sidecar must not hand over the lease.
-    let reply = call(addr, "POST", path, r#"{"to":"b"}"#).await;
+    let reply = call(&handle, "POST", path, r#"{"to":"b"}"#).await;
     assert_eq!(reply.status, 409, "{}", reply.body);
     assert!(
         reply.body.contains("send the request to the sidecar of c"),
@@ -76,7 +76,7 @@ async fn a_lease_can_be_transferred_to_a_waiting_candidate() {
     );
     for (status, body) in [(400, "x"), (400, "{}"), (422, r#"{"to":"a b"}"#)] {
         assert_eq!(
-            call(addr, "POST", path, body).await.status,
+            call(&handle, "POST", path, body).await.status,
             status,
             "{body}"
         );
@@ -85,19 +85,19 @@ async fn a_lease_can_be_transferred_to_a_waiting_candidate() {
 
 #[tokio::test]
 async fn a_transfer_to_an_unknown_candidate_fails() {
-    let (_store, mut sidecar) = one().await;
-    let addr = administered(&mut sidecar).await;
+    let (_store, sidecar) = one().await;
+    let handle = management_of(&sidecar);
     sidecar
         .lead(
             "jobs",
             &format!(r#"{{"ttl_ms":{}}}"#, Duration::from_secs(60).as_millis()),
         )
         .await;
-    let same = call(addr, "POST", "/elections/jobs/transfer", r#"{"to":"a"}"#).await;
+    let same = call(&handle, "POST", "/elections/jobs/transfer", r#"{"to":"a"}"#).await;
     assert_eq!(same.status, 200, "the candidate already holds the lease");
     assert!(sidecar.leads("jobs").await);
     let reply = call(
-        addr,
+        &handle,
         "POST",
         "/elections/jobs/transfer",
         r#"{"to":"ghost"}"#,
@@ -108,14 +108,11 @@ async fn a_transfer_to_an_unknown_candidate_fails() {
 
 #[tokio::test]
 async fn a_transfer_without_a_candidate_says_what_to_send() {
-    let (_store, mut sidecar) = one().await;
-    let addr = administered(&mut sidecar).await;
+    let (_store, sidecar) = one().await;
+    let handle = management_of(&sidecar);
     sidecar.lead("jobs", "").await;
     for body in ["", "{}"] {
-        let mut connection = Connection::open(addr).await;
-        let reply = connection
-            .call("POST", "/elections/jobs/transfer", &[], body)
-            .await;
+        let reply = call(&handle, "POST", "/elections/jobs/transfer", body).await;
         assert_eq!(reply.status, 400, "{}", reply.body);
         for part in ["missing field `to`", "name the waiting candidate"] {
             assert!(reply.body.contains(part), "{}", reply.body);

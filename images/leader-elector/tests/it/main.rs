@@ -18,6 +18,7 @@ mod limits;
 mod lost;
 mod management;
 mod offered;
+mod pause;
 mod raft;
 mod readme;
 mod reasons;

@@ -1,4 +1,4 @@
-//! Runs the tests that all images must pass.
+//! Tests of the management interface, including those that all images must pass.
 
 use std::io::Write;
 use std::path::Path;
@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use testing::conformance::{CANARY, Port, Setup, Subject};
 use testing::{Child, Signal, child, free_address, http, wait};
+
+use crate::support::Group;
 
 testing::conformance!(Subject {
     program: env!("CARGO_BIN_EXE_leader-elector").into(),
@@ -97,4 +99,27 @@ fn ends_although_a_client_waits_for_the_next_leader() {
     assert_eq!(child.end().code(), Some(0));
     let took = start.elapsed();
     assert!(took < Duration::from_secs(20), "it took {took:?}");
+}
+
+#[test]
+fn each_chart_names_a_metric_that_exists() {
+    let group = Group::start(2, &[]);
+    let member = group.member(0);
+    let metrics = http::get(member.probe, "/metrics").unwrap().text();
+    let (_, answer) = member.get(member.admin, "/mgmt/v1/charts");
+
+    let charts = answer["charts"].as_array().unwrap();
+    assert_eq!(charts[0]["metric"], "leader_elector_leases_held");
+    for chart in charts {
+        let name = chart["metric"].as_str().unwrap();
+        assert!(metrics.contains(&format!("# TYPE {name} ")), "{name}");
+    }
+}
+
+#[test]
+fn a_request_for_the_state_is_told_why_there_is_none() {
+    let group = Group::start(2, &[]);
+    let answer = http::get(group.member(0).admin, "/mgmt/v1/state").unwrap();
+    assert_eq!(answer.status, 501);
+    assert!(answer.text().contains("fencing tokens twice"));
 }
