@@ -27,6 +27,7 @@ mod intern;
 mod page;
 mod quantiles;
 mod render;
+mod saved;
 mod spec;
 mod summary;
 
@@ -43,6 +44,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use cell::Cell;
 use families::{Families, Family};
 pub use page::Cursor;
+pub use saved::{CopyCursor, NativeBuckets, SavedSeries, SavedValue};
 pub use spec::{
     Counters, HistogramOptions, Limits, Overflow, Refused, Shape, Spec, SummaryOptions,
 };
@@ -76,6 +78,8 @@ pub struct Registry {
     due: BTreeSet<(Seconds, u32)>,
     /// A series has had a time to live; before that none is compared.
     has_ttl: bool,
+    /// Whether a series was ever restored. Before that, new lines need not look for restored families.
+    has_restored: bool,
     /// Numbers families and series in the order of their making; never repeats.
     serial: u64,
     /// The last number when the mapping in force came.
@@ -128,6 +132,7 @@ impl Registry {
             families: Families::default(),
             due: BTreeSet::new(),
             has_ttl: false,
+            has_restored: false,
             serial: 0,
             remapped: 0,
             help: Arc::default(),

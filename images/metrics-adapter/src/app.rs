@@ -3,6 +3,7 @@
 pub(crate) mod process;
 #[cfg(test)]
 mod tests;
+mod work;
 
 use std::process::ExitCode;
 use std::sync::{Arc, Weak};
@@ -11,22 +12,55 @@ use std::time::{Duration, Instant};
 use clap::FromArgMatches;
 use management::settings::{LogFormat, ProcessEnvironment, Source};
 use management::{
-    Builder, Critical, Drain, Effective, Endpoint, Listener, Loaded, ReloadOn, SharedArgs,
+    Builder, Chart, Critical, Effective, Endpoint, Listener, Loaded, ReloadOn, SharedArgs,
     Subcommand, docs,
 };
 use tracing::{debug, info, warn};
 
 use crate::config::{self, Args, CheckArgs, Config, JmxArgs, Mode, Request, StatsdArgs};
 use crate::ingest::Ingest;
-use crate::pull;
 use crate::web::AppState;
 use crate::{IMAGE, explain, metrics};
 pub(crate) use process::Process;
 use process::{PushedAddresses, Watched, live};
+use work::Work;
 
 /// Most threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled input and each
 /// target that is being scraped has a thread of its own, so a server that does not answer cannot use up these.
 const BLOCKING_MORE: usize = 32;
+
+/// The charts on the page of the admin port, if there are pushed inputs.
+const PUSHED_CHARTS: &[Chart] = &[
+    Chart::new("Scrapes", "metrics_adapter_page_scrapes_total"),
+    Chart::new("Data received", "metrics_adapter_listener_bytes_total"),
+    Chart::new(
+        "Datagrams dropped by the kernel",
+        "metrics_adapter_listener_kernel_drops_total",
+    ),
+    Chart::new("Series", "metrics_adapter_series"),
+    Chart::new(
+        "Series beyond a limit",
+        "metrics_adapter_series_overflowed_total",
+    ),
+];
+
+/// The charts on the page of the admin port, if all inputs are pulled.
+const PULLED_CHARTS: &[Chart] = &[
+    Chart::new("Scrapes", "metrics_adapter_page_scrapes_total"),
+    Chart::new(
+        "Time spent on scrapes",
+        "metrics_adapter_page_seconds_total",
+    ),
+    Chart::new("Requests under way", "metrics_adapter_page_in_flight"),
+    Chart::new(
+        "Requests refused as too many",
+        "metrics_adapter_page_busy_total",
+    ),
+];
+
+/// The answer to `ctl state` if there are no pushed inputs.
+const WHY_NO_SAVED_STATE: &str = "only series of statsd and Graphite inputs are saved, and this process has \
+    no such input; pulled inputs need no state, because each scrape reads them from the application";
 
 /// Management endpoints that this image adds to those of every image.
 pub const ENDPOINTS: &[Endpoint] = &[management::RELOAD];
@@ -40,7 +74,8 @@ fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     if let Subcommand::Other(name, matches) = &loaded.subcommand
         && name == "docs"
     {
-        let (own_metrics, statsd_metrics) = metrics::all();
+        let own_metrics = metrics::declared();
+        let statsd_metrics = metrics::declared_as_statsd_exporter();
         return docs::run(matches, |text| {
             let text = docs::readme(text, &IMAGE, &config::command(), ENDPOINTS, &own_metrics)?;
             docs::splice(
@@ -52,7 +87,7 @@ fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     }
     if let Subcommand::Check(matches) = &loaded.subcommand {
         let check = CheckArgs::from_arg_matches(matches)?;
-        let config = checked(&loaded, &check).load(&ProcessEnvironment)?;
+        let config = Config::load(&checked(&loaded, &check), &ProcessEnvironment)?;
         return if check.explain {
             explain::run(&config, &check)
         } else {
@@ -60,7 +95,7 @@ fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
         };
     }
     let request = request(&mut loaded)?;
-    let config = request.load(&ProcessEnvironment)?;
+    let config = Config::load(&request, &ProcessEnvironment)?;
     if request.check_only() {
         explain::summary(&config)
     } else {
@@ -174,7 +209,14 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
 
     info!(http = %site.listener.addr(), "the metrics page is available");
     if let Some(ingest) = &ingest {
+        handle.set_charts(PUSHED_CHARTS);
+        // The saved series are restored before the first line is read, so that they overwrite no new value. Until
+        // then, lines wait in the sockets.
+        handle.keep_state(Arc::<Ingest>::clone(ingest));
         process::read(&handle, ingest)?;
+    } else {
+        handle.set_charts(PULLED_CHARTS);
+        handle.without_saved_state(WHY_NO_SAVED_STATE);
     }
     let _entered = runtime.enter();
     let reload_site = Arc::clone(&site);
@@ -187,33 +229,9 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     }
     handle.spawn("page", Arc::clone(&site).serve());
     handle.set_ready(true);
-    let reason = handle.run(site);
+    let reason = handle.run(Arc::new(Work { site }));
     if let Some(ingest) = ingest {
         ingest.join();
     }
     Ok(reason.into())
-}
-
-// === impl AppState ===
-
-impl Drain for AppState {
-    fn stop_accepting(&self) {
-        self.listener.close();
-    }
-
-    fn close(&self) {
-        if let Some(ingest) = &self.ingest {
-            ingest.stop();
-        }
-        let live = self.live();
-        let mut inputs = live.probes.sessions();
-        inputs.extend(live.pulled.iter().cloned());
-        pull::close(&inputs);
-    }
-
-    fn undrain(&self) -> Result<(), String> {
-        self.listener
-            .reopen()
-            .map_err(|error| format!("{}: {error}", self.listener.addr()))
-    }
 }

@@ -1,6 +1,6 @@
 //! Turns flags and files into a valid [`Config`].
 //!
-//! A [`Request`] remembers the command line; [`Request::load`] reads all files that it names, so
+//! A [`Request`] remembers the command line; [`Config::load`] reads all files that it names, so
 //! that a reload is the same call once more. This is the one place that reads the environment.
 
 pub mod args;
@@ -131,21 +131,6 @@ pub struct PullLimits {
 // === impl Request ===
 
 impl Request {
-    /// Reads all files and checks everything.
-    ///
-    /// # Errors
-    /// The first thing wrong, with its place.
-    pub fn load(&self, env: &dyn Environment) -> Result<Config, ConfigError> {
-        let mut config = match self {
-            Self::Own { args, file } => native::load(args, file.as_deref(), env),
-            Self::Statsd { args, statsd } => statsd::load(args, statsd),
-            Self::Jmx { args, jmx } => jmx::load(args, jmx, env),
-        }?;
-        config.check_addresses()?;
-        config.warnings.extend(config.file_warnings());
-        Ok(config)
-    }
-
     /// A request that reads this mapping file as `statsd_exporter` does.
     #[must_use]
     pub fn mapping(args: Args, path: &Path) -> Self {
@@ -175,7 +160,24 @@ impl Request {
     }
 }
 
+// === impl Config ===
+
 impl Config {
+    /// Reads all files that the command line names, and checks everything.
+    ///
+    /// # Errors
+    /// The first thing wrong, with its place.
+    pub fn load(request: &Request, env: &dyn Environment) -> Result<Self, ConfigError> {
+        let mut config = match request {
+            Request::Own { args, file } => native::load(args, file.as_deref(), env),
+            Request::Statsd { args, statsd } => statsd::load(args, statsd),
+            Request::Jmx { args, jmx } => jmx::load(args, jmx, env),
+        }?;
+        config.check_addresses()?;
+        config.warnings.extend(config.file_warnings());
+        Ok(config)
+    }
+
     /// A page without inputs.
     fn new(mode: Mode, web: WebConfig, pull: PullLimits) -> Self {
         Self {

@@ -28,6 +28,7 @@ mod framing;
 mod reader;
 mod receive;
 mod relay;
+mod saved_state;
 mod sockets;
 mod streams;
 #[cfg(test)]
@@ -133,8 +134,8 @@ impl Ingest {
         let mut core = Core::new(config.dialects, config.mapping, config.cache_size);
         core.remap_graphite(config.graphite_mapping, config.graphite_ttl);
         Ok(Arc::new(Self {
-            core: FairMutex::new(core),
-            registry: FairMutex::new(Registry::new(config.limits)),
+            core: FairMutex::new("line cache", core),
+            registry: FairMutex::new("series", Registry::new(config.limits)),
             started: Instant::now(),
             listeners: reader.counts(),
             relays: reader.relay_counts(),
@@ -253,7 +254,7 @@ impl Ingest {
         #[cfg(test)]
         HELD.set(true);
         // After a panic, some counters may be wrong, but all data is valid.
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.registry.lock();
         Locked {
             core: self.core(),
             registry,
@@ -262,7 +263,7 @@ impl Ingest {
     }
 
     fn core(&self) -> MutexGuard<'_, Core> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.lock()
     }
 }
 

@@ -9,7 +9,7 @@ mod statsd;
 #[cfg(test)]
 mod tests;
 
-use std::sync::PoisonError;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::statsd::registry;
@@ -21,10 +21,10 @@ use crate::config::Mode;
 use crate::ingest::Counters;
 use crate::web::{self, AppState};
 
-/// Declares every metric, for the README: first the adapter's own, then those that `statsd_exporter` also has. The
-/// declarations are collected from an adapter whose counters are all zero.
+/// Declares the adapter's own metrics, for the README. The declarations are collected from an adapter whose counters
+/// are all zero.
 #[must_use]
-pub fn all() -> (Vec<Metric>, Vec<Metric>) {
+pub fn declared() -> Vec<Metric> {
     let mut own = Families::default();
     adapter::page(&web::Counters::default(), Load::default(), 0, &mut own);
     adapter::reloads([("", 0); 2], &mut own);
@@ -34,11 +34,15 @@ pub fn all() -> (Vec<Metric>, Vec<Metric>) {
         &registry::Counters::default(),
         &mut own,
     );
+    own.declared()
+}
 
+/// Declares the metrics that `statsd_exporter` also has, for the README.
+#[must_use]
+pub fn declared_as_statsd_exporter() -> Vec<Metric> {
     let mut exporter = Families::default();
     statsd::read(&Counters::default(), [0; 4], [("", 0); 2], &mut exporter);
-
-    (own.declared(), exporter.declared())
+    exporter.declared()
 }
 
 /// Collects the metrics that the probe port serves.
@@ -154,11 +158,7 @@ fn registry(site: &AppState) -> registry::Counters {
     let Some(ingest) = &site.ingest else {
         return registry::Counters::default();
     };
-    ingest
-        .registry()
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .counters()
+    ingest.registry().lock().counters()
 }
 
 /// Adds the metrics that `statsd_exporter` has about itself.
@@ -207,6 +207,20 @@ impl TrafficSource for AppState {
                 errors: read(&counters.failures),
             }
         }));
+        for traffic in &mut all {
+            // The kernel's round-trip times are found by `IP:PORT`.
+            if let Some(address) = tcp_address(&traffic.address) {
+                traffic.address = address.to_string();
+            }
+        }
         all
+    }
+}
+
+/// The address in a URL that names an IP address and a TCP port.
+fn tcp_address(url: &str) -> Option<SocketAddr> {
+    match url.split_once("://")? {
+        ("tcp" | "http" | "https", address) => address.parse().ok(),
+        _ => None,
     }
 }

@@ -18,11 +18,11 @@ mod tests;
 mod waiting;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use exposition::Family;
-use management::LoggedReasons;
+use management::{LoggedReasons, NamedMutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
@@ -115,7 +115,7 @@ pub struct Pulled {
     config: PulledConfig,
     limits: PullLimits,
     source: Source,
-    state: Mutex<State>,
+    state: NamedMutex<State>,
     /// Number of the last scrape that has ended.
     ended: watch::Sender<u64>,
     /// How many wait.
@@ -155,7 +155,7 @@ impl Pulled {
             config,
             limits,
             source,
-            state: Mutex::default(),
+            state: NamedMutex::new("pulled inputs", State::default()),
             ended: watch::Sender::new(0),
             waiting: watch::Sender::new(0),
             origin,
@@ -429,6 +429,6 @@ impl Pulled {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -10,7 +10,7 @@ mod response;
 mod route;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -62,6 +62,8 @@ pub(crate) struct AppState {
     pub process: Process,
     /// Counters of the page.
     pub counters: Counters,
+    /// Whether scrapes are refused because of a pause.
+    pub is_paused: AtomicBool,
     sending: Pages,
     renders: Semaphore,
     /// Names of pulled metrics for which the log says that series were left out.
@@ -113,6 +115,7 @@ impl AppState {
             limits,
             process,
             counters: Counters::default(),
+            is_paused: AtomicBool::new(false),
             sending: Pages::default(),
             renders: Semaphore::new(RENDERS_MAX),
             logged_names: Mutex::default(),

@@ -29,6 +29,8 @@ pub(super) struct Family {
     /// Bytes of its texts, as they were counted.
     pub(super) bytes: u32,
     pub(super) stored: Stored,
+    /// Whether the family comes from a saved state and has received no line since.
+    pub(super) is_only_restored: bool,
 }
 
 /// Slots of a family. A single one needs no memory on the heap.

@@ -77,6 +77,15 @@ impl Histogram {
         (native.bytes(), native.schema()) != before
     }
 
+    /// Replaces all observations. `counts` has a number for each bucket.
+    pub(super) fn set_values(&mut self, counts: &[f64], sum: f64, native: Option<NativeHistogram>) {
+        for (bucket, count) in self.counts.iter_mut().zip(counts) {
+            *bucket = *count;
+        }
+        self.sum = sum;
+        self.native = native;
+    }
+
     /// Bytes that it may always have.
     pub(super) fn reserved(&self) -> usize {
         reserved(&self.options)

@@ -50,10 +50,15 @@ impl Registry {
         now: Seconds,
     ) -> Result<SeriesId, Refused> {
         self.forget_outdated(spec.name, stored);
+        if self.has_restored {
+            self.yield_restored(spec, stored);
+        }
         let family = match self.families.find(spec.name) {
             Some(family) if self.family(family).stored == stored => Some(family),
             Some(_) => return Err(Refused::Conflict),
-            None if self.is_implied(spec.name, stored) => return Err(Refused::Conflict),
+            None if self.find_implied(spec.name, stored).is_some() => {
+                return Err(Refused::Conflict);
+            }
             None => None,
         };
         if let Some(family) = family
@@ -88,20 +93,17 @@ impl Registry {
         Ok(id)
     }
 
-    /// Whether a family that is to be would share a name with one that is: with the lines of a
-    /// summary or histogram, or the other way round.
-    fn is_implied(&self, name: &str, stored: Stored) -> bool {
-        let implies = |suffix: &&str| {
-            let name = format!("{name}{suffix}");
-            self.families.find(&name).is_some()
+    /// Finds a family whose name a new summary or histogram would need for its lines, or a summary or histogram
+    /// whose lines have the name of the new family.
+    pub(super) fn find_implied(&self, name: &str, stored: Stored) -> Option<u32> {
+        let with_suffix = |suffix: &&str| self.families.find(&format!("{name}{suffix}"));
+        let without_suffix = |suffix: &&str| {
+            let family = self.families.find(name.strip_suffix(suffix)?)?;
+            let suffixes = self.family(family).stored.implied();
+            suffixes.contains(suffix).then_some(family)
         };
-        let implied = |suffix: &&str| {
-            let family = name
-                .strip_suffix(suffix)
-                .and_then(|stem| self.families.find(stem));
-            family.is_some_and(|family| self.family(family).stored.implied().contains(suffix))
-        };
-        stored.implied().iter().any(implies) || Stored::Histogram.implied().iter().any(implied)
+        let longer = stored.implied().iter().find_map(with_suffix);
+        longer.or_else(|| Stored::Histogram.implied().iter().find_map(without_suffix))
     }
 
     fn hash(&self, family: u32, text: &str) -> u64 {
@@ -134,8 +136,13 @@ impl Registry {
         {
             return;
         }
-        let members = family.members.as_slice().to_vec();
-        self.counters.renewed += members.len() as u64;
+        self.counters.renewed += family.members.as_slice().len() as u64;
+        self.remove_family(index);
+    }
+
+    /// Removes a family with all its series.
+    pub(super) fn remove_family(&mut self, index: u32) {
+        let members = self.family(index).members.as_slice().to_vec();
         for member in members {
             self.remove(member);
         }
@@ -145,9 +152,17 @@ impl Registry {
     /// Begins a summary or histogram anew whose options have changed with the mapping.
     fn renew(&mut self, index: u32, shape: Shape<'_>, now: Seconds) {
         let cell = &self.slots[index as usize].cell;
+        if cell.is_outdated(shape, self.remapped) && self.reset_cell(index, shape, now) {
+            self.counters.renewed += 1;
+        }
+    }
+
+    /// Gives a series an empty cell. Returns false, and changes nothing, if the memory limit does not allow the cell.
+    pub(super) fn reset_cell(&mut self, index: u32, shape: Shape<'_>, now: Seconds) -> bool {
+        let cell = &self.slots[index as usize].cell;
         let growth = Cell::reserved_for(shape).saturating_sub(cell.reserved());
-        if !cell.is_outdated(shape, self.remapped) || growth > 0 && !self.has_room(growth, 0) {
-            return;
+        if growth > 0 && !self.has_room(growth, 0) {
+            return false;
         }
         let slot = &mut self.slots[index as usize];
         self.serial += 1;
@@ -158,7 +173,7 @@ impl Registry {
         slot.cell = Cell::new(shape, &mut owner.options, now, self.serial);
         self.reserved_bytes += slot.cell.reserved();
         self.recount(index);
-        self.counters.renewed += 1;
+        true
     }
 
     /// A series that is there is touched, and lives by the time to live that was asked for last.
@@ -176,14 +191,35 @@ impl Registry {
         id
     }
 
-    fn make_family(&mut self, spec: &Spec<'_>, stored: Stored) -> u32 {
-        let mut bytes = spec.name.len() + TEXT_OVERHEAD;
-        if *self.help != spec.help {
-            self.help = Arc::new(spec.help.to_owned());
-            bytes += spec.help.len() + TEXT_OVERHEAD;
+    /// Changes the help of a family.
+    pub(super) fn set_help(&mut self, index: u32, help: &str) {
+        let family = self.family(index);
+        if *family.help == help {
+            return;
+        }
+        let name_length = family.name.len();
+        self.name_bytes -= family.bytes as usize;
+        let bytes = self.count_texts(name_length, help);
+
+        let family = self.families.get_mut(index);
+        family.help = Arc::clone(&self.help);
+        family.bytes = bytes;
+    }
+
+    /// Makes `help` the shared help text. Counts and returns the bytes that the texts of a family need.
+    fn count_texts(&mut self, name_length: usize, help: &str) -> u32 {
+        let mut bytes = name_length + TEXT_OVERHEAD;
+        if *self.help != help {
+            self.help = Arc::new(help.to_owned());
+            bytes += help.len() + TEXT_OVERHEAD;
         }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.name_bytes += bytes as usize;
+        bytes
+    }
+
+    fn make_family(&mut self, spec: &Spec<'_>, stored: Stored) -> u32 {
+        let bytes = self.count_texts(spec.name.len(), spec.help);
         self.serial += 1;
         self.families.insert(Family {
             serial: self.serial,
@@ -192,6 +228,7 @@ impl Registry {
             stored,
             members: Members::default(),
             options: Options::None,
+            is_only_restored: false,
             bytes,
         })
     }

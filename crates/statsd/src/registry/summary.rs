@@ -143,6 +143,12 @@ impl Summary {
         turned || needs_weights || grown || full
     }
 
+    /// Sets the sum and the number of all observations. The quantiles stay as they are.
+    pub(super) fn set_totals(&mut self, sum: f64, count: f64) {
+        self.sum = sum;
+        self.count = count;
+    }
+
     pub(super) fn sum(&self) -> f64 {
         self.sum
     }

@@ -2,6 +2,7 @@ mod bytes;
 mod model;
 mod pages;
 mod rules;
+mod saved;
 
 use exposition::read::{self, Pairs, ReadFamily};
 use exposition::{Format, Page};

@@ -236,8 +236,8 @@ impl Process {
         }
         let request = self.request.clone();
         let load = move || {
-            super::request(&mut loaded)?.load(&ProcessEnvironment)?;
-            anyhow::Ok(request.load(&ProcessEnvironment)?)
+            Config::load(&super::request(&mut loaded)?, &ProcessEnvironment)?;
+            anyhow::Ok(Config::load(&request, &ProcessEnvironment)?)
         };
         let loaded = tokio::task::spawn_blocking(load)
             .await

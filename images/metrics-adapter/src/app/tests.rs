@@ -4,6 +4,7 @@ use clap::FromArgMatches;
 use jmx::serialization::sample::Sample;
 use jmx::session::fake::{Action, Call, Fake, names};
 use jmx::session::methods;
+use management::Drain;
 
 use super::*;
 use crate::pull::Deadlines;
@@ -18,7 +19,7 @@ fn site(file: &std::path::Path) -> AppState {
         args: args(),
         file: Some(file.to_owned()),
     };
-    let config = request.load(&BTreeMap::<String, String>::new()).unwrap();
+    let config = Config::load(&request, &BTreeMap::<String, String>::new()).unwrap();
     let mode = config.mode;
     let limits = config.pull;
     let started = Instant::now();
@@ -55,7 +56,7 @@ fn targets_of_probe_are_told_goodbye_at_the_end() {
     let target = format!("127.0.0.1:{}", fake.port);
     let text = format!("modules:\n  m: {{type: jmx}}\ntargets: [\"{target}\"]\n");
     std::fs::write(&file, text).unwrap();
-    let site = site(&file);
+    let site = Arc::new(site(&file));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -72,6 +73,6 @@ fn targets_of_probe_are_told_goodbye_at_the_end() {
         .unwrap();
     assert_eq!(answer.error, None);
     assert_eq!(fake.calls(methods::CLOSE), []);
-    site.close();
+    Work { site }.close();
     assert_eq!(fake.calls(methods::CLOSE).len(), 1);
 }

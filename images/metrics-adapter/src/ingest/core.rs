@@ -112,8 +112,13 @@ impl Core {
     /// Takes another mapping. Series stay, unless it has other options for them; what lines came to is
     /// found anew.
     pub fn remap(&mut self, registry: &mut Registry, mapping: Arc<Mapping>) {
-        registry.remap();
         self.mapping = mapping;
+        self.map_again(registry);
+    }
+
+    /// Makes the next line of each series pass through the mapping, whose options may differ from those of the series.
+    pub(super) fn map_again(&mut self, registry: &mut Registry) {
+        registry.remap();
         self.cache.clear();
     }
 

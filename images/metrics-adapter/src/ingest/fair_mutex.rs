@@ -3,7 +3,9 @@
 //! With the standard mutex, a running thread can lock again before a waiting thread has woken up. Under heavy load the
 //! reader thread always runs, and a page with many slices would wait long for each of them.
 
-use std::sync::{LockResult, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
+
+use management::{NamedMutex, lock};
 
 #[cfg(test)]
 mod tests;
@@ -13,26 +15,23 @@ mod tests;
 pub struct FairMutex<T> {
     /// Held while waiting for the value only.
     turn: Mutex<()>,
-    value: Mutex<T>,
+    value: NamedMutex<T>,
 }
 
 // === impl FairMutex ===
 
 impl<T> FairMutex<T> {
-    /// Puts a value behind a lock.
-    pub fn new(value: T) -> Self {
+    /// Puts a value behind a lock that has this name in `/mgmt/v1/locks`.
+    pub fn new(name: &'static str, value: T) -> Self {
         Self {
             turn: Mutex::new(()),
-            value: Mutex::new(value),
+            value: NamedMutex::new(name, value),
         }
     }
 
-    /// Waits for the value.
-    ///
-    /// # Errors
-    /// A thread panicked while it had the lock.
-    pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
-        let turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Waits for the value, also after a thread has panicked while it had the lock.
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        let turn = lock(&self.turn);
         let value = self.value.lock();
         drop(turn);
         value
@@ -41,6 +40,6 @@ impl<T> FairMutex<T> {
     /// Whether the value is not locked.
     #[cfg(test)]
     pub(super) fn is_free(&self) -> bool {
-        self.value.try_lock().is_ok()
+        self.value.try_lock().is_some()
     }
 }

@@ -86,7 +86,7 @@ fn finish(ingest: &Ingest) -> Counters {
 }
 
 fn page(ingest: &Ingest) -> Vec<String> {
-    samples(&ingest.registry().lock().unwrap(), ingest.now())
+    samples(&ingest.registry().lock(), ingest.now())
 }
 
 fn sender() -> UdpSocket {

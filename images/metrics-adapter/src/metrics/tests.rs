@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn names_are_good_and_differ() {
-    let (ours, theirs) = all();
+    let ours = declared();
+    let theirs = declared_as_statsd_exporter();
     let mut names = BTreeSet::new();
     for metric in ours.iter().chain(&theirs) {
         assert!(names.insert(metric.name), "{} is there twice", metric.name);

@@ -105,10 +105,7 @@ pub(super) async fn render(
         let mut cursor = Cursor::default();
         loop {
             let done = {
-                let registry = ingest
-                    .registry()
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner);
+                let registry = ingest.registry().lock();
                 registry.write(&mut page, &mut cursor, SLICE_SERIES, ingest.now())
             };
             if done {

@@ -1,10 +1,12 @@
 //! Answers requests by their method and path.
 
+use std::sync::atomic::Ordering;
+
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use management::refuse_browsers;
+use management::{Problem, refuse_browsers};
 
 use super::auth::Verdict;
 use super::response::{busy, query, response};
@@ -51,6 +53,10 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
     let reading = matches!(request.method, Method::GET | Method::HEAD);
     let changing = matches!(request.method, Method::PUT | Method::POST);
     let path = request.uri.path();
+    let is_scrape = path == live.web.metrics_path || path == "/probe" && live.probes.is_enabled();
+    if is_scrape && reading && site.is_paused.load(Ordering::Relaxed) {
+        return Problem::paused().into_response();
+    }
     match path {
         _ if path == live.web.metrics_path && reading => metrics(site, &live, request).await,
         "/-/healthy" | "/-/ready" if reading => said(path, live.web.landing).into_response(),

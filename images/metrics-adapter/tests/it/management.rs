@@ -5,6 +5,8 @@ use std::path::Path;
 use testing::conformance::{CANARY, Port, Setup, Subject};
 use testing::free_address;
 
+use crate::support::adapter::{Adapter, get};
+
 testing::conformance!(Subject {
     program: env!("CARGO_BIN_EXE_metrics-adapter").into(),
     setup,
@@ -43,5 +45,23 @@ fn setup(folder: &Path, host: &str) -> Setup {
             port("graphite", graphite, "a 1 1\n", ""),
         ],
         ..Setup::default()
+    }
+}
+
+#[test]
+fn each_chart_names_a_metric_that_exists() {
+    let folder = tempfile::tempdir().unwrap();
+    for adapter in [
+        Adapter::statsd(&[]),
+        Adapter::without_pushed_inputs(folder.path()),
+    ] {
+        let metrics = get(adapter.probe, "/metrics", &[]).text();
+        let answer = get(adapter.admin, "/mgmt/v1/charts", &[]).json();
+        let charts = answer["charts"].as_array().unwrap();
+        assert_eq!(charts[0]["title"], "Scrapes");
+        for chart in charts {
+            let name = chart["metric"].as_str().unwrap();
+            assert!(metrics.contains(&format!("# TYPE {name} ")), "{name}");
+        }
     }
 }

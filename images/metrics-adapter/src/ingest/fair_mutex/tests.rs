@@ -4,13 +4,13 @@ use super::FairMutex;
 
 #[test]
 fn who_waits_comes_before_who_just_had_it() {
-    let fair = FairMutex::new(Vec::new());
+    let fair = FairMutex::new("test", Vec::new());
     let (started, waiting) = mpsc::channel();
     std::thread::scope(|scope| {
-        let mut first = fair.lock().unwrap();
+        let mut first = fair.lock();
         scope.spawn(|| {
             started.send(()).unwrap();
-            fair.lock().unwrap().push("second");
+            fair.lock().push("second");
         });
         waiting.recv().unwrap();
         // Wait until the second thread holds `turn`, which makes it the next to get the lock.
@@ -19,7 +19,7 @@ fn who_waits_comes_before_who_just_had_it() {
         }
         first.push("first");
         drop(first);
-        fair.lock().unwrap().push("third");
+        fair.lock().push("third");
     });
-    assert_eq!(*fair.lock().unwrap(), ["first", "second", "third"]);
+    assert_eq!(*fair.lock(), ["first", "second", "third"]);
 }

@@ -82,7 +82,7 @@ fn who_has_been_idle_longest_goes_for_another() {
     assert_eq!(bench.closed(), [1, 1, 1]);
     peers.push(bench.connect());
     assert_eq!(bench.closed(), [1, 2, 1], "the others have spoken");
-    let page = samples(&bench.ingest.registry().lock().unwrap(), 0);
+    let page = samples(&bench.ingest.registry().lock(), 0);
     assert_eq!(page, ["again 7", "first 1"]);
 }
 
@@ -97,6 +97,6 @@ fn who_has_begun_to_speak_stays() {
     // No poll event has announced these lines yet.
     peers.push(bench.connect());
     assert_eq!(bench.closed(), [0, 1, 0]);
-    let page = samples(&bench.ingest.registry().lock().unwrap(), 0);
+    let page = samples(&bench.ingest.registry().lock(), 0);
     assert_eq!(page, ["a 1"]);
 }

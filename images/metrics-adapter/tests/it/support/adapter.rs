@@ -56,6 +56,14 @@ impl Adapter {
         Self::start(command)
     }
 
+    /// With a module for `/probe` and no inputs. The configuration file is written to `folder`.
+    pub(crate) fn without_pushed_inputs(folder: &Path) -> Self {
+        let file = folder.join("adapter.yml");
+        let text = "modules:\n  stats: {type: json}\ntargets: [\"127.0.0.1:1\"]\n";
+        std::fs::write(&file, text).unwrap();
+        Self::own(&file)
+    }
+
     /// Starts a command and waits until it serves.
     pub(crate) fn start(command: Command) -> Self {
         let child = Child::start(command);
