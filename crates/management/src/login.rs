@@ -18,6 +18,7 @@ use serde::Deserialize;
 
 use crate::core::Core;
 use crate::html::escape_html;
+use crate::page::BASE_STYLE;
 use crate::problem::Problem;
 use crate::token::Scope;
 
@@ -55,6 +56,7 @@ pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
 pub(crate) fn form(core: &Core, page: &Uri, problem: &str) -> Response {
     let page = page.path_and_query().map_or(PAGES, |page| page.as_str());
     let text = PAGE
+        .replace("{style}", BASE_STYLE)
         .replace("{image}", core.image.name)
         .replace("{problem}", problem)
         .replace("{page}", &escape_html(page));

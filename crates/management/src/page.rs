@@ -16,9 +16,11 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
 pub(crate) const BASE_STYLE: &str = include_str!("page/base.css");
 
 /// The files that every page uses.
-pub const SHARED: [File; 2] = [
+pub const SHARED: [File; 4] = [
     File::new("base.css", BASE_STYLE),
     File::new("elements.js", include_str!("page/elements.js")),
+    File::new("format.js", include_str!("page/format.js")),
+    File::new("polling.js", include_str!("page/polling.js")),
 ];
 
 /// A file of a page, which is a part of the binary.

@@ -16,6 +16,7 @@ mod health;
 mod instance;
 mod log;
 mod offered;
+mod page;
 mod pages;
 mod reload;
 mod rest;
@@ -40,6 +41,7 @@ pub use health::{
 use instance::Instance;
 pub use log::{log_file_at_its_size_limit, log_that_is_read_again, log_that_nobody_reads};
 pub use offered::interface_offered_by_released_versions;
+pub use page::page_in_a_browser;
 pub use pages::{log_filter_that_is_none, metrics_as_prometheus_wants_them, readme_is_fresh};
 pub use reload::configuration_that_is_read_again;
 pub use rest::process_at_rest;

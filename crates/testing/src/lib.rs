@@ -12,6 +12,7 @@
 
 pub mod cache;
 pub mod child;
+pub mod chromium;
 pub mod conformance;
 pub mod dns;
 pub mod freeze;

@@ -16,7 +16,23 @@ use crate::page::{self, File};
 
 const INDEX: File = File::new("index.html", include_str!("page/index.html"));
 
-const FILES: [File; 0] = [];
+const FILES: [File; 15] = [
+    File::new("style.css", include_str!("page/style.css")),
+    File::new("actions.js", include_str!("page/actions.js")),
+    File::new("api.js", include_str!("page/api.js")),
+    File::new("charts.js", include_str!("page/charts.js")),
+    File::new("config.js", include_str!("page/config.js")),
+    File::new("connection.js", include_str!("page/connection.js")),
+    File::new("locks.js", include_str!("page/locks.js")),
+    File::new("log-view.js", include_str!("page/log-view.js")),
+    File::new("log.js", include_str!("page/log.js")),
+    File::new("main.js", include_str!("page/main.js")),
+    File::new("metrics.js", include_str!("page/metrics.js")),
+    File::new("network.js", include_str!("page/network.js")),
+    File::new("section.js", include_str!("page/section.js")),
+    File::new("status.js", include_str!("page/status.js")),
+    File::new("threads.js", include_str!("page/threads.js")),
+];
 
 /// The charts of every image, which follow its own.
 const CHARTS: [Chart; 2] = [

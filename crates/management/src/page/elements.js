@@ -1,4 +1,4 @@
-// Creates and updates elements of the page. Texts from items are always set as text, never as markup.
+// Creates and updates elements of a page. Texts from the server are always set as text, never as markup.
 
 /** Creates an element with these properties and children. Children that are `null` are left out. */
 export function element(tag, properties = {}, ...children) {
@@ -57,6 +57,25 @@ export function showList(list, entries, keyOf, create, update) {
   }
 }
 
+/**
+ * Shows a table in `frame`, with a row for each entry. A column has a `title`, a function `text` that gives the text of
+ * an entry's cell, and `isNumber` if it is aligned to the right. `mark` may change the row of an entry further.
+ */
+export function showTable(frame, columns, entries, keyOf, mark = () => {}) {
+  const cell = (tag, column) => element(tag, { className: column.isNumber ? 'number' : '' });
+  if (!frame.firstElementChild) {
+    const headings = columns.map((column) => Object.assign(cell('th', column), { textContent: column.title }));
+    frame.append(element('table', {}, element('thead', {}, element('tr', {}, ...headings)), element('tbody')));
+  }
+  const create = () => element('tr', {}, ...columns.map((column) => cell('td', column)));
+  const update = (row, entry) => {
+    columns.forEach((column, index) => setText(row.cells[index], column.text(entry)));
+    mark(row, entry);
+  };
+  showList(frame.querySelector('tbody'), entries, keyOf, create, update);
+  frame.hidden = entries.length === 0;
+}
+
 /** Removes the present message, if there is one. */
 let removeMessage = () => {};
 
@@ -75,7 +94,7 @@ export function say(text, isError = false) {
   };
 }
 
-/** Asks before something that cannot be undone. */
+/** Asks before an action with serious effects. The page must have the dialog `#question`. */
 export function confirm(text, yes) {
   const dialog = byId('question');
   setText(byId('question-text'), text);

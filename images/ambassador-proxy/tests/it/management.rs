@@ -7,15 +7,24 @@ use testing::{Signal, free_address, free_port, http};
 
 use crate::support::{self, Client, Proxy, Server};
 
-testing::conformance!(Subject {
-    program: env!("CARGO_BIN_EXE_ambassador-proxy").into(),
-    setup,
-    resting: &[],
-    misnamed: &[(
-        "ambassador_proxy_server_ejected_at_microseconds",
-        "dashboards of older versions use it",
-    )],
-});
+testing::conformance!(subject());
+
+#[test]
+fn page_in_a_browser() {
+    testing::conformance::page_in_a_browser(&subject());
+}
+
+fn subject() -> Subject {
+    Subject {
+        program: env!("CARGO_BIN_EXE_ambassador-proxy").into(),
+        setup,
+        resting: &[],
+        misnamed: &[(
+            "ambassador_proxy_server_ejected_at_microseconds",
+            "dashboards of older versions use it",
+        )],
+    }
+}
 
 fn setup(folder: &Path, host: &str) -> Setup {
     let [redis, locked, memcache, statistics] = std::array::from_fn(|_| free_address());

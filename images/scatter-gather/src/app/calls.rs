@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use axum::response::Html;
 use axum::routing::on;
+use management::page::File;
 use management::{AdminCall, Scope};
 use serde_json::{Value, json};
 
 use crate::root::Root;
+
+const PAGE: File = File::new("page.html", include_str!("page.html"));
+const SCRIPT: File = File::new("page.js", include_str!("page.js"));
 
 /// The admin endpoints that only this image has.
 pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
@@ -27,7 +30,13 @@ pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
         "/mgmt/v1/page",
         Scope::Read,
         "Live page for the browser with the figures of `/mgmt/v1/shards`",
-        |method| on(method, async || Html(include_str!("page.html"))),
+        |method| on(method, async || PAGE.answer()),
+    ),
+    AdminCall::get(
+        "/mgmt/v1/page.js",
+        Scope::Read,
+        "The script of `/mgmt/v1/page`",
+        |method| on(method, async || SCRIPT.answer()),
     ),
 ];
 

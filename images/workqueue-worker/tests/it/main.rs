@@ -6,7 +6,6 @@
 )]
 
 mod blobs;
-mod browser;
 mod certificates;
 mod commands;
 mod contract;

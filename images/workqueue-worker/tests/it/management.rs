@@ -7,21 +7,30 @@ use std::time::{Duration, Instant};
 use testing::conformance::{CANARY, Port, Setup, Subject};
 use testing::{Child, Signal, child, free_address, http, wait};
 
-testing::conformance!(Subject {
-    program: env!("CARGO_BIN_EXE_workqueue-worker").into(),
-    setup,
-    resting: &[
-        (
-            "attempt",
-            "it waits for a command as long as that takes, and for the next one"
-        ),
-        (
-            "memory",
-            "it waits for the next command; without its measurements, commands run as before"
-        ),
-    ],
-    misnamed: &[],
-});
+testing::conformance!(subject());
+
+#[test]
+fn page_in_a_browser() {
+    testing::conformance::page_in_a_browser(&subject());
+}
+
+fn subject() -> Subject {
+    Subject {
+        program: env!("CARGO_BIN_EXE_workqueue-worker").into(),
+        setup,
+        resting: &[
+            (
+                "attempt",
+                "it waits for a command as long as that takes, and for the next one",
+            ),
+            (
+                "memory",
+                "it waits for the next command; without its measurements, commands run as before",
+            ),
+        ],
+        misnamed: &[],
+    }
+}
 
 fn setup(folder: &Path, host: &str) -> Setup {
     let (file, state, api) = (

@@ -1,9 +1,9 @@
 //! The web page at `/`, used in a real browser, and the parts of the API that only it needs.
 
 use serde_json::{Value, json};
+use testing::chromium::Browser;
 use testing::{Child, Signal, free_address, http, wait};
 
-use crate::browser::Browser;
 use crate::harness::{Folder, Served};
 
 /// Fails as long as the file `mended` is missing.

@@ -2,8 +2,9 @@
 // The address of the page has the id of the item, so that people can send each other a link.
 
 import { button, byId, confirm, element, say, setText } from './elements.js';
-import { bytes, duration, fileName, itemName, time } from './format.js';
+import { bytes, duration, time } from './format.js';
 import { focusItem, showItems, stateName } from './items.js';
+import { fileName, itemName } from './names.js';
 import { blobPath, change, hasToken, mayChange, read, readFile, Refused, UNAUTHORIZED } from './queue.js';
 
 const UNFINISHED = ['held', 'delayed', 'ready', 'leased'];

@@ -1,7 +1,8 @@
 // Finds items by name, state, stage, submission or cause.
 
 import { byId, element, setText, showList } from './elements.js';
-import { count, itemName, time } from './format.js';
+import { count, time } from './format.js';
+import { itemName } from './names.js';
 import { read } from './queue.js';
 
 const ITEMS_PER_PAGE = 20;

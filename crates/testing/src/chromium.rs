@@ -7,7 +7,8 @@ use std::thread;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testing::{strict, wait};
+
+use crate::{strict, wait};
 
 /// Connects the DevTools protocol of the browser, which uses the descriptors 3 and 4, to its standard
 /// input and output.
@@ -15,7 +16,8 @@ const START: &str =
     r#"exec chromium --remote-debugging-pipe "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
 
 /// A browser with one page. It ends when this value is dropped, or with the test.
-pub(crate) struct Browser {
+#[derive(Debug)]
+pub struct Browser {
     process: Child,
     commands: ChildStdin,
     messages: Receiver<Value>,
@@ -33,8 +35,8 @@ impl Browser {
     ///
     /// # Panics
     /// No Chromium is installed, and the test must not be skipped; see [`strict`].
-    #[expect(clippy::print_stdout, reason = "a test that is skipped should say why")]
-    pub(crate) fn open(url: &str) -> Option<Self> {
+    #[must_use]
+    pub fn open(url: &str) -> Option<Self> {
         let is_installed = Command::new("chromium").arg("--version").output().is_ok();
         if !is_installed {
             assert!(
@@ -92,7 +94,10 @@ impl Browser {
     }
 
     /// Sends a command of the DevTools protocol, and returns its result.
-    pub(crate) fn command(&mut self, method: &str, parameters: Value) -> Value {
+    ///
+    /// # Panics
+    /// The browser refuses the command, or does not answer.
+    pub fn command(&mut self, method: &str, parameters: Value) -> Value {
         self.commands_sent += 1;
         let id = self.commands_sent;
         let mut command = json!({"id": id, "method": method, "params": parameters});
@@ -131,7 +136,10 @@ impl Browser {
     }
 
     /// Runs a script in the page, and returns its value.
-    pub(crate) fn run(&mut self, script: &str) -> Value {
+    ///
+    /// # Panics
+    /// The script throws an error.
+    pub fn run(&mut self, script: &str) -> Value {
         let parameters = json!({"expression": script, "returnByValue": true, "awaitPromise": true});
         let answer = self.command("Runtime.evaluate", parameters);
         assert_eq!(answer["exceptionDetails"], Value::Null, "{script}");
@@ -139,8 +147,11 @@ impl Browser {
     }
 
     /// Waits until a condition is true in the page.
+    ///
+    /// # Panics
+    /// The condition is not true within [`wait::LONGEST`].
     #[track_caller]
-    pub(crate) fn until(&mut self, condition: &str) {
+    pub fn until(&mut self, condition: &str) {
         let script = format!("Boolean({condition})");
         if !wait::came(|| self.run(&script) == true) {
             let text = self.run("document.body.innerText");
@@ -152,7 +163,7 @@ impl Browser {
     }
 
     /// Waits until an element can be clicked, and clicks on its middle as a mouse does.
-    pub(crate) fn click(&mut self, element: &str) {
+    pub fn click(&mut self, element: &str) {
         let middle = format!(
             "(() => {{ const element = {element}; if (!element || element.disabled) return null; \
              element.scrollIntoView({{ block: 'center' }}); \
@@ -170,11 +181,15 @@ impl Browser {
     }
 
     /// Presses a key, such as `Tab`, `Enter` or `Escape`.
-    pub(crate) fn press(&mut self, key: &str) {
+    ///
+    /// # Panics
+    /// The key is not one of those that this function knows.
+    pub fn press(&mut self, key: &str) {
         let code = match key {
             "Tab" => 9,
             "Enter" => 13,
             "Escape" => 27,
+            "End" => 35,
             _ => panic!("the code of the key {key} is unknown"),
         };
         let mut event = json!({"key": key, "code": key, "windowsVirtualKeyCode": code});
@@ -188,12 +203,15 @@ impl Browser {
     }
 
     /// Types a text into the element that has the focus.
-    pub(crate) fn write(&mut self, text: &str) {
+    pub fn write(&mut self, text: &str) {
         self.command("Input.insertText", json!({"text": text}));
     }
 
     /// Presses Tab until an element has the focus.
-    pub(crate) fn tab_to(&mut self, element: &str) {
+    ///
+    /// # Panics
+    /// The element does not get the focus.
+    pub fn tab_to(&mut self, element: &str) {
         for _ in 0..100 {
             if self.run(&format!("document.activeElement === {element}")) == true {
                 return;
@@ -204,7 +222,7 @@ impl Browser {
     }
 
     /// Sets the size of the window. Narrow windows are those of a phone.
-    pub(crate) fn resize(&mut self, width: u32, height: u32) {
+    pub fn resize(&mut self, width: u32, height: u32) {
         let is_phone = width < 500;
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": is_phone});
@@ -212,13 +230,41 @@ impl Browser {
     }
 
     /// Sets the theme that the system of the reader prefers: `light` or `dark`.
-    pub(crate) fn prefer(&mut self, theme: &str) {
+    pub fn prefer(&mut self, theme: &str) {
         let feature = json!({"name": "prefers-color-scheme", "value": theme});
         self.command("Emulation.setEmulatedMedia", json!({"features": [feature]}));
     }
 
+    /// Checks that the page needs no horizontal scrolling on a phone, and that it follows the reader's theme.
+    ///
+    /// # Panics
+    /// The page is too wide, or has the same background in both themes.
+    pub fn assert_fits_phones_and_themes(&mut self) {
+        self.resize(375, 667);
+        assert_eq!(self.run("document.documentElement.scrollWidth"), 375);
+        self.resize(1200, 900);
+
+        let [dark, light] = ["dark", "light"].map(|theme| {
+            self.prefer(theme);
+            self.run("getComputedStyle(document.body).backgroundColor")
+        });
+        assert_ne!(dark, light);
+    }
+
+    /// Hides the page behind a new tab.
+    pub fn hide(&mut self) {
+        self.command("Target.createTarget", json!({"url": "about:blank"}));
+        self.until("document.hidden");
+    }
+
+    /// Brings the page to the front again.
+    pub fn show(&mut self) {
+        self.command("Page.bringToFront", json!({}));
+        self.until("!document.hidden");
+    }
+
     /// Errors that the page has reported so far.
-    pub(crate) fn errors(&mut self) -> &[String] {
+    pub fn errors(&mut self) -> &[String] {
         // The answer to a command comes after all earlier reports.
         self.run("0");
         &self.errors

@@ -1,4 +1,4 @@
-// Writes numbers, times and names as people read them.
+// Writes numbers, times and sizes as people read them.
 
 const SECOND = 1000;
 const MINUTE = 60 * SECOND;
@@ -60,14 +60,8 @@ export function bytes(size) {
   return `${unit === 0 || size >= 100 ? Math.round(size) : size.toFixed(1)} ${units[unit]}`;
 }
 
-/** The queue writes `%` and bytes that are not text as `%` and two hex digits. */
-export function fileName(encoded) {
-  return encoded.replaceAll('%25', '%');
-}
-
-/** The name under which people know an item: that of its file, or its id. */
-export function itemName(item) {
-  const [first, second] = item.files;
-  if (first && !second) return fileName(first.name);
-  return item.name ? fileName(item.name) : item.id;
+/** A duration that may be far below a millisecond, such as `26 µs` or `1.5 ms`. */
+export function microseconds(us) {
+  if (us < 1000) return `${Math.round(us)} µs`;
+  return us < 100_000 ? `${(us / 1000).toFixed(1)} ms` : duration(us / 1000);
 }

@@ -1,0 +1,81 @@
+// The buttons that pause and drain the process, and that change its log level.
+
+import { change, explain } from './api.js';
+import { byId, confirm, say, setText } from './elements.js';
+import { duration } from './format.js';
+
+const DRAIN_QUESTION = 'Drain this process? It will report that it is not ready, and accept no new work until you undrain it.';
+
+/** The button that undoes each action. It gets the focus if the pressed button is disabled afterwards. */
+const OPPOSITES = { pause: 'resume', resume: 'pause', drain: 'undrain', undrain: 'drain', 'reset-level': 'set-level' };
+
+/** Connects the buttons. `refresh` shows the status after an action. */
+export function startActions(refresh) {
+  const act = async (id, name, sending, success) => {
+    try {
+      await sending;
+      say(success);
+    } catch (error) {
+      say(explain(name, error), true);
+    }
+    await refresh();
+    const hasLostFocus = [byId(id), document.body].includes(document.activeElement);
+    if (byId(id).disabled && hasLostFocus) byId(OPPOSITES[id])?.focus();
+  };
+
+  byId('pause').onclick = () => {
+    const sending = change('POST', 'lifecycle/pause', { for: byId('pause-time').value });
+    act('pause', 'Pausing', sending, `The process is paused ${chosenText('pause-time')}.`);
+  };
+  byId('resume').onclick = () => {
+    act('resume', 'Resuming', change('POST', 'lifecycle/resume'), 'The pause has ended.');
+  };
+  byId('drain').onclick = async () => {
+    if (!(await confirm(DRAIN_QUESTION, 'Drain'))) return;
+    act('drain', 'Draining', change('POST', 'lifecycle/drain'), 'The drain has begun.');
+  };
+  byId('undrain').onclick = () => {
+    act('undrain', 'Undraining', change('POST', 'lifecycle/undrain'), 'The drain has ended.');
+  };
+  byId('set-level').onclick = () => {
+    const filter = byId('level').value;
+    const sending = change('PUT', 'log-level', { filter, for: byId('level-time').value });
+    act('set-level', 'Setting the log level', sending, `The log level is ${filter} ${chosenText('level-time')}.`);
+  };
+  byId('reset-level').onclick = () => {
+    act('reset-level', 'Resetting the log level', change('DELETE', 'log-level'), 'The configured log level is in use again.');
+  };
+}
+
+/** Enables the controls that the token and the state allow. Without a status, all are disabled. */
+export function offerActions(status) {
+  const mayChange = status !== null && status.scope !== 'read';
+  const state = mayChange && !status.lifecycle.exiting ? status.lifecycle.state : null;
+  const level = status?.log_level;
+
+  enable(['pause', 'pause-time'], state === 'running' || state === 'paused');
+  enable(['resume'], state === 'paused');
+  enable(['drain'], state !== null && state !== 'draining');
+  enable(['undrain'], state === 'draining');
+  enable(['set-level', 'level', 'level-time'], mayChange);
+  enable(['reset-level'], mayChange && (level.filter !== level.configured || level.expires_in !== null));
+
+  if (status === null) return;
+  byId('rights').hidden = mayChange;
+  setText(byId('level-note'), describeLevel(level));
+}
+
+function enable(ids, isEnabled) {
+  for (const id of ids) byId(id).disabled = !isEnabled;
+}
+
+function describeLevel({ filter, configured, expires_in: expiresIn }) {
+  const present = `The log level is ${filter}.`;
+  // The process always gives this time in seconds, such as `599.8s`.
+  if (expiresIn !== null) return `${present} It returns to ${configured} in ${duration(parseFloat(expiresIn) * 1000)}.`;
+  return filter === configured ? present : `${present} The configured level is ${configured}.`;
+}
+
+function chosenText(selectId) {
+  return byId(selectId).selectedOptions[0].textContent;
+}

@@ -1,0 +1,54 @@
+// Starts the parts of the page, and keeps them up to date.
+
+import { offerActions, startActions } from './actions.js';
+import { read } from './api.js';
+import { refreshCharts } from './charts.js';
+import { showConfig } from './config.js';
+import { showConnected, showDisconnected } from './connection.js';
+import { byId } from './elements.js';
+import { showLocks } from './locks.js';
+import { startLog } from './log.js';
+import { showNetwork } from './network.js';
+import { repeatWhileVisible } from './polling.js';
+import { refreshWhileOpen } from './section.js';
+import { showStatus, showUnknownState } from './status.js';
+import { showStacks, showThreads } from './threads.js';
+
+const REFRESH_MS = 2000;
+
+/** Counts the requests for the status, so that a late answer does not replace a newer one. */
+let statusRequests = 0;
+let hasLookedForOwnPage = false;
+
+async function refreshStatus() {
+  const request = ++statusRequests;
+  try {
+    const status = await read('status');
+    if (request !== statusRequests) return;
+    showStatus(status);
+    offerActions(status);
+    showConnected();
+    if (!hasLookedForOwnPage) await linkToOwnPage();
+  } catch (error) {
+    if (request !== statusRequests) return;
+    showUnknownState();
+    offerActions(null);
+    showDisconnected(error);
+  }
+}
+
+async function linkToOwnPage() {
+  const { endpoints } = await read('../v1');
+  byId('own-page').hidden = !endpoints.some((endpoint) => endpoint.path === '/mgmt/v1/page');
+  hasLookedForOwnPage = true;
+}
+
+startActions(refreshStatus);
+byId('take-stacks').onclick = showStacks;
+repeatWhileVisible(REFRESH_MS, refreshStatus);
+repeatWhileVisible(REFRESH_MS, refreshCharts);
+startLog();
+refreshWhileOpen('threads', 'threads?stacks=0', REFRESH_MS, showThreads);
+refreshWhileOpen('locks', 'locks', REFRESH_MS, showLocks);
+refreshWhileOpen('network', 'network', REFRESH_MS, showNetwork);
+refreshWhileOpen('config', 'config', 5 * REFRESH_MS, showConfig);
