@@ -2,10 +2,12 @@
 //!
 //! In reading order: `servers` starts the servers and the proxies in front of them, and `workload`
 //! has the requests with their exact replies. The groups of measurements are `rates` (CPU per
-//! request, throughput, scaling over workers), `latency` (at equal load) and `memory`. `soak` runs
+//! request, throughput, scaling over workers), `latency` (at equal load), `memory` and `management`.
+//! `soak` runs
 //! on its own.
 
 mod latency;
+mod management;
 mod memory;
 mod rates;
 mod servers;
@@ -37,6 +39,7 @@ pub(crate) const IMAGE: Image = Image {
         ("throughput", rates::throughput),
         ("latency", latency::run),
         ("memory", memory::run),
+        ("management", management::run),
         // Last, because on a machine with few cores it undoes the assignment of cores.
         ("scaling", rates::scaling),
     ],

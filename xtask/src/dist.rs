@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process::{cargo, chosen_images, commit_time, revision, run as run_command};
+use crate::process::{cargo, chosen_images, command, commit_time, revision, run as run_command};
 use crate::release::target::Target;
 
 /// Variable that gives `management` the commit of the build.
@@ -91,11 +91,44 @@ pub(crate) fn build_for(images: &[String], profile: &str, target: &Target) -> Re
             "{} is not static: it needs a dynamic linker",
             built.display()
         );
-        copy(&built, &dist.join(image))?;
-        let megabytes = bytes.len() as f64 / 1e6;
+        let shipped = dist.join(image);
+        if profile == DIST {
+            copy(&with_packed_names(&built, target)?, &shipped)?;
+        } else {
+            copy(&built, &shipped)?;
+        }
+        let megabytes = shipped.metadata()?.len() as f64 / 1e6;
         println!("dist/{image}: static, {megabytes:.1} MB ({profile})");
     }
     Ok(())
+}
+
+/// Makes a copy of a binary that has a compressed list of its functions instead of its symbol table. Thread dumps and
+/// profiles need the names. Returns the path of the copy.
+fn with_packed_names(binary: &Path, target: &Target) -> Result<PathBuf> {
+    let names = binary.with_extension("names");
+    let packed = stacks::names::pack(fs::File::open(binary)?);
+    fs::write(
+        &names,
+        packed.with_context(|| format!("read the symbols of {}", binary.display()))?,
+    )?;
+
+    let objcopy = match target.cross_compiler() {
+        Some(compiler) => compiler.replace("gcc", "objcopy"),
+        None => "objcopy".to_owned(),
+    };
+    let section = format!(
+        "--add-section={}={}",
+        stacks::names::SECTION,
+        names.display()
+    );
+    let stripped = binary.with_extension("stripped");
+    run_command(
+        command(&objcopy, &["--strip-all", &section])
+            .arg(binary)
+            .arg(&stripped),
+    )?;
+    Ok(stripped)
 }
 
 /// Builds the binary of an image as for a release, but with the names of its functions, and lets the linker write the

@@ -8,7 +8,15 @@ use crate::docs;
 use crate::process::all_images;
 
 /// The path and text of each new file. `{name}` and other names in braces are replaced.
-const FILES: [(&str, &str); 11] = [
+const FILES: [(&str, &str); 13] = [
+    (
+        "images/{name}/src/app/work.rs",
+        include_str!("new_image/template/work.rs.txt"),
+    ),
+    (
+        "images/{name}/src/config/args.rs",
+        include_str!("new_image/template/args.rs.txt"),
+    ),
     (
         "images/{name}/Cargo.toml",
         include_str!("new_image/template/Cargo.toml.txt"),

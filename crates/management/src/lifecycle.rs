@@ -26,9 +26,9 @@ pub trait Drain: Send + Sync {
     fn stop_accepting(&self);
     /// Starts no new work until [`Drain::resume`] is called. Ports and connections stay open, and work under way
     /// continues. A pause always ends before a drain begins.
-    fn pause(&self) {}
+    fn pause(&self);
     /// Ends a pause.
-    fn resume(&self) {}
+    fn resume(&self);
     /// Closes whatever is still open. The process exits next.
     fn close(&self) {}
     /// Accepts work again after a drain. The process is not ready until this succeeds. The call is retried after a

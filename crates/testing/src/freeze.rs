@@ -47,6 +47,15 @@ pub fn threads(child: &Child) -> Vec<Thread> {
     tasks.flatten().filter_map(thread).collect()
 }
 
+/// Returns the main thread of a process.
+#[must_use]
+pub fn main_thread(child: &Child) -> Thread {
+    Thread {
+        name: "main".to_owned(),
+        id: child.pid(),
+    }
+}
+
 // === impl Frozen ===
 
 impl Frozen {

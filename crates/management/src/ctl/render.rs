@@ -285,11 +285,16 @@ pub(super) fn replicas(answer: &Value) -> String {
     } else {
         "asked"
     };
+    let noun = if answer["to"] == 1 {
+        "replica"
+    } else {
+        "replicas"
+    };
     let before = answer["from"]
         .as_u64()
         .map(|from| format!(" instead of {from}"));
     format!(
-        "{verb} {} for {} replicas{}",
+        "{verb} {} for {} {noun}{}",
         text(&answer["executor"]),
         answer["to"],
         before.unwrap_or_default()

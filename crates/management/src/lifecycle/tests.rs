@@ -284,3 +284,99 @@ fn a_client_that_keeps_asking_does_not_hold_up_the_end() {
     let closed = Step::Close { in_flight: 0 };
     assert_eq!(machine.next(ms(1_040), load(52, 0)), closed);
 }
+
+#[test]
+fn a_pause_ends_by_itself_and_before_a_drain() {
+    let mut machine = running(10_000, false);
+    assert_eq!(
+        machine.apply(ms(0), Request::Pause(ms(500))),
+        Ok(Applied::Now)
+    );
+    assert_eq!(machine.next(ms(0), busy(0)), Step::Pause);
+    assert_eq!(idle_from(&mut machine, ms(0)), (Step::Resume, ms(500)));
+    assert_eq!(machine.state(), State::Running);
+
+    machine.apply(ms(600), Request::Pause(ms(500))).unwrap();
+    assert_eq!(machine.next(ms(600), busy(0)), Step::Pause);
+    machine.apply(ms(700), Request::Drain).unwrap();
+    assert_eq!(machine.next(ms(700), busy(0)), Step::Resume);
+    assert_eq!(machine.next(ms(700), busy(0)), Step::StopAccepting);
+    // The end of the pause must not end the drain.
+    assert_eq!(machine.next(ms(2000), busy(0)), Step::Wait(None));
+    assert_eq!(machine.state(), State::Draining);
+    let refusal = machine.apply(ms(2000), Request::Pause(ms(1))).unwrap_err();
+    assert_eq!(
+        refusal.to_string(),
+        "cannot pause: the process is drained; use undrain"
+    );
+}
+
+/// Runs a shutdown of a process that always has work. Each save takes `save_time`. Returns the steps with their times.
+fn steps_with_saves(machine: &mut Machine, save_time: Duration) -> Vec<(u128, Step)> {
+    let mut now = ms(0);
+    let mut saved_at = None;
+    let mut steps = Vec::new();
+    loop {
+        if saved_at.take_if(|at| *at <= now).is_some() {
+            machine.saved();
+        }
+        match machine.next(now, busy(1)) {
+            Step::Wait(until) => now = until.into_iter().chain(saved_at).min().unwrap(),
+            Step::Finish(_) => return steps,
+            step => {
+                if step == Step::Save {
+                    saved_at = Some(now + save_time);
+                }
+                steps.push((now.as_millis(), step));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_preemption_saves_first_and_last_and_keeps_its_deadline() {
+    let close = Step::Close { in_flight: 1 };
+    let preempted = |save_time| {
+        let mut machine = running(30_000, true);
+        machine.save_at(SaveTime::AfterDrain);
+        machine.apply(ms(0), Request::Preempt(ms(1000))).unwrap();
+        assert_eq!(
+            machine.apply(ms(0), Request::Preempt(ms(5000))),
+            Ok(Applied::Already)
+        );
+        steps_with_saves(&mut machine, save_time)
+    };
+    assert_eq!(
+        preempted(ms(100)),
+        [
+            (0, Step::Save),
+            (250, Step::StopAccepting),
+            (700, close.clone()),
+            (700, Step::Save)
+        ]
+    );
+    assert_eq!(
+        preempted(ms(60_000)),
+        [
+            (0, Step::Save),
+            (500, Step::StopAccepting),
+            (700, close),
+            (900, Step::GiveUpSave)
+        ]
+    );
+}
+
+#[test]
+fn a_state_that_the_drain_would_destroy_is_saved_only_before_it() {
+    let mut machine = running(10_000, false);
+    machine.save_at(SaveTime::BeforeDrain);
+    machine.apply(ms(0), Request::StopSignal).unwrap();
+    assert_eq!(
+        steps_with_saves(&mut machine, ms(300)),
+        [
+            (0, Step::Save),
+            (300, Step::StopAccepting),
+            (9000, Step::Close { in_flight: 1 })
+        ]
+    );
+}

@@ -200,6 +200,7 @@ fn an_images_endpoints_are_listed_and_under_the_same_rules() {
     let reload = AdminCall::post("/mgmt/v1/reload", Scope::Operate, "Reload", |method| {
         on(method, async || "done")
     });
+    let (handle, _signals) = start(builder(&shared()));
     handle.add_admin_calls(&[reload], ());
     let addr = handle.admin_addr();
     assert_eq!(post(addr, "/mgmt/v1/reload", "").text(), "done");

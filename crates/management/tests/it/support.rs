@@ -63,6 +63,10 @@ impl Work {
 }
 
 impl Drain for Work {
+    fn pause(&self) {}
+
+    fn resume(&self) {}
+
     fn load(&self) -> Load {
         Load {
             in_flight: self.in_flight.load(Ordering::SeqCst),

@@ -51,7 +51,8 @@ pub fn health_check_of_haproxy(subject: &Subject) {
     assert_eq!(statuses("GET"), [200, 200, 503, 200]);
 }
 
-/// If any thread is blocked, `/livez`, `/readyz` and `healthcheck` fail, and `/livez` names the thread.
+/// If any thread is blocked, `/livez`, `/readyz` and `healthcheck` fail, and `/livez` names the thread. The
+/// thread dump names its functions.
 /// When the thread continues, they succeed again.
 ///
 /// # Panics
@@ -108,6 +109,11 @@ fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
     let livez = http::get(instance.probe, "/livez").unwrap().text();
     let readyz = instance.status("/readyz");
     let health_check = instance.health_check().status.code();
+    let dump = instance.threads();
+    let blocked = dump.iter().find(|thread| thread["state"] == "stopped");
+    if !blocked.is_some_and(|thread| thread["frames"].to_string().contains("::")) {
+        return Err(format!("the dump has no stack of {name}: {blocked:#?}"));
+    }
     drop(frozen);
     wait::until("the process is healthy again", || {
         instance.failed_probes().is_empty()

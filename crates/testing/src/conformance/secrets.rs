@@ -28,7 +28,8 @@ pub fn secrets_in_force_are_not_shown(subject: &Subject) {
     let child = instance.start();
     let list = http::get(instance.admin, "/mgmt/v1").unwrap().json();
     for endpoint in list["endpoints"].as_array().unwrap() {
-        let path = endpoint["path"].as_str().unwrap();
+        // A profile would take 10 seconds by default.
+        let path = &format!("{}?seconds=0.01", endpoint["path"].as_str().unwrap());
         for at in [instance.admin, instance.probe] {
             let answer = http::get(at, path).unwrap();
             let shown = String::from_utf8_lossy(&answer.body);

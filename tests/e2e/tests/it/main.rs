@@ -9,6 +9,7 @@ mod images;
 mod leader_election;
 mod log_saver;
 mod lost_network;
+mod management;
 mod metrics;
 mod release;
 mod scatter_gather;

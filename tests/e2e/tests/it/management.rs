@@ -1,0 +1,95 @@
+//! Operates a container with `docker exec … ctl`, as the manual says.
+
+use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
+
+use anyhow::Result;
+use e2e::docker::{Engine, docker};
+use e2e::wait;
+
+use crate::images::{start, wait_healthy};
+
+const IMAGE: &str = concat!("leader-elector:", env!("CARGO_PKG_VERSION"));
+const SOCKET: &str = "/var/run/docker.sock";
+
+/// Profiles and stacks need `ptrace`, which Docker's default seccomp profile allows without any capability.
+#[test]
+fn ctl_looks_into_a_container_without_privileges() -> Result<()> {
+    let command = format!(
+        "docker run --memory 256m --read-only --cap-drop ALL --security-opt no-new-privileges {IMAGE} --backend single \
+         --admin-addr 127.0.0.1:0"
+    );
+    let container = start(&Engine::default(), &command, "65532:65532")?;
+    wait_healthy(&container)?;
+    let ctl = |words: &[&str]| {
+        docker(&[&["exec", &container.id, "/leader-elector", "ctl"], words].concat())
+    };
+
+    assert!(ctl(&["status"])?.contains("running"));
+    assert!(ctl(&["threads"])?.contains("management::"));
+    assert!(ctl(&["profile", "--seconds=1"])?.contains("of CPU time in"));
+    assert!(ctl(&["network"])?.contains("ROUND TRIP"));
+    ctl(&["preempt", "--deadline=20s"])?;
+    assert_eq!(docker(&["wait", &container.id])?, "0");
+    Ok(())
+}
+
+#[test]
+fn a_container_starts_and_stops_replicas_of_itself() -> Result<()> {
+    /// Removes the original and its replicas, also after a failure.
+    struct Containers(String);
+    impl Drop for Containers {
+        fn drop(&mut self) {
+            for suffix in ["", "-replica-1", "-replica-2"] {
+                let _ = docker(&["rm", "--force", "--volumes", &format!("{}{suffix}", self.0)]);
+            }
+        }
+    }
+
+    let name = format!("replicate-test-{}", std::process::id());
+    let _containers = Containers(name.clone());
+    let group = std::fs::metadata(SOCKET)?.gid();
+    let command = format!(
+        "run --detach --name {name} --network none --group-add {group} -v {SOCKET}:{SOCKET} -v /var/lib/leader-elector \
+         {IMAGE} --backend single --replicate docker:{name}"
+    );
+    docker(&command.split(' ').collect::<Vec<_>>())?;
+    let ctl = |container: &str, words: &[&str]| {
+        docker(&[&["exec", container, "/leader-elector", "ctl"], words].concat())
+    };
+    let until_running = |container: &str| {
+        wait::until("a running process", Duration::from_mins(1), || {
+            Ok(ctl(container, &["status"])
+                .ok()
+                .filter(|status| status.contains("running")))
+        })
+    };
+    let volume = |container: &str| {
+        e2e::docker::inspect(
+            container,
+            r#"{{range .Mounts}}{{if eq .Type "volume"}}{{.Name}}{{end}}{{end}}"#,
+        )
+    };
+
+    until_running(&name)?;
+    assert_eq!(
+        ctl(&name, &["replicate", "3"])?,
+        "asked docker for 3 replicas instead of 1"
+    );
+    let replica = format!("{name}-replica-2");
+    until_running(&replica)?;
+    assert_ne!(volume(&replica)?, volume(&name)?);
+
+    // A replica knows the number too.
+    assert_eq!(
+        ctl(&replica, &["replicate", "1", "--dry-run"])?,
+        "would ask docker for 1 replica instead of 3"
+    );
+    ctl(&name, &["replicate", "1"])?;
+    let label = format!("--filter=label=leader-elector.replica-of={name}");
+    wait::until("no replica", Duration::from_mins(1), || {
+        Ok(docker(&["ps", "--all", "--quiet", &label])?
+            .is_empty()
+            .then_some(()))
+    })
+}
