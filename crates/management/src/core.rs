@@ -60,6 +60,8 @@ pub(crate) struct Core {
     pub(crate) saved_state: Keeper,
     /// `None` unless `--replicate` is set.
     pub(crate) replicator: Option<Replicator>,
+    /// The program that the image stands for, if it has one.
+    pub(crate) wrapped: std::sync::OnceLock<Arc<dyn crate::Wrapped>>,
     /// The image's own charts on the page for people.
     pub(crate) charts: Mutex<&'static [Chart]>,
     pub(crate) heartbeats: Heartbeats,
@@ -138,6 +140,14 @@ impl Requests {
 // === impl Core ===
 
 impl Core {
+    /// The processes of the program that the image stands for. This reads many files.
+    pub(crate) fn wrapped_processes(&self) -> Vec<u32> {
+        self.wrapped
+            .get()
+            .map(|it| it.processes())
+            .unwrap_or_default()
+    }
+
     /// Returns the time since the start, which is the only clock that the lifecycle uses.
     pub(crate) fn now(&self) -> Duration {
         self.started.elapsed()

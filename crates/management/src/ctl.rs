@@ -87,7 +87,16 @@ async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
     match &request.args.action {
         Action::Status => ctl.show("status", render::status).await,
         Action::Config => ctl.show("config", render::config).await,
-        Action::Threads => ctl.show("threads", render::threads).await,
+        Action::Threads { dump: true, .. } => {
+            let answer = ctl.client.json(Method::POST, "threads/dump", None).await;
+            ctl.print(answer, |dump| {
+                dump["output"].as_str().unwrap_or_default().to_owned()
+            })
+        }
+        Action::Threads { native, .. } => {
+            ctl.show(&format!("threads?native={native}"), render::threads)
+                .await
+        }
         Action::Locks => ctl.show("locks", render::locks).await,
         Action::Network => ctl.show("network", render::network).await,
         Action::Logs { follow, tail } => ctl.logs(*follow, *tail).await,

@@ -47,16 +47,17 @@ impl Inspector {
         }
     }
 
-    /// All threads with their stacks.
-    pub(crate) async fn threads(&self) -> Result<Vec<ThreadDump>, Problem> {
-        let pid = std::process::id();
+    /// All threads of a process with their stacks.
+    pub(crate) async fn threads(&self, pid: u32) -> Result<Vec<ThreadDump>, Problem> {
         let _turn = self.dumping.lock().await;
         // Some systems let only one process at a time stop our threads.
         let is_profiling = self.profiling.try_lock().is_err();
         if self.has_helper
             && !is_profiling
             && let Ok(json) = Helper::run(&Job::Threads { pid }, Duration::ZERO).await
-            && let Ok(threads) = serde_json::from_slice(&json)
+            && let Ok(threads) = serde_json::from_slice::<Vec<ThreadDump>>(&json)
+            // Some systems let only the ancestors of a process read its memory.
+ && threads.iter().any(|thread| !thread.frames.is_empty())
         {
             return Ok(threads);
         }
@@ -67,9 +68,10 @@ impl Inspector {
         dump.map_err(|error| Problem::unsupported(format!("the threads cannot be listed: {error}")))
     }
 
-    /// Records a CPU profile, and returns it as a file.
+    /// Records a CPU profile of these processes, and returns it as a file.
     pub(crate) async fn profile(
         &self,
+        pids: Vec<u32>,
         duration: Duration,
         hz: u32,
         format: helper::Format,
@@ -87,7 +89,7 @@ impl Inspector {
         }
 
         let job = Job::Profile {
-            pid: std::process::id(),
+            pids,
             duration,
             hz,
             format,

@@ -29,6 +29,9 @@ pub trait Drain: Send + Sync {
     fn pause(&self);
     /// Ends a pause.
     fn resume(&self);
+    /// Is called once, when the process shuts down and accepts no more work. Work that would never end by itself must
+    /// be told to end now. [`Drain::close`] follows after `within` at the latest.
+    fn begin_stop(&self, _within: Duration) {}
     /// Closes whatever is still open. The process exits next.
     fn close(&self) {}
     /// Accepts work again after a drain. The process is not ready until this succeeds. The call is retried after a
@@ -110,6 +113,8 @@ pub enum Request {
     Preempt(Duration),
     /// Drain, then exit.
     Shutdown,
+    /// Exit as soon as no request is under way, because the work of the image has ended for good.
+    WorkEnded,
     /// Exit at once with code 1.
     Force,
     /// SIGTERM or SIGINT: the first is a shutdown, the second skips the pre-drain, the third

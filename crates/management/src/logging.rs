@@ -90,14 +90,16 @@ impl Logging {
         shared: &SharedArgs,
         filter: EnvFilter,
         ring_bytes: usize,
+        has_foreign_lines: bool,
     ) -> io::Result<Self> {
         let (filter, reload) = reload::Layer::new(filter);
         let ring = Arc::new(Ring::new(ring_bytes));
         // This ring always holds JSON, so that programs can follow the log whatever `--log-format` is. If that format
-        // is JSON too, the output is written from the same ring.
+        // is JSON too, the output is written from the same ring, unless that also gets lines of another program.
         let json = fmt::layer().json().flatten_event(true).with_ansi(false);
         let json = json.with_writer(RingSink(Arc::clone(&ring)));
         let lines = match shared.log_format {
+            LogFormat::Json if has_foreign_lines => Arc::new(Ring::new(ring_bytes)),
             LogFormat::Json => Arc::clone(&ring),
             LogFormat::Plain => Arc::new(Ring::new(PLAIN_BYTES_MAX)),
         };
@@ -107,7 +109,15 @@ impl Logging {
                 .with_ansi(colour)
                 .with_writer(RingSink(Arc::clone(&lines)))
         });
-        let dispatch = Dispatch::new(Registry::default().with(filter).with(plain).with(json));
+        let json_output = (shared.log_format == LogFormat::Json && has_foreign_lines).then(|| {
+            let layer = fmt::layer().json().flatten_event(true).with_ansi(false);
+            layer.with_writer(RingSink(Arc::clone(&lines)))
+        });
+        let layers = Registry::default()
+            .with(filter)
+            .with(plain)
+            .with(json_output);
+        let dispatch = Dispatch::new(layers.with(json));
         let output = Output::start(lines)?;
         let current = Current {
             filter: shared.log.clone(),

@@ -33,7 +33,11 @@ pub(crate) fn render(core: &Core, format: Format) -> String {
             "writing the metrics of the image failed; some are missing in this answer"
         );
     }
-    format.convert(String::from_utf8_lossy(&text).into_owned())
+    let mut page = String::from_utf8_lossy(&text).into_owned();
+    if let Some(program) = core.wrapped.get() {
+        page = program.merge_metrics(page);
+    }
+    format.convert(page)
 }
 
 /// Lists the metrics that every image exposes in addition to its own, as a newly started process declares them.

@@ -56,7 +56,7 @@ fn run_checked<A>(
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
 ) -> anyhow::Result<ExitCode> {
     if matches!(loaded.subcommand, Subcommand::Check(_)) {
-        loaded.shared.admin_tokens(&loaded.effective)?;
+        loaded.shared.check_tokens(&loaded.effective)?;
     }
     run(loaded)
 }

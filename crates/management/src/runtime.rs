@@ -33,8 +33,10 @@ use crate::{Image, NamedMutex, Pages, listener, published};
 
 mod bind;
 mod handle;
+mod wrapper;
 
 pub use handle::Handle;
+pub use wrapper::Wrapped;
 
 /// Size of the ring buffer that keeps the last log lines.
 const LOG_RING_BYTES: usize = 1024 * 1024;
@@ -79,8 +81,19 @@ pub struct Builder {
     pub(crate) live_stall: Duration,
     /// A channel that replaces the signals of the process in tests.
     signals: Option<mpsc::UnboundedReceiver<Signal>>,
-    detached: bool,
+    role: Role,
     any_port: bool,
+}
+
+/// How much of the process belongs to the management interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    /// The log, the signals and the end of the process.
+    Image,
+    /// The log and the end of the process. Signals and limits are left as the wrapped program needs them.
+    Wrapper,
+    /// Nothing, because several interfaces run in one test.
+    Detached,
 }
 
 // === impl Builder ===
@@ -93,12 +106,16 @@ impl Builder {
     /// [`StartError::Thread`] if logging cannot be started.
     pub fn new(image: Image, shared: &SharedArgs) -> Result<Self, StartError> {
         signals::hold();
-        let builder = Self::build(image, shared, false)?;
-        builder.logs.install();
-        for warning in &shared.warnings {
+        let builder = Self::build(image, shared, Role::Image)?;
+        builder.install_log();
+        Ok(builder)
+    }
+
+    fn install_log(&self) {
+        self.logs.install();
+        for warning in &self.shared.warnings {
             tracing::warn!(target: "management", warning, "check the configuration");
         }
-        Ok(builder)
     }
 
     /// Creates a builder for tests that run several images in one process. It installs no global logger (see
@@ -107,21 +124,22 @@ impl Builder {
     /// # Errors
     /// Fails for the same reasons as [`Builder::new`].
     pub fn detached(image: Image, shared: &SharedArgs) -> Result<Self, StartError> {
-        Self::build(image, shared, true)
+        Self::build(image, shared, Role::Detached)
     }
 
-    fn build(image: Image, shared: &SharedArgs, detached: bool) -> Result<Self, StartError> {
+    fn build(image: Image, shared: &SharedArgs, role: Role) -> Result<Self, StartError> {
         let location = || Location::Flag("log".to_owned());
         let filter = logging::parse_filter(&shared.log)
             .map_err(|expected| ConfigError::message(location(), expected))?;
         Ok(Self {
             image,
             shared: shared.clone(),
-            logs: Logging::new(shared, filter, LOG_RING_BYTES).map_err(StartError::Thread)?,
+            logs: Logging::new(shared, filter, LOG_RING_BYTES, role == Role::Wrapper)
+                .map_err(StartError::Thread)?,
             effective: Effective::default(),
             live_stall: LIVE_STALL,
             signals: None,
-            detached,
+            role,
             any_port: false,
         })
     }
@@ -181,7 +199,10 @@ impl Builder {
     /// Fails if an address cannot be bound, if the admin address is not loopback and there is no token file, if the
     /// token file cannot be used, or if the thread cannot be started.
     pub fn start(mut self) -> Result<Handle, StartError> {
-        listener::raise_descriptor_limit();
+        let role = self.role;
+        if role != Role::Wrapper {
+            listener::raise_descriptor_limit();
+        }
         self.shared.check(self.effective.location("admin-addr"))?;
         let tokens = self.shared.admin_tokens(&self.effective)?;
         let probe = bind::tcp("probe-addr", self.shared.probe_addr, self.any_port)?;
@@ -204,7 +225,7 @@ impl Builder {
             .build()
             .map_err(StartError::Thread)?;
         let signals = self.signals.take();
-        let detached = self.detached;
+        let detached = role == Role::Detached;
         let core = self.core(
             runtime.handle().clone(),
             (probe_addr, admin_addr),
@@ -226,7 +247,9 @@ impl Builder {
             )
             .map_err(StartError::Thread)?
         };
-        signals::release();
+        if role != Role::Wrapper {
+            signals::release();
+        }
         // Log before the thread starts, so that this line comes before all of the thread's lines.
         tracing::info!(
             target: "management",
@@ -280,13 +303,14 @@ impl Builder {
             probe_addr,
             admin_addr,
             tokens,
-            inspector: Inspector::new(self.detached),
+            inspector: Inspector::new(self.role == Role::Detached),
             saved_state: Keeper::new(self.image, shared.save_dir.clone()),
             replicator: shared
                 .replicate
                 .clone()
                 .map(|it| Replicator::new(self.image, it)),
             charts: Mutex::default(),
+            wrapped: std::sync::OnceLock::new(),
             heartbeats: Heartbeats::new(self.live_stall),
             outcomes: Outcomes::default(),
             requests: Requests::default(),

@@ -45,6 +45,11 @@ pub trait SavedState: Send + Sync {
         true
     }
 
+    /// Whether [`SavedState::save`] is of use without `--save-dir`, because it stores the state somewhere by itself.
+    fn saves_by_itself(&self) -> bool {
+        false
+    }
+
     /// When a shutdown saves the state.
     fn save_time(&self) -> SaveTime {
         SaveTime::AfterDrain
@@ -90,14 +95,14 @@ impl Keeper {
         }
     }
 
-    /// Restores the file in the folder, and takes the state. Returns whether there is a folder to save it in.
+    /// Restores the file in the folder, and takes the state. Returns whether a shutdown must save it.
     pub(crate) fn keep(&self, state: Arc<dyn SavedState>) -> bool {
         if let Some(path) = self.path() {
             self.restore_at_start(&path, &*state);
         }
         // The state is set only now, so that no save can overwrite the file before it was read.
-        self.state.get_or_init(|| state);
-        self.folder.is_some()
+        let state = self.state.get_or_init(|| state);
+        self.folder.is_some() || state.saves_by_itself()
     }
 
     pub(crate) fn set_reason(&self, reason: &'static str) {
@@ -127,24 +132,27 @@ impl Keeper {
 
     /// Saves the state in the folder, and logs the result.
     pub(crate) async fn save(&self) -> Result<(), Problem> {
-        self.state()?;
-        let Some(path) = self.path() else {
+        let path = self.path();
+        if !self.state()?.saves_by_itself() && path.is_none() {
             return Err(Problem::conflict(
                 "the process has no folder for its state; set --save-dir, or download the state with \
                  `ctl state save FILE`",
             ));
+        }
+        let file = path.as_ref().map(|path| path.display().to_string());
+        let write = move |image: &Image, state: &dyn SavedState| match path {
+            Some(path) => replace(&path, image, state).map(Some),
+            None => state.save(&mut io::sink()).map(|()| None),
         };
-        let file = path.display().to_string();
-        let result = self
-            .in_turn(move |image, state| replace(&path, image, state))
-            .await?;
+        let result = self.in_turn(write).await?;
 
         let mut status = lock(&self.status);
         match result {
             Ok(manifest) => {
-                tracing::info!(target: "management", file, bytes = manifest.bytes, "the state is saved");
+                let bytes = manifest.as_ref().map(|it| it.bytes);
+                tracing::info!(target: "management", file, bytes, "the state is saved");
                 self.saves_succeeded.fetch_add(1, Ordering::Relaxed);
-                status.saved = Some(manifest);
+                status.saved = manifest;
                 status.error = None;
                 Ok(())
             }
@@ -152,7 +160,8 @@ impl Keeper {
                 let error = format!("{error:#}");
                 tracing::error!(target: "management", file, error, "saving the state failed; the previous file stays");
                 self.saves_failed.fetch_add(1, Ordering::Relaxed);
-                let detail = format!("saving the state in {file} failed: {error}");
+                let place = file.map(|file| format!(" in {file}")).unwrap_or_default();
+                let detail = format!("saving the state{place} failed: {error}");
                 status.error = Some(detail.clone());
                 Err(Problem::internal(detail))
             }

@@ -172,6 +172,7 @@ fn unix_socket(core: &Arc<Core>, socket: UnixListener, slots: Arc<Slots>, router
 
 /// Carries out the steps of the lifecycle state machine until it gives an exit reason.
 async fn drive(core: &Arc<Core>) -> ExitReason {
+    let mut has_begun_stop = false;
     loop {
         let mut load = core.load();
         let in_flight = load.in_flight;
@@ -184,6 +185,12 @@ async fn drive(core: &Arc<Core>) -> ExitReason {
         // Read the drain after the step. If the image sets it at the same time, either this loop or `Core::set_drain`
         // then tells it to stop accepting.
         let drain = lock(&core.drain).clone();
+        if let (Step::Wait(_), false, Some(drain)) = (&step, has_begun_stop, &drain)
+            && let Some(within) = core.with_machine(|machine, now| machine.time_to_stop(now))
+        {
+            has_begun_stop = true;
+            drain.begin_stop(within);
+        }
         match step {
             Step::Wait(None) => core.changed.notified().await,
             Step::Wait(Some(until)) => {

@@ -48,8 +48,8 @@ pub struct Traffic {
 }
 
 /// The answer of `/mgmt/v1/network`: the counters of the image, and what the kernel knows of its connections.
-pub(crate) fn report(traffic: &[Traffic]) -> Value {
-    let groups = tcp::groups();
+pub(crate) fn report(traffic: &[Traffic], other_processes: &[u32]) -> Value {
+    let groups = tcp::groups(other_processes);
     let with_tcp = |traffic: &Traffic| {
         let mut entry = json!(traffic);
         let mut all_groups = groups.iter().flatten();

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::Error;
-use crate::threads::{cpu_ns, name_and_state, thread_ids};
+use crate::threads::{cpu_ns, name_and_state, read_file, thread_ids};
 use crate::unwind::Process;
 
 /// How often the list of threads and their CPU times are read.
@@ -53,32 +53,36 @@ struct Recording {
     samples: BTreeMap<Vec<u64>, u64>,
 }
 
-/// Records a profile of another process. `period` is the time between two samples.
+/// A process that is being recorded.
+struct Recorded {
+    pid: u32,
+    process: Process,
+    threads: BTreeMap<u32, Recording>,
+}
+
+/// Records one profile of other processes. `period` is the time between two samples. A process that ends before the
+/// recording is left out.
 ///
 /// # Errors
-/// The process has ended, or the system does not let this process stop its threads.
-pub fn profile(pid: u32, duration: Duration, period: Duration) -> Result<Profile, Error> {
-    let mut process = Process::open(pid)?;
-    let mut recordings = BTreeMap::new();
-    list_threads(pid, &mut recordings)?;
-    // Without this test, an idle process would give an empty profile where no profile is possible.
-    process.trace_running(pid)?;
+/// The system does not let this process read the memory of one of them, or stop its threads.
+pub fn profile(pids: &[u32], duration: Duration, period: Duration) -> Result<Profile, Error> {
+    let mut all = Vec::new();
+    for pid in pids {
+        match Recorded::open(*pid) {
+            Ok(recorded) => all.push(recorded),
+            Err(_) if has_ended(*pid) => {}
+            Err(error) => return Err(error),
+        }
+    }
 
     let started = SystemTime::now();
     let start = Instant::now();
     let mut next_sample = start;
     let mut next_list = start + LIST_EVERY;
     while start.elapsed() < duration {
-        for (tid, recording) in &mut recordings {
-            // A thread that a debugger holds cannot be stopped, and is left out.
-            if recording.is_running()
-                && let Ok(Some(trace)) = process.trace_running(*tid)
-            {
-                recording.add(trace.addresses);
-            }
-        }
+        all.iter_mut().for_each(Recorded::sample);
         if Instant::now() >= next_list {
-            list_threads(pid, &mut recordings)?;
+            all.iter_mut().for_each(Recorded::list_threads);
             next_list = Instant::now() + LIST_EVERY;
         }
 
@@ -89,14 +93,53 @@ pub fn profile(pid: u32, duration: Duration, period: Duration) -> Result<Profile
         let wake_up = next_sample.min(start + duration);
         std::thread::park_timeout(wake_up.saturating_duration_since(Instant::now()));
     }
-    list_threads(pid, &mut recordings)?;
+    all.iter_mut().for_each(Recorded::list_threads);
 
     Ok(Profile {
         started,
         duration: start.elapsed(),
         period,
-        stacks: stacks(&process, &recordings),
+        stacks: all
+            .iter()
+            .flat_map(|it| stacks(&it.process, &it.threads))
+            .collect(),
     })
+}
+
+fn has_ended(pid: u32) -> bool {
+    let stat = read_file(pid, pid, "stat").unwrap_or_default();
+    name_and_state(&stat).is_none_or(|(_, state)| matches!(state, 'Z' | 'X'))
+}
+
+impl Recorded {
+    fn open(pid: u32) -> Result<Self, Error> {
+        let mut process = Process::open(pid)?;
+        // Without this test, an idle process would give an empty profile where no profile is possible.
+        process.trace_running(pid)?;
+        let mut threads = BTreeMap::new();
+        list_threads(pid, &mut threads)?;
+        Ok(Self {
+            pid,
+            process,
+            threads,
+        })
+    }
+
+    fn sample(&mut self) {
+        for (tid, recording) in &mut self.threads {
+            // A thread that a debugger holds cannot be stopped, and is left out.
+            if recording.is_running()
+                && let Ok(Some(trace)) = self.process.trace_running(*tid)
+            {
+                recording.add(trace.addresses);
+            }
+        }
+    }
+
+    fn list_threads(&mut self) {
+        // A process that has ended keeps what was recorded of it.
+        let _ = list_threads(self.pid, &mut self.threads);
+    }
 }
 
 /// Adds new threads to the recordings, and updates the CPU time of all.

@@ -9,6 +9,8 @@ use crate::Error;
 /// A thread at one moment.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Thread {
+    /// Id of the process.
+    pub pid: u32,
     /// Id of the thread.
     pub tid: u32,
     /// Name of the thread. The kernel keeps at most 15 bytes of it.
@@ -77,6 +79,7 @@ fn read(pid: u32, tid: u32) -> Option<Thread> {
     // The kernel writes 0 if the thread runs, or if this user may not know the function.
     let wchan = read_file(pid, tid, "wchan").filter(|name| !name.is_empty() && name != "0");
     Some(Thread {
+        pid,
         tid,
         name: name.to_owned(),
         state: state_in_words(state).to_owned(),
@@ -130,6 +133,7 @@ fn state_in_words(state: char) -> &'static str {
 fn waits_for(state: char, wchan: Option<&str>) -> Option<&'static str> {
     match state {
         'D' => Some("a disk or the kernel"),
+        'Z' => Some("its parent to collect its exit code"),
         'T' => Some("the signal SIGCONT"),
         't' => Some("a debugger"),
         'S' => {

@@ -113,11 +113,14 @@ pub(super) async fn network_counters(
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
     let counters = lock(&core.network).clone();
+    let report_core = Arc::clone(&core);
     let read = move || {
         let traffic = counters
             .map(|counters| counters.snapshot())
             .unwrap_or_default();
-        traffic::report(&traffic).to_string().into_bytes()
+        traffic::report(&traffic, &report_core.wrapped_processes())
+            .to_string()
+            .into_bytes()
     };
     let page = core.network_pages.page(slot, read).await?;
     Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))

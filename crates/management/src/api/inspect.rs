@@ -1,5 +1,6 @@
 //! Admin endpoints that look into the process: threads, CPU profiles and locks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -14,6 +15,7 @@ use serde_json::Value;
 use stacks::ThreadDump;
 
 use super::ApiState;
+use crate::core::Core;
 use crate::inspect::helper::Format;
 use crate::inspect::text;
 use crate::settings::flag_value;
@@ -24,12 +26,16 @@ const SECONDS_MAX: f64 = 60.0;
 /// Samples per second. This is not a round number, so that the samples do not keep step with timers of the process.
 const HZ_DEFAULT: u32 = 99;
 const HZ_MAX: u32 = 999;
+/// Most processes of a wrapped program whose stacks are read. The tables of each take some megabytes.
+const PROCESSES_MAX: usize = 16;
 
 /// The query of `/mgmt/v1/threads`.
 #[derive(Deserialize)]
 pub(super) struct ThreadsQuery {
     format: Option<String>,
     stacks: Option<String>,
+    /// Whether the threads of a wrapped program get stacks too.
+    native: Option<String>,
 }
 
 /// The query of `/mgmt/v1/profile`. All values are read as texts, so that an error can name the wrong one.
@@ -52,17 +58,39 @@ pub(super) async fn threads(
     let with_stacks = query.stacks.as_deref().map_or(Some(true), flag_value);
     let with_stacks = with_stacks.ok_or_else(|| Problem::bad_request("stacks: expected 1 or 0"))?;
 
-    let threads = if with_stacks {
-        core.inspector.threads().await?
-    } else {
-        let threads = stacks::threads(std::process::id());
-        let threads = threads.map_err(|error| Problem::unsupported(error.to_string()))?;
-        threads.into_iter().map(ThreadDump::from).collect()
-    };
+    let is_native = query.native.as_deref().map_or(Some(false), flag_value);
+    let is_native = is_native.ok_or_else(|| Problem::bad_request("native: expected 1 or 0"))?;
+
+    let mut threads = Vec::new();
+    for (index, pid) in wrapped_processes(&core).await.into_iter().enumerate() {
+        // A process of the program may end at any time.
+        let dump = dump(&core, pid, is_native && index < PROCESSES_MAX).await;
+        threads.extend(dump.unwrap_or_default());
+    }
+    threads.extend(dump(&core, std::process::id(), with_stacks).await?);
     if as_text {
         return Ok(text::threads(&threads).into_response());
     }
     Ok(Json(threads).into_response())
+}
+
+async fn dump(core: &Core, pid: u32, with_stacks: bool) -> Result<Vec<ThreadDump>, Problem> {
+    if with_stacks {
+        return core.inspector.threads(pid).await;
+    }
+    let threads = tokio::task::spawn_blocking(move || stacks::threads(pid)).await;
+    let threads = threads.map_err(|error| Problem::internal(error.to_string()))?;
+    let threads = threads.map_err(|error| Problem::unsupported(error.to_string()))?;
+    Ok(threads.into_iter().map(ThreadDump::from).collect())
+}
+
+async fn wrapped_processes(core: &Arc<Core>) -> Vec<u32> {
+    if core.wrapped.get().is_none() {
+        return Vec::new();
+    }
+    let core = Arc::clone(core);
+    let processes = tokio::task::spawn_blocking(move || core.wrapped_processes());
+    processes.await.unwrap_or_default()
 }
 
 pub(super) async fn profile(
@@ -93,7 +121,10 @@ pub(super) async fn profile(
     // A shutdown does not wait for the end of a profile.
     let _waiting = slot.wait_for_news();
     let duration = Duration::from_secs_f64(seconds);
-    let file = core.inspector.profile(duration, hz, format).await?;
+    let mut pids = wrapped_processes(&core).await;
+    pids.truncate(PROCESSES_MAX);
+    pids.push(std::process::id());
+    let file = core.inspector.profile(pids, duration, hz, format).await?;
     Ok((headers(format), file).into_response())
 }
 

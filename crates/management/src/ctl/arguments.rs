@@ -69,7 +69,14 @@ pub(super) enum Action {
         time: Option<Duration>,
     },
     /// Show each thread with its CPU time and its stack
-    Threads,
+    Threads {
+        /// In container-init: also read the stacks of the program's machine code
+        #[arg(long)]
+        native: bool,
+        /// In container-init: send --dump-signal to the program, and show what it prints
+        #[arg(long, conflicts_with = "native")]
+        dump: bool,
+    },
     /// Record where the process spends its CPU time, and show the busiest functions
     Profile {
         /// How long to record, at most 60

@@ -14,8 +14,8 @@ use stacks::Profile;
 use super::{flame_graph, text};
 use crate::Image;
 
-/// The only argument of a helper process.
-pub(super) const NAME: &str = "inspect-stacks";
+/// The only argument of the helper process that reads stacks.
+pub const NAME: &str = "inspect-stacks";
 
 const SUCCESS: &[u8] = b"\n-- success";
 const FAILURE: &[u8] = b"\n-- failure";
@@ -27,7 +27,7 @@ pub(super) enum Job {
         pid: u32,
     },
     Profile {
-        pid: u32,
+        pids: Vec<u32>,
         duration: Duration,
         hz: u32,
         format: Format,
@@ -86,13 +86,13 @@ fn run(image: &Image) -> anyhow::Result<Vec<u8>> {
     match job {
         Job::Threads { pid } => Ok(serde_json::to_vec(&stacks::dump(pid, true)?)?),
         Job::Profile {
-            pid,
+            pids,
             duration,
             hz,
             format,
         } => {
             let period = Duration::from_secs(1) / hz.clamp(1, 1000);
-            let profile = stacks::profile(pid, duration, period)?;
+            let profile = stacks::profile(&pids, duration, period)?;
             Ok(match format {
                 Format::Pprof => profile.to_pprof(image.name),
                 Format::Flamegraph => flame_graph::page(image.name, &profile).into_bytes(),

@@ -4,6 +4,9 @@ use stacks::{Profile, ThreadDump};
 
 /// A paragraph for each thread, with its stack below its name.
 pub(crate) fn threads(threads: &[ThreadDump]) -> String {
+    let has_several_processes = threads
+        .iter()
+        .any(|it| it.thread.pid != threads[0].thread.pid);
     let mut lines = Vec::new();
     for ThreadDump {
         thread,
@@ -17,8 +20,13 @@ pub(crate) fn threads(threads: &[ThreadDump]) -> String {
             (None, Some(function)) => format!(", waits in the kernel's {function}"),
             (None, None) => String::new(),
         };
+        let process = if has_several_processes {
+            format!(" of process {}", thread.pid)
+        } else {
+            String::new()
+        };
         lines.push(format!(
-            "{} (thread {}): {}{waiting}; {:.2}s of CPU time",
+            "{} (thread {}{process}): {}{waiting}; {:.2}s of CPU time",
             thread.name,
             thread.tid,
             thread.state,

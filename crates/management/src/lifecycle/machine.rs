@@ -43,6 +43,8 @@ pub struct Machine {
     skip_pre_drain: bool,
     /// How many polls in a row have found no work.
     idle_looks: u32,
+    /// How many such polls end the drain.
+    idle_looks_needed: u32,
     /// When to poll the load next.
     look_at: Duration,
     /// When a poll first found no work after the image stopped accepting.
@@ -84,6 +86,7 @@ impl Machine {
             save: Save::Idle,
             skip_pre_drain: false,
             idle_looks: 0,
+            idle_looks_needed: IDLE_LOOKS,
             look_at: Duration::ZERO,
             idle_since: None,
             taken: 0,
@@ -155,6 +158,14 @@ impl Machine {
             },
             Request::Preempt(time) => Ok(self.preempt(now, time)),
             Request::Shutdown => Ok(self.shutdown(now)),
+            Request::WorkEnded => {
+                self.save_time = None;
+                let applied = self.shutdown(now);
+                self.skip_pre_drain = true;
+                // No late request can be for the image, so one poll without work is enough.
+                self.idle_looks_needed = 1;
+                Ok(applied)
+            }
             Request::Force => Ok(self.finish(ExitReason::Aborted, State::Stopped, now)),
             Request::StopSignal => {
                 self.stop_signals += 1;
@@ -190,6 +201,14 @@ impl Machine {
         if self.save == Save::Running {
             self.save = Save::Idle;
         }
+    }
+
+    /// The time that is left for the drain, once the process shuts down, accepts no work and has saved first.
+    #[must_use]
+    pub fn time_to_stop(&self, now: Duration) -> Option<Duration> {
+        let deadlines = self.deadlines.filter(|_| !self.accepting)?;
+        let is_saving_first = self.save != Save::Idle && now < deadlines.first_save;
+        (!is_saving_first).then(|| deadlines.drain.saturating_sub(now))
     }
 
     /// The time by which a preempted process must have ended.
@@ -274,7 +293,7 @@ impl Machine {
         if now >= self.look_at {
             self.look(now, load);
         }
-        if self.idle_looks == IDLE_LOOKS || now >= deadlines.drain {
+        if self.idle_looks >= self.idle_looks_needed || now >= deadlines.drain {
             let in_flight = load.in_flight;
             self.closed = Some(in_flight);
             return Step::Close { in_flight };

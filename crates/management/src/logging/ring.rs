@@ -157,6 +157,11 @@ impl Ring {
             Level::TRACE => 4,
         };
         self.events[index].fetch_add(1, Ordering::Relaxed);
+        self.add(level, target, line);
+    }
+
+    /// Adds a line that is not counted as an event of this process.
+    pub(crate) fn add(&self, level: Level, target: Box<str>, line: &[u8]) {
         let text = String::from_utf8_lossy(line.trim_ascii_end());
         // One line must not push out all others.
         let text: Arc<str> = if text.len() > self.bytes_max / 4 {

@@ -15,7 +15,7 @@ fn logging(filter: &str, ring_bytes: usize) -> Logging {
     let mut shared = SharedArgs::defaults(&image);
     shared.log = filter.to_owned();
     // The log goes to `/dev/null`, so that it does not clutter the output of the test.
-    let logging = Logging::new(&shared, parse_filter(filter).unwrap(), ring_bytes).unwrap();
+    let logging = Logging::new(&shared, parse_filter(filter).unwrap(), ring_bytes, false).unwrap();
     logging.to_file(Path::new("/dev/null")).unwrap();
     logging
 }

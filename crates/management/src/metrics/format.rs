@@ -91,6 +91,7 @@ impl Format {
             let family = stem.unwrap_or(name);
             let rest = match keyword {
                 "TYPE" if is_counter && stem.is_none() => "unknown".to_owned(),
+                "TYPE" if rest == "untyped" => "unknown".to_owned(),
                 _ => rest.replace('"', "\\\""),
             };
             // Writing to a string cannot fail.

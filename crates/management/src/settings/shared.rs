@@ -256,6 +256,14 @@ impl SharedArgs {
             .filter_map(|(flag, scope, path)| Some((flag, scope, path.as_ref()?)))
     }
 
+    /// Checks the token files, for an image that must know of a wrong one before it starts the interface.
+    ///
+    /// # Errors
+    /// A file cannot be used, or two files have the same token.
+    pub fn check_tokens(&self, effective: &Effective) -> Result<(), ConfigError> {
+        self.admin_tokens(effective).map(drop)
+    }
+
     /// Opens the token files of the admin interface; `None` if it needs no token.
     ///
     /// # Errors

@@ -58,9 +58,13 @@ impl Group {
     }
 }
 
-/// The open connections of this process, by listener and by upstream server.
-pub(super) fn groups() -> io::Result<Vec<Group>> {
-    let inodes = own_sockets()?;
+/// The open connections of this process and of the other ones, by listener and by upstream server.
+pub(super) fn groups(other_processes: &[u32]) -> io::Result<Vec<Group>> {
+    let mut inodes = sockets_of("self")?;
+    for pid in other_processes {
+        // A process may have ended, or belong to another user.
+        inodes.extend(sockets_of(&pid.to_string()).unwrap_or_default());
+    }
     let mut sockets = list(AF_INET, &inodes)?;
     // A kernel without IPv6 refuses this request.
     sockets.extend(list(AF_INET6, &inodes).unwrap_or_default());
@@ -96,14 +100,14 @@ fn group(sockets: &[Socket]) -> Vec<Group> {
     groups.collect()
 }
 
-/// The inode numbers of this process's sockets. The kernel lists the sockets of all processes in the same network.
-fn own_sockets() -> io::Result<HashSet<u32>> {
+/// The inode numbers of a process's sockets. The kernel lists the sockets of all processes in the same network.
+fn sockets_of(process: &str) -> io::Result<HashSet<u32>> {
     let inode = |file: std::fs::DirEntry| {
         let target = std::fs::read_link(file.path()).ok()?;
         let number = target.to_str()?.strip_prefix("socket:[")?;
         number.strip_suffix(']')?.parse().ok()
     };
-    let files = std::fs::read_dir("/proc/self/fd")?;
+    let files = std::fs::read_dir(format!("/proc/{process}/fd"))?;
     Ok(files.flatten().filter_map(inode).collect())
 }
 
@@ -200,7 +204,7 @@ mod tests {
         let _client = TcpStream::connect(address).unwrap();
         let _server = listener.accept().unwrap();
 
-        let mut groups = groups().unwrap();
+        let mut groups = groups(&[]).unwrap();
         groups.retain(|group| group.address == address);
         let kinds: Vec<_> = groups.iter().map(|it| (it.kind, it.connections)).collect();
         assert_eq!(

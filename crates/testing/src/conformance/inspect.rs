@@ -192,12 +192,16 @@ pub fn network_has_round_trip_times(subject: &Subject) {
 }
 
 impl Instance {
-    /// All threads with their stacks.
+    /// All threads of the image itself, with their stacks.
     pub(super) fn threads(&self) -> Vec<Value> {
         let answer = http::get(self.admin, "/mgmt/v1/threads").unwrap().json();
-        answer
+        let mut threads = answer
             .as_array()
             .unwrap_or_else(|| panic!("{answer}"))
-            .clone()
+            .clone();
+        // The threads of a wrapped program come first.
+        let own_pid = threads.last().unwrap()["pid"].clone();
+        threads.retain(|thread| thread["pid"] == own_pid);
+        threads
     }
 }

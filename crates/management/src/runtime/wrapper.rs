@@ -1,0 +1,82 @@
+//! What an image needs that runs another program and stands for it, as container-init does.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::SystemTime;
+
+use serde_json::json;
+use tokio::runtime;
+use tokio::sync::mpsc;
+
+use super::{Builder, Handle, StartError};
+use crate::lifecycle::Request;
+use crate::{Image, SharedArgs, Signal};
+
+/// The program that an image stands for. The methods run on threads for blocking calls.
+pub trait Wrapped: Send + Sync {
+    /// The processes of the program. Thread dumps, profiles and network statistics include them.
+    fn processes(&self) -> Vec<u32>;
+
+    /// Adds the program's own metrics to a page in Prometheus' text format.
+    fn merge_metrics(&self, page: String) -> String;
+}
+
+impl Builder {
+    /// Does the same as [`Builder::new`] for an image that runs another program. The image keeps all signals blocked
+    /// and passes on those that ask for a shutdown. If a port is taken, the interface takes a free one, because the
+    /// program matters more.
+    ///
+    /// # Errors
+    /// As [`Builder::new`].
+    pub fn wrapper(
+        image: Image,
+        shared: &SharedArgs,
+        signals: mpsc::UnboundedReceiver<Signal>,
+    ) -> Result<Self, StartError> {
+        let builder = Self::build(image, shared, super::Role::Wrapper)?;
+        builder.install_log();
+        Ok(builder.signals(signals).any_port_if_taken())
+    }
+}
+
+impl Handle {
+    /// Names the program that this image stands for. Only the first call has an effect.
+    pub fn set_wrapped(&self, program: Arc<dyn Wrapped>) {
+        self.core.wrapped.get_or_init(|| program);
+    }
+
+    /// Makes `/startupz` pass, although the process may not be ready yet.
+    pub fn set_started(&self) {
+        self.core.ever_ready.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a shutdown has begun.
+    #[must_use]
+    pub fn is_shutting_down(&self) -> bool {
+        self.core.with_machine(|machine, _| machine.ending())
+    }
+
+    /// Shuts down because the program has ended: without a pre-drain and without a save. Only answers that are being
+    /// sent are waited for.
+    pub fn finish_now(&self) {
+        // This request is allowed in every state.
+        let _ = self.core.request(Request::WorkEnded);
+    }
+
+    /// The runtime of the management thread, for an image that has no runtime of its own. Its tasks must not block.
+    #[must_use]
+    pub fn runtime(&self) -> &runtime::Handle {
+        &self.core.runtime
+    }
+
+    /// Adds a line of the program's output to `/mgmt/v1/logs`. `stream` is `stdout` or `stderr`. The line is not
+    /// written to the standard error of this process.
+    pub fn add_output_line(&self, time: SystemTime, stream: &str, text: &str) {
+        let line = json!({"timestamp": crate::rfc3339(time), "level": "INFO", "target": stream, "message": text});
+        self.core.logs.ring.add(
+            tracing::Level::INFO,
+            stream.into(),
+            line.to_string().as_bytes(),
+        );
+    }
+}
