@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::header::USER_AGENT;
 use axum::http::{Method, StatusCode};
-use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_request, map_response};
 use axum::response::{IntoResponse, Response};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -18,7 +19,7 @@ use serde::de::DeserializeOwned;
 use crate::calls::{self, Endpoint};
 use crate::core::Core;
 use crate::health::lock;
-use crate::problem::Problem;
+use crate::problem::{Detail, Problem};
 use crate::security::guard;
 use crate::server::Peer;
 
@@ -92,8 +93,9 @@ pub(crate) fn admin(core: &Arc<Core>) -> Router {
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
     let router = router
         .layer(from_fn_with_state(Arc::clone(core), guard))
-        .layer(from_fn(audit));
-    finish(router, core, |core| &core.requests.admin)
+        .layer(from_fn(audit))
+        .layer(map_request(without_empty_parameters));
+    finish(router, core, |core| &core.requests.admin).layer(from_fn(errors_for_pprof))
 }
 
 fn finish(router: Router, core: &Arc<Core>, counter: fn(&Core) -> &AtomicU64) -> Router {
@@ -114,6 +116,37 @@ async fn own(State(core): ApiState, request: Request) -> Response {
     let router = lock(&core.own).1.clone();
     let Ok(answer) = TowerToHyperService::new(router).call(request).await;
     answer
+}
+
+/// Forms and scripts send `name=` for a parameter that they do not mean to set. `follow=` means to follow the log.
+async fn without_empty_parameters(mut request: Request) -> Request {
+    let is_empty = |parameter: &&str| {
+        parameter.ends_with('=') && parameter.matches('=').count() == 1 && *parameter != "follow="
+    };
+    let query = request.uri().query().unwrap_or_default();
+    let (empty, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(is_empty);
+    if !empty.is_empty()
+        && let Ok(uri) = format!("{}?{}", request.uri().path(), others.join("&")).parse()
+    {
+        *request.uri_mut() = uri;
+    }
+    request
+}
+
+/// `go tool pprof` shows the reason for an error only if it is plain text with the header `X-Go-Pprof`.
+async fn errors_for_pprof(request: Request, next: Next) -> Response {
+    let is_go = request
+        .headers()
+        .get(USER_AGENT)
+        .is_some_and(|it| it.as_bytes().starts_with(b"Go-http-client"));
+    let is_pprof = is_go && request.uri().path().starts_with("/debug/pprof");
+    let response = next.run(request).await;
+    match response.extensions().get::<Detail>().filter(|_| is_pprof) {
+        Some(Detail(text)) => {
+            (response.status(), [("x-go-pprof", "1")], text.clone()).into_response()
+        }
+        None => response,
+    }
 }
 
 async fn wrap(response: Response) -> Response {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Image;
 pub use arguments::Request;
@@ -39,6 +40,9 @@ enum Failure {
     /// The reader of the standard output has all that it wants, as `head` does.
     #[error("the standard output is closed")]
     OutputClosed,
+    /// A signal has ended the command. The value is the exit code that shells use for that.
+    #[error("interrupted")]
+    Interrupted(u8),
 }
 
 /// A command that is being run.
@@ -55,7 +59,12 @@ pub(crate) fn main(image: &Image, request: &Request) -> ExitCode {
         .enable_all()
         .build();
     let result = match runtime {
-        Ok(runtime) => runtime.block_on(run(image, request)),
+        Ok(runtime) => {
+            let result = runtime.block_on(run_until_interrupted(image, request));
+            // A thread may still wait for the standard input.
+            runtime.shutdown_background();
+            result
+        }
         Err(error) => Err(Failure::Refused(error.to_string())),
     };
     let Err(failure) = result else {
@@ -63,6 +72,7 @@ pub(crate) fn main(image: &Image, request: &Request) -> ExitCode {
     };
     let code = match failure {
         Failure::OutputClosed => return ExitCode::SUCCESS,
+        Failure::Interrupted(code) => return code.into(),
         Failure::Refused(_) => 1,
         Failure::Usage(_) => 2,
         Failure::Unreachable(_) => 69,
@@ -76,6 +86,18 @@ pub(crate) fn main(image: &Image, request: &Request) -> ExitCode {
 fn note(text: &str) {
     // The exit code does not depend on a closed stream.
     let _ = writeln!(std::io::stderr(), "{}", render::printable(text));
+}
+
+/// Gives up the command after Ctrl-C or SIGTERM, so that an incomplete file is removed.
+async fn run_until_interrupted(image: &Image, request: &Request) -> Result<(), Failure> {
+    let listen = |kind| signal(kind).map_err(|error| Failure::Refused(error.to_string()));
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    tokio::select! {
+        result = run(image, request) => result,
+        _ = interrupt.recv() => Err(Failure::Interrupted(130)),
+        _ = terminate.recv() => Err(Failure::Interrupted(143)),
+    }
 }
 
 async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
@@ -107,6 +129,13 @@ async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
         Action::Pause { time } => {
             ctl.lifecycle("pause", json!({"for": crate::duration::format(*time)}))
                 .await
+        }
+        Action::Shutdown => ctl.lifecycle("shutdown", json!({})).await,
+        Action::Reload => {
+            let answer = ctl.client.json(Method::POST, "reload", None).await;
+            ctl.print(answer, |report| {
+                format!("the configuration is reloaded: {report}")
+            })
         }
         Action::Resume => ctl.lifecycle("resume", json!({})).await,
         Action::Preempt { deadline, reason } => {
@@ -162,11 +191,24 @@ impl Ctl<'_> {
             Some(arguments::RESET) => (Method::DELETE, None),
             Some(filter) => {
                 let time = time.map(crate::duration::format);
+                let filter = self.with_default_level(filter).await?;
                 (Method::PUT, Some(json!({"filter": filter, "for": time})))
             }
         };
         let answer = self.client.json(method, "log-level", body).await;
         self.print(answer, render::log_level)
+    }
+
+    /// A filter that names only parts of the program would turn off all other lines. They keep the configured filter.
+    async fn with_default_level(&self, filter: &str) -> Result<String, Failure> {
+        if filter.split(',').any(|part| !part.contains('=')) {
+            return Ok(filter.to_owned());
+        }
+        let level = self.client.json(Method::GET, "log-level", None).await?;
+        Ok(format!(
+            "{},{filter}",
+            level["configured"].as_str().unwrap_or("info")
+        ))
     }
 
     async fn logs(&self, follow: bool, tail: usize) -> Result<(), Failure> {
@@ -202,6 +244,15 @@ impl Ctl<'_> {
     }
 
     async fn profile(&self, seconds: f64, path: Option<&Path>) -> Result<(), Failure> {
+        if path
+            .and_then(Path::extension)
+            .is_some_and(|it| it.eq_ignore_ascii_case("svg"))
+        {
+            return Err(Failure::Usage(
+                "a flame graph is a web page, not an SVG file; let the name end with .html"
+                    .to_owned(),
+            ));
+        }
         let output = path.map(Output::create).transpose()?;
         let is_page = path
             .and_then(Path::extension)
@@ -219,7 +270,14 @@ impl Ctl<'_> {
         let request = request.timeout(client::ANSWER_WITHIN + Duration::from_secs_f64(seconds));
         let answer = self.client.send(request).await?;
         match output {
-            Some(output) => self.download(answer, output).await,
+            Some(output) => {
+                let beginning: &[u8] = match format {
+                    "pprof" => b"\x1f\x8b",
+                    "json" => b"{",
+                    _ => crate::inspect::FLAME_GRAPH_BEGINNING.as_bytes(),
+                };
+                self.download(answer, beginning, output).await
+            }
             None => self.print(self.client.read_json(answer).await, render::profile),
         }
     }
@@ -235,58 +293,50 @@ impl Ctl<'_> {
         let output = Output::create(path)?;
         let request = self.client.request(Method::GET, "state/snapshot");
         let answer = self.client.send(request).await?;
-        self.download(answer, output).await
+        self.download(answer, br#"{"image":"#, output).await
     }
 
-    /// Sends a snapshot. A running process is paused for that time.
     async fn restore(&self, path: &Path) -> Result<(), Failure> {
         let snapshot = output::open(path)?;
-        // An image without state, and a token with too few rights, must not cause a pause.
+        // A refusal in the middle of a long upload would look like a broken connection.
         self.client.json(Method::GET, "state", None).await?;
-        let status = self.client.json(Method::GET, "status", None).await?;
-        let must_pause = status["lifecycle"]["state"] == "running" && status["scope"] == "admin";
-        if must_pause {
-            self.client
-                .json(Method::POST, "lifecycle/pause", Some(json!({"for": "10m"})))
-                .await?;
-        }
 
         let content = tokio_util::io::ReaderStream::new(tokio::fs::File::from_std(snapshot));
-        let request = self.client.request(Method::PUT, "state/snapshot");
-        let answer = match self
+        let request = self.client.request(Method::PUT, "state/snapshot?pause=1");
+        match self
             .client
             .send(request.body(reqwest::Body::wrap_stream(content)))
             .await
         {
-            Ok(answer) => self.client.read_json(answer).await,
+            Ok(answer) => self.print(self.client.read_json(answer).await, render::state),
             Err(Failure::Refused(reason)) => {
                 Err(Failure::Refused(format!("{}: {reason}", path.display())))
             }
             Err(failure) => Err(failure),
-        };
-        if must_pause
-            && let Err(failure) = self
-                .client
-                .json(Method::POST, "lifecycle/resume", None)
-                .await
-        {
-            note(&format!(
-                "ending the pause failed, and it ends by itself within 10 minutes: {failure}"
-            ));
         }
-        self.print(answer, render::state)
     }
 
+    /// Writes an answer to a file. An answer with another beginning, such as the login page of a proxy, must not replace
+    /// a good file.
     async fn download(
         &self,
         mut answer: reqwest::Response,
+        beginning: &[u8],
         mut output: Output,
     ) -> Result<(), Failure> {
-        while let Some(chunk) = answer
-            .chunk()
-            .await
-            .map_err(|error| self.client.unreachable(error))?
+        let broken = |error| self.client.unreachable(error);
+        let mut first_bytes = Vec::new();
+        while first_bytes.len() < beginning.len()
+            && let Some(chunk) = answer.chunk().await.map_err(broken)?
         {
+            first_bytes.extend_from_slice(&chunk);
+        }
+        if !first_bytes.starts_with(beginning) {
+            return Err(self.client.is_no_admin_interface("another kind of file"));
+        }
+
+        output.write(&first_bytes)?;
+        while let Some(chunk) = answer.chunk().await.map_err(broken)? {
             output.write(&chunk)?;
         }
         output.finish()

@@ -21,6 +21,9 @@ mod flame_graph;
 pub(crate) mod helper;
 pub(crate) mod text;
 
+/// The first characters of a flame graph, by which `ctl` tells it from other web pages.
+pub(crate) const FLAME_GRAPH_BEGINNING: &str = "<!doctype html><!-- flame graph -->";
+
 /// How long the helper may take, beside the time of a profile.
 const HELPER_TIME_MAX: Duration = Duration::from_secs(20);
 

@@ -12,6 +12,10 @@ pub struct Problem {
     headers: Box<HeaderMap>,
 }
 
+/// The `detail` of a problem, as an extension of its answer.
+#[derive(Clone, Debug)]
+pub(crate) struct Detail(pub(crate) String);
+
 // === impl Problem ===
 
 impl Problem {
@@ -112,6 +116,7 @@ impl IntoResponse for Problem {
             "detail": self.detail,
         });
         let kind = [(header::CONTENT_TYPE, "application/problem+json")];
-        (self.status, *self.headers, kind, body.to_string()).into_response()
+        let detail = axum::Extension(Detail(self.detail));
+        (self.status, *self.headers, kind, detail, body.to_string()).into_response()
     }
 }

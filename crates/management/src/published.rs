@@ -19,7 +19,7 @@ use crate::{Image, SharedArgs};
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Process {
     pub(crate) probe: SocketAddr,
-    /// `None` if the process belongs to another user, or cannot be reached from the network of this one.
+    /// `None` if the process is in another network.
     pub(crate) admin: Option<Admin>,
 }
 
@@ -91,14 +91,14 @@ fn read(process: &Path, prefix: &str) -> Option<Process> {
 }
 
 fn read_admin(process: &Path, file: &Path) -> Option<Admin> {
-    // A process of another user could name any file, and get its content as a token. The addresses and paths of a
+    // A process of another user could name any file and any host, and get its content as a token. The addresses and paths of a
     // process in another container mean something else here.
     let is_own = process.metadata().ok()?.uid() == rustix::process::geteuid().as_raw();
     let is_shared = |namespace: &str| {
         let own = fs::read_link(Path::new("/proc/self").join(namespace));
         fs::read_link(process.join(namespace)).ok() == own.ok()
     };
-    if !is_own || !is_shared("ns/net") {
+    if !is_shared("ns/net") {
         return None;
     }
 
@@ -109,7 +109,10 @@ fn read_admin(process: &Path, file: &Path) -> Option<Admin> {
         .read_to_end(&mut content)
         .ok()?;
     let mut admin: Admin = serde_json::from_slice(&content).ok()?;
-    if !is_shared("ns/mnt") {
+    if !is_own && !admin.address.ip().is_loopback() && !admin.address.ip().is_unspecified() {
+        return None;
+    }
+    if !is_own || !is_shared("ns/mnt") {
         admin.socket = None;
         admin.token_file = None;
     }

@@ -60,7 +60,7 @@ impl Replicator {
         let max = self.settings.max;
         if !(1..=max).contains(&request.replicas) {
             return Err(Problem::unprocessable(format!(
-                "replicas: found {}, expected a number from 1 to {max}, which is the limit of --replicate-max",
+                "replicas: found {}, expected a number from 1 to {max}; --replicate-max sets the upper limit",
                 request.replicas
             )));
         }

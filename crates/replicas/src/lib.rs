@@ -19,6 +19,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// Longest answer of a platform.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Longest part of a platform's error that is shown.
+const MESSAGE_CHARS_MAX: usize = 500;
+
 /// Error: the platform has answered with this status and message.
 #[derive(Debug, thiserror::Error)]
 #[error("status {status}: {message}")]
@@ -45,9 +48,15 @@ async fn send(request: RequestBuilder) -> Result<Vec<u8>> {
 
     let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message = problem["message"].as_str().or(problem["detail"].as_str());
+    let text = String::from_utf8_lossy(&body);
+    let first_line = text.lines().next().unwrap_or("no reason");
     bail!(Refused {
         status: status.as_u16(),
-        message: message.unwrap_or("no reason").to_owned(),
+        message: message
+            .unwrap_or(first_line)
+            .chars()
+            .take(MESSAGE_CHARS_MAX)
+            .collect(),
     })
 }
 

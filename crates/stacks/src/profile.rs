@@ -14,7 +14,7 @@ const LIST_EVERY: Duration = Duration::from_millis(250);
 /// Most different stacks of one thread. Further ones are counted without their callers, which bounds the memory.
 const STACKS_MAX: usize = 5000;
 /// The only function of a thread that has used CPU time, but never at the moment of a sample.
-const NOT_SAMPLED: &str = "[ran only between samples]";
+const NOT_SAMPLED: &str = "[unknown: the thread ran too briefly to be sampled]";
 
 /// Where a process has spent its CPU time.
 #[derive(Clone, Debug, PartialEq, Eq)]

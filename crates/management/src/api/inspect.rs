@@ -6,15 +6,16 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Extension, Query, State};
 use axum::http::header::{
-    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
+    ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
 };
-use axum::http::{HeaderMap, HeaderValue, Method};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::Value;
 use stacks::ThreadDump;
 
 use super::ApiState;
+use crate::State::{Paused, Running, Starting};
 use crate::core::Core;
 use crate::inspect::helper::Format;
 use crate::inspect::text;
@@ -49,9 +50,14 @@ pub(super) struct ProfileQuery {
 pub(super) async fn threads(
     State(core): ApiState,
     Query(query): Query<ThreadsQuery>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let as_text = match query.format.as_deref() {
-        None | Some("json") => false,
+        // Browsers ask for `text/html` first.
+        None => headers
+            .get(ACCEPT)
+            .is_some_and(|it| it.as_bytes().starts_with(b"text/")),
+        Some("json") => false,
         Some("text") => true,
         Some(_) => return Err(Problem::bad_request("format: expected json or text")),
     };
@@ -118,13 +124,24 @@ pub(super) async fn profile(
         return Ok(headers(format).into_response());
     }
 
-    // A shutdown does not wait for the end of a profile.
+    // A shutdown does not wait for the end of a profile, even if the process was drained before.
     let _waiting = slot.wait_for_news();
     let duration = Duration::from_secs_f64(seconds);
     let mut pids = wrapped_processes(&core).await;
     pids.truncate(PROCESSES_MAX);
     pids.push(std::process::id());
-    let file = core.inspector.profile(pids, duration, hz, format).await?;
+    let mut states = core.state.subscribe();
+    let shutdown = states.wait_for(|state| !matches!(state, Running | Paused | Starting));
+    let has_begun = async {
+        let is_ok = shutdown.await.is_ok();
+        is_ok && core.with_machine(|machine, _| machine.ending())
+    };
+    let file = tokio::select! {
+        file = core.inspector.profile(pids, duration, hz, format) => file?,
+        true = has_begun => {
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the profile was given up, because the process shuts down"));
+        }
+    };
     Ok((headers(format), file).into_response())
 }
 

@@ -19,7 +19,7 @@ use crate::timestamp::rfc3339;
 /// How long a pause lasts if the request does not say it.
 const PAUSE_DEFAULT: Duration = Duration::from_mins(1);
 /// Longest pause. A pause that is forgotten must not stop the work for ever.
-const PAUSE_MAX: Duration = Duration::from_mins(10);
+pub(super) const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Longest deadline of a preemption, as for `--grace`.
 const DEADLINE_MAX: Duration = Duration::from_hours(1);
 
@@ -77,7 +77,7 @@ pub(super) async fn pause(
     };
     if time.is_zero() || time > PAUSE_MAX {
         return Err(Problem::bad_request(
-            "for: a pause lasts from 1ms to 10m; use drain for a longer time",
+            "a pause lasts at most 10m, and at least 1ms; use drain for a longer time",
         ));
     }
     ask(&core, Request::Pause(time))

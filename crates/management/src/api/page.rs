@@ -45,6 +45,8 @@ const CHARTS: [Chart; 2] = [
 pub(super) fn routes() -> Router<Arc<Core>> {
     page::router("/mgmt/v1/ui", &FILES)
         .route("/", get(async || Redirect::temporary("mgmt/v1/ui/")))
+        .route("/mgmt/v1/", get(async || Redirect::temporary("../v1")))
+        .route("/debug/pprof", get(async || Redirect::temporary("pprof/")))
         .route("/mgmt/v1/ui", get(async || Redirect::temporary("ui/")))
 }
 

@@ -110,6 +110,12 @@ pub(super) const CALLS: &[Call] = &[
         |method| on(method, inspect::profile),
     ),
     Call::get(
+        "/debug/pprof/",
+        Read,
+        "Status 501, with the path of the CPU profile",
+        |method| on(method, inspect::other_profile),
+    ),
+    Call::get(
         "/debug/pprof/{kind}",
         Read,
         "Status 501 for the other profiles of Go, with advice on what to use instead",
@@ -193,7 +199,7 @@ pub(super) const CALLS: &[Call] = &[
     Call::put(
         "/mgmt/v1/state/snapshot",
         Admin,
-        "Restore the state from the file in the body. The process must be paused",
+        "Restore the state from the file in the body. The process must be paused or drained; `?pause=1` pauses it meanwhile",
         |method| on(method, state::restore),
     ),
     Call::post(

@@ -103,6 +103,10 @@ pub(super) enum Action {
     },
     /// End a pause early
     Resume,
+    /// Make the process finish its work and exit, as after SIGTERM
+    Shutdown,
+    /// Read the configuration again, in images that can do that
+    Reload,
     /// Make the process save its state, finish its work and exit before a deadline
     Preempt {
         /// Time from now within which the process ends, such as 20s
@@ -198,10 +202,12 @@ impl Request {
 }
 
 fn filter(text: &str) -> Result<String, String> {
+    let parts: Vec<&str> = text.split(',').map(str::trim).collect();
+    let text = parts.join(",");
     if text != RESET {
-        logging::parse_filter(text)?;
+        logging::parse_filter(&text)?;
     }
-    Ok(text.to_owned())
+    Ok(text)
 }
 
 fn seconds(text: &str) -> Result<f64, String> {

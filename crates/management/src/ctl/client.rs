@@ -151,13 +151,13 @@ impl Client {
 
     pub(super) fn unreachable(&self, error: impl Into<http_client::Error>) -> Failure {
         Failure::Unreachable(format!(
-            "no answer from the admin interface at {}: {}; check that the process runs, or set --url or --socket",
+            "no answer from the admin interface at {}: {}; check that the process runs and that this user may connect, or set --url or --socket",
             self.place,
             error.into()
         ))
     }
 
-    fn is_no_admin_interface(&self, answer: &str) -> Failure {
+    pub(super) fn is_no_admin_interface(&self, answer: &str) -> Failure {
         Failure::Unreachable(format!(
             "{} has answered with {answer}, so it does not seem to be the admin interface; check --url",
             self.place
@@ -222,6 +222,10 @@ fn base_url(text: &str) -> Result<String, Failure> {
         {
             format!("http://127.0.0.1:{}", address.port())
         }
+        // A URL parser would take a port alone for an IPv4 address.
+        _ if let Ok(port) = text.trim_start_matches(':').parse::<u16>() => {
+            format!("http://127.0.0.1:{port}")
+        }
         _ if text.contains("://") => text.to_owned(),
         _ => format!("http://{text}"),
     };
@@ -258,6 +262,8 @@ mod tests {
     fn an_address_may_be_written_in_the_usual_ways() {
         for (text, expected) in [
             ("localhost:9612", "http://localhost:9612"),
+            ("9612", "http://127.0.0.1:9612"),
+            (":9612", "http://127.0.0.1:9612"),
             ("0.0.0.0:9612", "http://127.0.0.1:9612"),
             ("[::1]:9612", "http://[::1]:9612"),
             ("HTTP://pod:9612/", "http://pod:9612"),

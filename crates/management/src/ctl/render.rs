@@ -160,7 +160,7 @@ pub(super) fn profile(profile: &Value) -> String {
         .collect();
     busiest.sort_by(|(_, (a, _)), (_, (b, _))| b.total_cmp(a));
     let percent = |cpu_ns: f64| format!("{:5.1} %", 100.0 * cpu_ns / total_ns);
-    let mut rows = vec![row(["ITSELF", "WITH CALLS", "FUNCTION"])];
+    let mut rows = vec![row(["OWN TIME", "WITH CALLEES", "FUNCTION"])];
     for (name, (own, with_calls)) in busiest.into_iter().take(FUNCTIONS_SHOWN) {
         rows.push(row([&percent(own), &percent(with_calls), name]));
     }
@@ -248,8 +248,12 @@ pub(super) fn network(network: &Value) -> String {
     let host = &network["host"];
     format!(
         "Since the start:\n{}\n\nOpen TCP connections, as the kernel measures them:\n{tcp}\n\n\
-         All processes in this network: {} of {} segments were sent again, and {} connections found a listen queue full.",
-        table(&traffic),
+         In the whole network namespace, {} of {} TCP segments were retransmitted, and a listen queue overflowed {} times.",
+        if traffic.len() > 1 {
+            table(&traffic)
+        } else {
+            "this image counts no traffic of its own".to_owned()
+        },
         text(&host["retransmits"]),
         text(&host["segments_sent"]),
         text(&host["listen_overflows"]),
@@ -262,7 +266,7 @@ pub(super) fn state(state: &Value) -> String {
             "the state of {time}, version {}, {} bytes",
             file["version"], file["bytes"]
         ),
-        None => "nothing".to_owned(),
+        None => "no state so far".to_owned(),
     };
     let mut rows = vec![
         row(["version", &text(&state["version"])]),
@@ -272,8 +276,8 @@ pub(super) fn state(state: &Value) -> String {
                 .as_str()
                 .unwrap_or("none, because --save-dir is not set"),
         ]),
-        row(["in the file", &describe(&state["saved"])]),
-        row(["restored", &describe(&state["restored"])]),
+        row(["last saved", &describe(&state["saved"])]),
+        row(["last restored", &describe(&state["restored"])]),
     ];
     rows.extend(state["error"].as_str().map(|error| row(["error", error])));
     table(&rows)
@@ -375,7 +379,7 @@ mod tests {
         let stacks = json!([{"frames": ["f", "f", "main"], "cpu_ns": 3e8}, {"frames": ["main"], "cpu_ns": 1e8}]);
         let text = profile(&json!({"duration_s": 1, "stacks": stacks}));
         assert!(
-            text.contains(" 75.0 %   75.0 %     f\n 25.0 %  100.0 %     main"),
+            text.contains(" 75.0 %    75.0 %       f\n 25.0 %   100.0 %       main"),
             "{text}"
         );
     }

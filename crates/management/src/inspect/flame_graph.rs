@@ -123,5 +123,6 @@ mod tests {
         );
         assert!(page.contains(r#"title="&lt;b&gt;&quot;parse&quot;: 75.0 %""#));
         assert!(!page.contains("<b>"));
+        assert!(page.starts_with(super::super::FLAME_GRAPH_BEGINNING));
     }
 }

@@ -7,6 +7,7 @@
 
 mod config;
 mod conformance;
+mod ctl;
 mod health;
 mod lifecycle;
 mod logs;

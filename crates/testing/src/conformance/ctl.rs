@@ -27,6 +27,7 @@ pub fn ctl_commands_and_exit_codes(subject: &Subject) {
             "debug; returns to info",
             "/expires_in",
         ),
+        ("level hyper=debug", "info,hyper=debug", "/filter"),
         ("level reset", "info", "/filter"),
         ("threads", "management (thread", "/0/frames"),
         ("profile --seconds 0.1", "of CPU time in", "/stacks"),

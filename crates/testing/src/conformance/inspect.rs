@@ -133,8 +133,13 @@ pub fn profile_that_is_given_up(subject: &Subject) {
     // The long profile would outlast this wait.
     wait::until("the next profile can be recorded", || short() == 200);
 
-    let _client = begin_long();
+    let client = begin_long();
     child.signal(Signal::SIGTERM);
+    let answer = http::exchange(client, b"").unwrap();
+    assert!(
+        answer.text().contains("because the process shuts down"),
+        "{answer:?}"
+    );
     assert!(child.end().success());
     assert!(!child.log().concat().contains("the grace is over"));
 }

@@ -1,0 +1,118 @@
+//! Tests `ctl` and the admin interface with input that other tools have stumbled over.
+
+use std::process::{Command, Stdio};
+
+use testing::server::Server;
+use testing::wait::until;
+use testing::{Child, Signal, child, free_address, http};
+
+use crate::process::program;
+
+/// The example image, and its admin address.
+fn start() -> (Child, String) {
+    let admin = free_address().to_string();
+    let child = Child::start(child::command(
+        program(),
+        &["--probe-addr=127.0.0.1:0", "--admin-addr", &admin],
+    ));
+    until("the image is ready", || {
+        http::get(admin.parse().unwrap(), "/readyz").is_ok_and(|it| it.status == 200)
+    });
+    (child, admin)
+}
+
+fn ctl(admin: &str, words: &[&str]) -> Command {
+    child::command(program(), &[&["ctl", "--url", admin], words].concat())
+}
+
+#[test]
+fn an_answer_that_is_no_state_does_not_replace_a_good_file() {
+    let proxy = Server::start(|_| (200, "<html>please log in</html>".to_owned()));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "a good backup").unwrap();
+    let path = file.path().to_str().unwrap();
+    for words in [["state", "save", path], ["profile", "-o", path]] {
+        let output = ctl(&proxy.address.to_string(), &words).output().unwrap();
+        assert_eq!(output.status.code(), Some(69), "{output:?}");
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "a good backup");
+    }
+}
+
+#[test]
+fn an_interrupted_command_leaves_no_file_and_no_pause() {
+    let (_image, admin) = start();
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("cpu");
+    let mut profile = Child::start(ctl(
+        &admin,
+        &["profile", "--seconds=60", "-o", file.to_str().unwrap()],
+    ));
+    until("the profile has begun", || !profile.log().is_empty());
+    profile.signal(Signal::SIGINT);
+    assert_eq!(profile.end().code(), Some(130));
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+
+    // The standard input of this command stays open and empty.
+    let _restore = Child::start(ctl(&admin, &["state", "restore", "-"]));
+    let status = || {
+        http::get(admin.parse().unwrap(), "/mgmt/v1/status")
+            .unwrap()
+            .json()
+    };
+    let connections = || {
+        let page = http::get(admin.parse().unwrap(), "/mgmt/v1/network")
+            .unwrap()
+            .json();
+        page["tcp"][0]["connections"].as_u64()
+    };
+    until("the upload is under way", || connections() >= Some(2));
+    assert_eq!(status()["lifecycle"]["state"], "running");
+}
+
+#[test]
+fn a_drained_process_takes_a_state_and_stays_drained() {
+    let (_image, admin) = start();
+    assert!(ctl(&admin, &["drain"]).output().unwrap().status.success());
+    let mut save = ctl(&admin, &["state", "save", "-"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let restore = ctl(&admin, &["state", "restore", "-"])
+        .stdin(save.stdout.take().unwrap())
+        .output()
+        .unwrap();
+    assert!(
+        save.wait().unwrap().success() && restore.status.success(),
+        "{restore:?}"
+    );
+    let lifecycle = http::get(admin.parse().unwrap(), "/mgmt/v1/lifecycle").unwrap();
+    assert_eq!(lifecycle.json()["state"], "draining");
+}
+
+#[test]
+fn forms_browsers_and_pprof_get_answers_that_they_can_use() {
+    let (_image, admin) = start();
+    let get = |path: &str, header: (&str, &str)| {
+        http::call(admin.parse().unwrap(), "GET", path, &[header], "").unwrap()
+    };
+
+    assert_eq!(
+        get("/mgmt/v1/logs?tail=&filter=", ("Accept", "*/*")).status,
+        200
+    );
+    let threads = get("/mgmt/v1/threads?format=", ("Accept", "text/html,*/*"));
+    assert!(threads.text().contains("management (thread"), "{threads:?}");
+    let refusal = get(
+        "/debug/pprof/profile?seconds=61",
+        ("User-Agent", "Go-http-client/1.1"),
+    );
+    assert_eq!(refusal.header("x-go-pprof"), Some("1"));
+    assert_eq!(
+        refusal.text(),
+        "seconds: expected a number from 0.001 to 60"
+    );
+    assert_eq!(
+        get("/debug/pprof", ("Accept", "*/*")).header("location"),
+        Some("pprof/")
+    );
+}
