@@ -1,0 +1,88 @@
+//! Captures the stack dump that a JVM, Go or Python prints after a signal.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::State;
+use axum::routing::on;
+use management::{AdminCall, Problem, Scope};
+use serde_json::{Value, json};
+
+use crate::output::Tee;
+use crate::program::Program;
+use crate::signal::{self, Signal};
+
+/// The dump is complete when the program has printed nothing for this time.
+const SILENCE: Duration = Duration::from_millis(300);
+/// Longest time for a dump.
+const TIME_MAX: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// The admin endpoints that only this image has.
+pub(super) const CALLS: &[AdminCall<Dumper>] = &[AdminCall::post(
+    "/mgmt/v1/threads/dump",
+    Scope::Operate,
+    "Send `--dump-signal` to the program, and answer with what it prints then",
+    |method| on(method, dump),
+)];
+
+/// What a dump needs.
+#[derive(Clone)]
+pub(super) struct Dumper {
+    pub(super) program: Arc<Program>,
+    /// `None` without `--dump-signal`.
+    pub(super) way: Option<(Signal, Arc<Tee>)>,
+}
+
+/// Ends a capture, also if the client has disconnected.
+struct Capture<'t>(&'t Tee);
+
+async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
+    let Some((signal, tee)) = &dumper.way else {
+        return Err(Problem::unsupported(
+            "no signal is known that makes this program print its stacks; set --dump-signal, such as QUIT for a JVM",
+        ));
+    };
+    let pid = dumper.program.pid().filter(|_| !dumper.program.is_paused());
+    let pid = pid.ok_or_else(|| Problem::conflict("the program is paused or not running"))?;
+    if !tee.begin_capture() {
+        return Err(Problem::conflict(
+            "another dump is being captured; try again in a few seconds",
+        ));
+    }
+    let capture = Capture(tee);
+    let name = signal::name(*signal);
+    rustix::process::kill_process(pid, *signal)
+        .map_err(|error| Problem::conflict(format!("sending {name} failed: {error}")))?;
+
+    let start = Instant::now();
+    let mut last_growth = start;
+    let mut length = 0;
+    // A Go program ends after its dump, and this process with it.
+    let is_running = || dumper.program.pid() == Some(pid);
+    while start.elapsed() < TIME_MAX
+        && (length == 0 || last_growth.elapsed() < SILENCE)
+        && is_running()
+    {
+        tokio::time::sleep(LOOK_EVERY).await;
+        if tee.captured_bytes() != length {
+            length = tee.captured_bytes();
+            last_growth = Instant::now();
+        }
+    }
+
+    let output = String::from_utf8_lossy(&capture.0.end_capture()).into_owned();
+    if output.is_empty() {
+        return Err(Problem::conflict(format!(
+            "the program has printed nothing after {name}; check --dump-signal"
+        )));
+    }
+    Ok(Json(json!({"signal": name, "output": output})))
+}
+
+impl Drop for Capture<'_> {
+    fn drop(&mut self) {
+        self.0.end_capture();
+    }
+}

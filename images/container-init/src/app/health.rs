@@ -1,0 +1,194 @@
+//! Turns the checks `--startup`, `--live` and `--ready` into the health of this process.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use management::{Critical, Handle, LoggedReasons, lock};
+use tokio::sync::watch;
+
+use super::state::State;
+use crate::config::Args;
+use crate::probe::{Caller, Probe};
+use crate::processes::Process;
+
+/// Failures of `--live` in a row after which `/livez` fails. One slow answer must not restart a container.
+const LIVE_FAILURES_MAX: u32 = 3;
+/// Longest time between two checks of a program that is starting.
+const STARTUP_PAUSE_MAX: Duration = Duration::from_millis(100);
+const NOT_STARTED: &str = "the program has not started yet";
+
+/// The health of the program.
+pub(super) struct Health {
+    handle: Handle,
+    caller: Caller,
+    every: Duration,
+    timeout: Duration,
+    /// Whether the program runs and has passed `--startup`.
+    has_started: watch::Sender<bool>,
+    /// Whether `--ready` has passed since the last start of the program.
+    was_ready: AtomicBool,
+    live_failures: AtomicU32,
+    live_error: Mutex<String>,
+}
+
+impl Health {
+    /// Starts the checks. `running` tells of each start and end of the program. `state` is restored after the first
+    /// start.
+    pub(super) fn start(
+        handle: &Handle,
+        caller: Caller,
+        args: &Args,
+        running: watch::Receiver<bool>,
+        state: Option<Arc<State>>,
+    ) {
+        let health = Arc::new(Self {
+            handle: handle.clone(),
+            caller,
+            every: args.check_every,
+            timeout: args.check_timeout,
+            has_started: watch::Sender::new(false),
+            was_ready: AtomicBool::new(false),
+            live_failures: AtomicU32::new(0),
+            live_error: Mutex::default(),
+        });
+        // The checks have their own time limit, with a better message.
+        let limit = 2 * (health.timeout + health.every);
+        if let Some(probe) = args.ready.clone() {
+            let health = Arc::clone(&health);
+            handle.check("ready", Critical::Yes, health.every, limit, move || {
+                Arc::clone(&health).ready(probe.clone())
+            });
+        }
+        if let Some(probe) = args.live.clone() {
+            let health = Arc::clone(&health);
+            handle.check("live", Critical::No, health.every, limit, move || {
+                Arc::clone(&health).live(probe.clone())
+            });
+        }
+        let asked = Arc::clone(&health);
+        handle.set_liveness(move || asked.liveness());
+
+        let _entered = handle.runtime().enter();
+        handle.spawn(
+            "startup",
+            health.follow_starts(args.startup.clone(), running, state),
+        );
+    }
+
+    /// Makes the process ready after each start of the program, as soon as `startup` passes.
+    async fn follow_starts(
+        self: Arc<Self>,
+        startup: Option<Probe>,
+        mut running: watch::Receiver<bool>,
+        mut state: Option<Arc<State>>,
+    ) {
+        loop {
+            if *running.borrow_and_update() {
+                tokio::select! {
+                    () = self.until_passed(startup.as_ref()) => {}
+                    Ok(()) = running.changed() => continue,
+                }
+                if let Some(state) = state.take() {
+                    // The result is logged.
+                    let _ = tokio::task::spawn_blocking(move || state.restore_at_start()).await;
+                }
+                if startup.is_some() {
+                    self.handle.set_started();
+                }
+                self.set_started(true);
+            }
+            if running.changed().await.is_err() {
+                // The supervisor has ended, and the process ends next.
+                std::future::pending::<()>().await;
+            }
+            self.set_started(false);
+        }
+    }
+
+    fn set_started(&self, has_started: bool) {
+        self.live_failures.store(0, Ordering::Relaxed);
+        self.was_ready.store(false, Ordering::Relaxed);
+        self.has_started.send_replace(has_started);
+        self.handle.set_ready(has_started);
+    }
+
+    async fn until_passed(&self, startup: Option<&Probe>) {
+        let Some(probe) = startup else {
+            return;
+        };
+        let mut logged = LoggedReasons::default();
+        while let Err(reason) = self.caller.check(probe, self.timeout).await {
+            if logged.is_new(&reason) {
+                tracing::info!(reason, "waiting for the program to start");
+            }
+            tokio::time::sleep(self.every.min(STARTUP_PAUSE_MAX)).await;
+        }
+    }
+
+    /// Runs a check, unless the program cannot answer yet.
+    async fn check(&self, probe: &Probe) -> Option<Result<(), String>> {
+        let mut has_started = self.has_started.subscribe();
+        // Waiting here lets the first check run at the moment of the start.
+        let started = tokio::time::timeout(self.every, has_started.wait_for(|it| *it));
+        started.await.ok()?.ok()?;
+        if self.caller.program.is_paused() {
+            return Some(Ok(()));
+        }
+        let result = self.caller.check(probe, self.timeout).await;
+        // A pause may have begun during the check.
+        Some(result.or_else(|error| {
+            if self.caller.program.is_paused() {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        }))
+    }
+
+    async fn ready(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+        let start = Instant::now();
+        loop {
+            let result = self.check(&probe).await.ok_or(NOT_STARTED)?;
+            let was_ready = self.was_ready.fetch_or(result.is_ok(), Ordering::Relaxed);
+            // A program that has just started is asked more often, so that it gets work as soon as it can.
+            if result.is_ok() || was_ready || start.elapsed() >= self.every {
+                return result;
+            }
+            tokio::time::sleep(self.every.min(STARTUP_PAUSE_MAX)).await;
+        }
+    }
+
+    async fn live(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+        let result = self.check(&probe).await.ok_or(NOT_STARTED)?;
+        match &result {
+            Ok(()) => self.live_failures.store(0, Ordering::Relaxed),
+            Err(error) => {
+                error.clone_into(&mut lock(&self.live_error));
+                self.live_failures.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        result
+    }
+
+    fn liveness(&self) -> Result<(), String> {
+        let program = &self.caller.program;
+        if program.is_paused() {
+            return Ok(());
+        }
+        if self.live_failures.load(Ordering::Relaxed) >= LIVE_FAILURES_MAX {
+            return Err(format!(
+                "the check --live has failed {LIVE_FAILURES_MAX} times in a row: {}",
+                lock(&self.live_error)
+            ));
+        }
+        if program
+            .pid()
+            .and_then(Process::read)
+            .is_some_and(|it| it.is_stopped())
+        {
+            return Err("the program was stopped by a signal, and waits for SIGCONT".to_owned());
+        }
+        Ok(())
+    }
+}

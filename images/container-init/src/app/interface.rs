@@ -1,0 +1,198 @@
+//! Starts the management interface, and lets it stand for the program.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use management::settings::EffectiveValue;
+use management::{Builder, Effective, Handle, Heartbeat, Loaded, Signal, Wrapped};
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, watch};
+
+use super::dump::{self, Dumper};
+use super::health::Health;
+use super::state::State;
+use super::work::Work;
+use crate::IMAGE;
+use crate::config::{Args, without_secrets};
+use crate::hook::Hook;
+use crate::metrics::{self, Metrics};
+use crate::output::Tee;
+use crate::probe::Caller;
+use crate::supervisor::{Event, Observer, Sender, Supervisor};
+
+const NO_STATE: &str =
+    "container-init does not know the state of the program; set --save and --restore";
+
+/// The running management interface.
+pub(super) struct Interface {
+    handle: Handle,
+    work: Arc<Work>,
+    /// The state, if a command must restore it before the program starts.
+    restored_first: Option<Arc<State>>,
+}
+
+/// Passes on what the supervisor sees.
+struct Link {
+    handle: Handle,
+    heartbeat: Heartbeat,
+    running: watch::Sender<bool>,
+    stop_requests: mpsc::UnboundedSender<Signal>,
+}
+
+impl Interface {
+    pub(super) fn start(
+        loaded: Loaded<Args>,
+        supervisor: &mut Supervisor,
+        tee: Option<&Arc<Tee>>,
+    ) -> Result<Self> {
+        let Loaded {
+            args,
+            shared,
+            mut effective,
+            ..
+        } = loaded;
+        hide_secrets(&mut effective, &args);
+        let (stop_requests, signals) = mpsc::unbounded_channel();
+        let handle = Builder::wrapper(IMAGE, &shared, signals)?
+            .effective(effective)
+            .start()?;
+
+        let program = Arc::clone(supervisor.program());
+        let caller = Caller {
+            program: Arc::clone(&program),
+        };
+        let work = Arc::new(Work::new(
+            &handle,
+            caller.clone(),
+            &args,
+            supervisor.sender(),
+        ));
+        handle.set_drain(Arc::<Work>::clone(&work));
+        kill_on_abort(&handle, supervisor.sender());
+
+        let metrics = Arc::new(Metrics::new(
+            Arc::clone(&program),
+            args.metrics_from.clone(),
+            handle.runtime().clone(),
+        ));
+        handle.set_wrapped(Arc::<Metrics>::clone(&metrics) as Arc<dyn Wrapped>);
+        handle.set_metrics(move |families| metrics::read(&metrics, families));
+        handle.set_charts(metrics::CHARTS);
+        if let Some(tee) = tee {
+            tee.publish_to(handle.clone())?;
+        }
+        let way = args.dump_signal.zip(tee.cloned());
+        handle.add_admin_calls(dump::CALLS, Dumper { program, way });
+
+        if args.save.is_none() {
+            handle.without_saved_state(NO_STATE);
+        }
+        let state = (args.save.is_some() || args.restore.is_some()).then(|| {
+            Arc::new(State {
+                handle: handle.clone(),
+                caller: caller.clone(),
+                save: args.save.clone(),
+                restore: args.restore.clone(),
+                timeout: args.hook_timeout,
+                has_folder: shared.save_dir.is_some(),
+            })
+        });
+        let is_restored_first =
+            matches!(args.restore, Some(Hook::Command(_))) && !caller.program.is_foreign();
+        let (restored_first, restored_later) = if is_restored_first {
+            (state, None)
+        } else {
+            (None, state)
+        };
+
+        let (running, starts) = watch::channel(false);
+        Health::start(&handle, caller, &args, starts, restored_later);
+        let heartbeat = handle.heartbeat(IMAGE.name);
+        supervisor.set_observer(Box::new(Link {
+            handle: handle.clone(),
+            heartbeat,
+            running,
+            stop_requests,
+        }));
+        Ok(Self {
+            handle,
+            work,
+            restored_first,
+        })
+    }
+
+    pub(super) fn state_to_restore_first(&self) -> Option<Arc<State>> {
+        self.restored_first.clone()
+    }
+
+    /// Lets the interface finish its answers, after the program has ended.
+    pub(super) fn finish(self) {
+        self.handle.finish_now();
+        self.handle.run(self.work);
+    }
+}
+
+/// A forced shutdown ends this process at once, and must not leave the program behind.
+fn kill_on_abort(handle: &Handle, events: Sender) {
+    let mut states = handle.states();
+    handle.runtime().spawn(async move {
+        let has_ended = |state: &management::State| {
+            matches!(
+                state,
+                management::State::Stopped | management::State::Failed
+            )
+        };
+        if states.wait_for(has_ended).await.is_ok() {
+            events.send(Event::Kill);
+        }
+    });
+}
+
+/// Replaces commands in the configuration by copies without their secrets, and adds the program.
+fn hide_secrets(effective: &mut Effective, args: &Args) {
+    let text = |text: &str| json!(without_secrets([text]));
+    for flag in [
+        "wait-for", "startup", "live", "ready", "drain", "undrain", "save", "restore",
+    ] {
+        let Some(mut entry) = effective.get(flag).cloned() else {
+            continue;
+        };
+        entry.value = match &entry.value {
+            Value::String(one) => text(one),
+            Value::Array(all) => all.iter().filter_map(Value::as_str).map(text).collect(),
+            _ => continue,
+        };
+        effective.insert(flag, entry);
+    }
+    let words: Vec<_> = args
+        .program
+        .iter()
+        .map(|word| word.to_string_lossy())
+        .collect();
+    let program = without_secrets(words.iter().map(AsRef::as_ref));
+    effective.insert(
+        "program",
+        EffectiveValue::new(program.into(), management::settings::Source::Flag),
+    );
+}
+
+impl Observer for Link {
+    fn set_running(&self, is_running: bool) {
+        self.running.send_replace(is_running);
+    }
+
+    fn request_stop(&self) {
+        // The management thread ends only with the process.
+        let _ = self.stop_requests.send(Signal::Term);
+    }
+
+    fn is_shutting_down(&self) -> bool {
+        self.handle.is_shutting_down()
+    }
+
+    fn beat(&self) -> Duration {
+        self.heartbeat.beat();
+        Heartbeat::PAUSE_MAX
+    }
+}

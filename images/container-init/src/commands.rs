@@ -1,0 +1,134 @@
+//! Runs the commands of health checks and hooks.
+//!
+//! Only the supervisor may wait for children, because it reaps all of them. It reports the exit codes of commands here.
+
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Mutex;
+
+use management::lock;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::sync::oneshot;
+
+use crate::spawn::{self, Child, Isolation, SHELL};
+
+/// How many bytes from the end of a failed command's output are shown.
+const OUTPUT_TAIL_BYTES: u64 = 300;
+
+/// The commands that are running, with the channel for the exit code of each.
+#[derive(Default)]
+pub(crate) struct Commands(Mutex<HashMap<Pid, oneshot::Sender<u8>>>);
+
+/// Kills a command with its children if its result is not awaited any more, as after a timeout.
+struct KillGuard<'c> {
+    commands: &'c Commands,
+    pid: Pid,
+}
+
+impl Commands {
+    /// Runs a command line with the shell. Without a shell, the line is split at its spaces. `input` and `output` are
+    /// the standard input and output; the default input is empty.
+    ///
+    /// # Errors
+    /// The command cannot be started, or its exit code is not 0. The message has the end of what it has printed.
+    pub(crate) async fn run(
+        &self,
+        line: &str,
+        input: Option<BorrowedFd<'_>>,
+        output: Option<BorrowedFd<'_>>,
+    ) -> Result<(), String> {
+        let arguments: Vec<OsString> = if Path::new(SHELL).exists() {
+            [SHELL, "-c", line].map(OsString::from).into()
+        } else {
+            line.split_whitespace().map(OsString::from).collect()
+        };
+        let name = arguments.first().ok_or("the command is empty")?;
+        let path = spawn::find(name).map_err(|error| error.to_string())?;
+        let empty = memory_file()?;
+        let printed = memory_file()?;
+        let child = Child {
+            path: &path,
+            arguments: &arguments,
+            isolation: Isolation::Session,
+            streams: [
+                input.or(Some(empty.as_fd())),
+                output.or(Some(printed.as_fd())),
+                Some(printed.as_fd()),
+            ],
+        };
+
+        let (sender, exit_code) = oneshot::channel();
+        let _guard = {
+            // The lock keeps the supervisor from reporting the end of the command before its id is known here.
+            let mut running = lock(&self.0);
+            let pid = child.start().map_err(|error| error.to_string())?;
+            running.insert(pid, sender);
+            KillGuard {
+                commands: self,
+                pid,
+            }
+        };
+        match exit_code.await {
+            Ok(0) => Ok(()),
+            Ok(code) => Err(format!(
+                "the command ended with exit code {code}{}",
+                tail(&printed)
+            )),
+            Err(_) => Err("the command was given up".to_owned()),
+        }
+    }
+
+    /// Runs `reap` while no command is being started. The standard library itself waits for a child that fails to start.
+    pub(crate) fn while_none_starts<T>(&self, reap: impl FnOnce() -> T) -> T {
+        let _running = lock(&self.0);
+        reap()
+    }
+
+    /// Reports the end of a child. Returns whether the child was a command.
+    pub(crate) fn ended(&self, pid: Pid, exit_code: u8) -> bool {
+        let Some(sender) = lock(&self.0).remove(&pid) else {
+            return false;
+        };
+        // The receiver is gone after a timeout.
+        let _ = sender.send(exit_code);
+        true
+    }
+
+    /// Whether this is the process group of a running command.
+    pub(crate) fn has_group(&self, group: Pid) -> bool {
+        lock(&self.0).contains_key(&group)
+    }
+}
+
+impl Drop for KillGuard<'_> {
+    fn drop(&mut self) {
+        if self.commands.has_group(self.pid) {
+            // The command may have ended at this moment.
+            let _ = kill_process_group(self.pid, Signal::KILL);
+        }
+    }
+}
+
+/// An empty file in memory. Unlike a pipe, it never makes a command wait for its reader.
+fn memory_file() -> Result<File, String> {
+    let file = memfd_create("command", MemfdFlags::CLOEXEC);
+    file.map(File::from)
+        .map_err(|error| format!("creating a file for the output of the command failed: {error}"))
+}
+
+/// The end of a command's output, as a part of a message.
+fn tail(printed: &File) -> String {
+    let length = printed.metadata().map_or(0, |file| file.len());
+    let mut bytes = [0; OUTPUT_TAIL_BYTES as usize];
+    let count = printed.read_at(&mut bytes, length.saturating_sub(OUTPUT_TAIL_BYTES));
+    let text = String::from_utf8_lossy(&bytes[..count.unwrap_or(0)]);
+    match text.trim() {
+        "" => String::new(),
+        text => format!(": {text}"),
+    }
+}

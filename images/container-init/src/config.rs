@@ -1,0 +1,323 @@
+//! The command line, the variables and the configuration file. No other module reads the environment.
+
+mod args;
+pub(crate) mod replaced;
+pub(crate) mod values;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Arg, Command, value_parser};
+use management::secret::{REDACTED, redact_text, secret_name};
+use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
+use management::{ConfigError, Invocation, LoadError, Loaded, Location, docs};
+use rustix::process::Pid;
+
+use crate::IMAGE;
+use crate::signal::Signal;
+use crate::spawn::Isolation;
+pub(crate) use args::{Args, Logs, Switch};
+use values::{Restart, StopStep};
+
+/// Programs that take SIGWINCH as a request to stop, and so must not learn of a new size of the terminal.
+const STOPPED_BY_RESIZE: [&str; 6] = [
+    "apache2",
+    "apache2-foreground",
+    "apache2ctl",
+    "apachectl",
+    "httpd",
+    "httpd-foreground",
+];
+
+/// Flags that have no effect without the management interface.
+const NEED_INTERFACE: [&str; 11] = [
+    "live",
+    "ready",
+    "startup",
+    "drain",
+    "undrain",
+    "save",
+    "restore",
+    "save-dir",
+    "metrics-from",
+    "dump-signal",
+    "replicate",
+];
+
+/// How the supervisor runs the program.
+#[derive(Clone, Debug)]
+pub(crate) struct Config {
+    pub(crate) target: Target,
+    pub(crate) isolation: Isolation,
+    /// Whether signals go to the whole process group of the program.
+    pub(crate) signals_group: bool,
+    /// Signals that are replaced by another one, or by none.
+    pub(crate) rewrites: Vec<(Signal, Option<Signal>)>,
+    /// Whether a new size of the terminal is kept from the program.
+    pub(crate) ignores_resize: bool,
+    /// Whether this process stops itself after it has passed on SIGTSTP, SIGTTIN or SIGTTOU.
+    pub(crate) follows_job_control: bool,
+    /// The time for a stop. `None` means that SIGTERM and SIGINT are only passed on, as other init programs do.
+    pub(crate) grace: Option<Duration>,
+    /// The signals of a stop. If it is empty, the signal that has asked for the stop is sent.
+    pub(crate) stop: Vec<StopStep>,
+    pub(crate) exit_map: Vec<(u8, u8)>,
+    /// The exit code if the program cannot be started, in place of 126 and 127.
+    pub(crate) not_started_code: Option<u8>,
+    pub(crate) restart: Restart,
+    /// Whether orphans become children of this process even if it is not process 1.
+    pub(crate) adopts_orphans: bool,
+    /// The signal that this process gets when its parent ends.
+    pub(crate) parent_death_signal: Option<Signal>,
+    pub(crate) verbosity: Verbosity,
+}
+
+/// What the supervisor looks after.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// A program to start, with its arguments.
+    Command(Vec<OsString>),
+    /// A process that runs already.
+    Foreign(Pid),
+    /// No program: orphans are reaped until SIGTERM or SIGINT arrives.
+    Nothing,
+}
+
+/// Which ordinary events are reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verbosity {
+    Quiet,
+    /// Each orphan that is reaped.
+    Orphans,
+    /// Also the start and the end of the program, and each signal.
+    Everything,
+}
+
+/// The command line with all flags and subcommands.
+pub(crate) fn command() -> Command {
+    let install = Command::new("install")
+        .about("Copy this program into a folder, such as a volume that another container uses")
+        .arg(
+            Arg::new("folder")
+                .value_name("DIR")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The folder"),
+        );
+    let pid = Arg::new("pid")
+        .long("pid")
+        .value_name("N")
+        .required(true)
+        .value_parser(value_parser!(i32).range(1..));
+    let sidecar = Command::new("sidecar")
+        .about("Give the management interface to a program that runs already, in the same PID namespace")
+        .arg(pid.help("Process ID of the program"));
+    management::command::<Args>(&IMAGE)
+        .override_usage("container-init [OPTIONS] -- PROGRAM [ARGUMENT]...\n       container-init [OPTIONS] <COMMAND>")
+        .mut_subcommand("check", |check| {
+            let program = Arg::new("checked-program").value_name("PROGRAM").num_args(1..).trailing_var_arg(true);
+            check.arg(program.value_parser(value_parser!(OsString)).help("A program to look for, which is not started"))
+        })
+        .subcommands([install, sidecar, docs::subcommand()])
+}
+
+/// Reads flags, environment variables and the configuration file.
+pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
+    let argv = std::env::args_os();
+    management::load(
+        &IMAGE,
+        command(),
+        argv,
+        &ProcessEnvironment,
+        yaml_settings_file,
+    )
+}
+
+impl Config {
+    /// The settings of an init program that only passes on signals and reaps orphans.
+    pub(crate) fn plain(target: Target) -> Self {
+        Self {
+            ignores_resize: is_stopped_by_resize(&target),
+            target,
+            isolation: Isolation::Group,
+            signals_group: false,
+            rewrites: Vec::new(),
+            follows_job_control: false,
+            grace: None,
+            stop: Vec::new(),
+            exit_map: Vec::new(),
+            not_started_code: None,
+            restart: Restart::Never,
+            adopts_orphans: true,
+            parent_death_signal: None,
+            verbosity: Verbosity::Quiet,
+        }
+    }
+
+    /// Checks the flags against each other.
+    pub(crate) fn load(loaded: &Loaded<Args>, target: Target) -> Result<Self, ConfigError> {
+        let args = &loaded.args;
+        let is_set = |flag: &&str| {
+            loaded
+                .effective
+                .get(flag)
+                .is_some_and(|it| it.source != Source::Default)
+        };
+        let refuse = |flag: &str, message: &str| {
+            Err(ConfigError::message(
+                loaded.effective.location(flag),
+                message,
+            ))
+        };
+        let is_tee = (args.logs == Logs::Tee).then_some("logs");
+
+        if args.interface == Switch::Off
+            && let Some(flag) = NEED_INTERFACE.into_iter().find(is_set).or(is_tee)
+        {
+            return refuse(
+                flag,
+                "this setting needs the management interface; remove it, or remove --interface off",
+            );
+        }
+        if let Target::Foreign(_) = target {
+            let need_child = [
+                "restart",
+                "wait-for",
+                "dump-signal",
+                "exit-map",
+                "rewrite",
+                "interface",
+            ];
+            if let Some(flag) = need_child.into_iter().find(is_set).or(is_tee) {
+                return refuse(
+                    flag,
+                    "sidecar does not start the program, so this setting has no effect; remove it",
+                );
+            }
+        }
+        if loaded.shared.save_dir.is_some() && args.save.is_none() != args.restore.is_none() {
+            return refuse(
+                "save-dir",
+                "a state in this folder needs both --save and --restore",
+            );
+        }
+        let waits: Duration = args
+            .stop
+            .iter()
+            .flat_map(|it| &it.0)
+            .filter_map(|step| step.wait)
+            .sum();
+        if waits >= loaded.shared.grace {
+            let waits = management::duration::format(waits);
+            return refuse(
+                "stop",
+                &format!(
+                    "these steps wait for {waits}, which leaves no time within --grace; set a longer --grace"
+                ),
+            );
+        }
+        if target == Target::Command(Vec::new()) {
+            let message = "missing argument PROGRAM: what to run, as in `container-init -- redis-server --port 6379`";
+            return Err(ConfigError::message(Location::Start, message));
+        }
+
+        let plain = Self::plain(target);
+        Ok(Self {
+            signals_group: args.group,
+            rewrites: args.rewrite.clone(),
+            ignores_resize: plain.ignores_resize || args.ignore_resize,
+            grace: Some(loaded.shared.grace),
+            stop: args.stop.clone().map(|it| it.0).unwrap_or_default(),
+            exit_map: args.exit_map.clone(),
+            restart: args.restart,
+            ..plain
+        })
+    }
+
+    /// The signal that the program gets in place of this one, if any. The last rule for a signal counts.
+    pub(crate) fn rewritten(&self, signal: Signal) -> Option<Signal> {
+        let rule = self.rewrites.iter().rfind(|(from, _)| *from == signal);
+        rule.map_or(Some(signal), |(_, to)| *to)
+    }
+
+    /// The exit code of this process for an exit code of the program.
+    pub(crate) fn mapped(&self, exit_code: u8) -> u8 {
+        let rule = self.exit_map.iter().rfind(|(from, _)| *from == exit_code);
+        rule.map_or(exit_code, |(_, to)| *to)
+    }
+
+    /// Whether the signals of the terminal must come to this process first, because some are changed or dropped.
+    pub(crate) fn keeps_terminal(&self) -> bool {
+        let is_rewritten = |signal| self.rewritten(signal) != Some(signal);
+        self.ignores_resize
+            || [Signal::WINCH, Signal::INT, Signal::QUIT]
+                .into_iter()
+                .any(is_rewritten)
+    }
+}
+
+fn is_stopped_by_resize(target: &Target) -> bool {
+    let Target::Command(words) = target else {
+        return false;
+    };
+    // The second word counts too, because images put a script such as `docker-php-entrypoint` in front.
+    let names = words
+        .iter()
+        .take(2)
+        .filter_map(|word| Path::new(word).file_name());
+    names
+        .into_iter()
+        .any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
+}
+
+/// A command line without what looks like a secret: passwords in URLs, and values of flags such as `--password`.
+pub(crate) fn without_secrets<'w>(words: impl IntoIterator<Item = &'w str>) -> String {
+    let is_secret = |name: &str| {
+        secret_name(name) || name.to_ascii_lowercase().contains("pass") || name == "-a"
+    };
+    let mut shown = Vec::new();
+    let mut follows_secret_name = false;
+    for word in words {
+        shown.push(match word.split_once('=') {
+            _ if follows_secret_name => REDACTED.to_owned(),
+            Some((name, _)) if is_secret(name) && !name.contains(' ') => {
+                format!("{name}={REDACTED}")
+            }
+            // A script for `sh -c` has words of its own.
+            _ if word.contains(char::is_whitespace) => {
+                without_secrets(redact_text(word).split_whitespace())
+            }
+            _ => redact_text(word),
+        });
+        follows_secret_name = word.starts_with('-') && !word.contains('=') && is_secret(word);
+    }
+    shown.join(" ")
+}
+
+/// The folders in which programs are searched.
+pub(crate) fn search_path() -> OsString {
+    let default = || "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into();
+    std::env::var_os("PATH").unwrap_or_else(default)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_in_a_command_line_are_hidden() {
+        let words = [
+            "app",
+            "--requirepass",
+            "a b",
+            "-Ddb.password=c",
+            "--port=1",
+            "db://u:d@h",
+            "redis-cli -a e ping",
+        ];
+        let expected =
+            "app --requirepass *** -Ddb.password=*** --port=1 db://***@h redis-cli -a *** ping";
+        assert_eq!(without_secrets(words), expected);
+    }
+}

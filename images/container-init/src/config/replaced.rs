@@ -1,0 +1,291 @@
+//! The command lines and variables of tini, dumb-init and catatonit, for links with their names.
+//!
+//! Under these names there is no management interface, and no program is ever killed after a grace.
+
+use std::collections::VecDeque;
+use std::ffi::OsString;
+use std::path::Path;
+
+use super::{Config, Target, Verbosity, values};
+use crate::signal::{self, Signal};
+use crate::spawn::Isolation;
+
+/// The names of the links that `install` creates.
+pub(crate) const NAMES: [&str; 3] = ["tini", "dumb-init", "catatonit"];
+
+const LICENCE: &str = "This is container-init, which has the licence Apache-2.0.";
+
+const TINI_HELP: &str = "\
+Usage: tini [OPTIONS] [--] PROGRAM [ARGUMENTS]
+
+This is container-init with the command line of tini.
+
+  -s         Adopt orphans even if this is not process 1 [variable: TINI_SUBREAPER]
+  -g         Send signals to the whole process group [variable: TINI_KILL_PROCESS_GROUP]
+  -p SIGNAL  Receive this signal when the parent of this process ends
+  -e CODE    Exit with 0 if the program ends with this code
+  -w         Report each orphan that is reaped
+  -v         Report all events [variable: TINI_VERBOSITY=2]
+  -l         Show the licence
+  -h         Show this text
+  --version  Show the version of tini that is imitated";
+
+const DUMB_INIT_HELP: &str = "\
+Usage: dumb-init [OPTIONS] [--] PROGRAM [ARGUMENTS]
+
+This is container-init with the command line of dumb-init.
+
+  -c, --single-child  Send signals only to the program's first process [variable: DUMB_INIT_SETSID=0]
+  -r, --rewrite A:B   Pass on signal A as signal B; with B = 0, drop it
+  -v, --verbose       Report all events [variable: DUMB_INIT_DEBUG=1]
+  -h, --help          Show this text
+  -V, --version       Show the version of dumb-init that is imitated";
+
+const CATATONIT_HELP: &str = "\
+Usage: catatonit [OPTIONS] [--] PROGRAM [ARGUMENTS]
+
+This is container-init with the command line of catatonit.
+
+  -g             Send signals to the whole process group
+  -P             Run no program, and only reap orphans until SIGTERM or SIGINT arrives
+  -L             Show the licence
+  -h             Show this text
+  -V, --version  Show the version of catatonit that is imitated";
+
+/// A text to print instead of running a program.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Message {
+    pub(crate) text: String,
+    pub(crate) is_on_stderr: bool,
+    pub(crate) exit_code: u8,
+}
+
+/// The words of a command line, read as `getopt` does. Options end at the first other word.
+struct Options {
+    words: VecDeque<OsString>,
+    /// The rest of a group of short options such as `-sg`, or the value after `=` in a long one.
+    rest: String,
+    /// Whether the options have ended with `--`.
+    has_dashes: bool,
+}
+
+/// Reads the command line if this process was started under the name of a replaced tool.
+pub(crate) fn load() -> Option<Result<Config, Message>> {
+    let mut words: VecDeque<OsString> = std::env::args_os().collect();
+    let path = words.pop_front()?;
+    let options = Options {
+        words,
+        rest: String::new(),
+        has_dashes: false,
+    };
+    // Engines mount their init program under a name of their own, and downloads have the processor in their names.
+    match Path::new(&path).file_name()?.to_str()? {
+        name if name == "docker-init" || name == "tini" || name.starts_with("tini-") => {
+            Some(tini(options))
+        }
+        name if name == "dumb-init" || name.starts_with("dumb-init_") => Some(dumb_init(options)),
+        name if name == "podman-init" || name.split('.').next() == Some("catatonit") => {
+            Some(catatonit(options))
+        }
+        _ => None,
+    }
+}
+
+fn tini(mut options: Options) -> Result<Config, Message> {
+    let wrong = |problem: String| Message::wrong(&problem, TINI_HELP);
+    let mut config = Config::plain(Target::Nothing);
+    config.adopts_orphans = variable("TINI_SUBREAPER").is_some();
+    config.signals_group = variable("TINI_KILL_PROCESS_GROUP").is_some();
+    if variable("TINI_VERBOSITY")
+        .is_some_and(|level| level.parse().is_ok_and(|level: u32| level >= 2))
+    {
+        config.verbosity = Verbosity::Everything;
+    }
+
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "-s" => config.adopts_orphans = true,
+            "-g" => config.signals_group = true,
+            "-w" => config.verbosity = config.verbosity.max(Verbosity::Orphans),
+            "-v" => config.verbosity = Verbosity::Everything,
+            "-p" => {
+                config.parent_death_signal =
+                    Some(options.value(&option, signal::parse).map_err(wrong)?)
+            }
+            "-e" => {
+                let code = |text: &str| {
+                    text.parse()
+                        .map_err(|_| "expected an exit code from 0 to 255".to_owned())
+                };
+                config
+                    .exit_map
+                    .push((options.value(&option, code).map_err(wrong)?, 0));
+            }
+            "-l" => return Err(Message::answer(LICENCE)),
+            "-h" => return Err(Message::answer(TINI_HELP)),
+            "--version" => return Err(Message::answer("tini version 0.19.0")),
+            _ => return Err(wrong(format!("unknown option {option}"))),
+        }
+    }
+    // tini's own usage line is `tini PROGRAM -- ARGUMENTS`, and the dashes are not passed on.
+    if let Some(dashes) = options
+        .words
+        .iter()
+        .position(|word| word == "--")
+        .filter(|_| !options.has_dashes)
+    {
+        options.words.remove(dashes);
+    }
+    options.finish(config).map_err(wrong)
+}
+
+fn dumb_init(mut options: Options) -> Result<Config, Message> {
+    let wrong = |problem: String| Message::wrong(&problem, DUMB_INIT_HELP);
+    // dumb-init writes everything to standard error.
+    let answer = |text| Message {
+        is_on_stderr: true,
+        ..Message::answer(text)
+    };
+    let mut config = Config::plain(Target::Nothing);
+    config.not_started_code = Some(2);
+    config.follows_job_control = true;
+    let mut has_session = variable("DUMB_INIT_SETSID").as_deref() != Some("0");
+    if variable("DUMB_INIT_DEBUG").as_deref() == Some("1") {
+        config.verbosity = Verbosity::Everything;
+    }
+
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "-c" | "--single-child" => has_session = false,
+            "-r" | "--rewrite" => config
+                .rewrites
+                .push(options.value(&option, values::rewrite).map_err(wrong)?),
+            "-v" | "--verbose" => config.verbosity = Verbosity::Everything,
+            "-h" | "--help" => return Err(answer(DUMB_INIT_HELP)),
+            "-V" | "--version" => return Err(answer("dumb-init v1.2.5")),
+            _ => return Err(wrong(format!("unknown option {option}"))),
+        }
+    }
+    config.signals_group = has_session;
+    config.adopts_orphans = has_session;
+    config.isolation = if has_session {
+        Isolation::Session
+    } else {
+        Isolation::None
+    };
+    if has_session {
+        // The kernel ignores these signals for a group that has no parent in its session.
+        let job_control = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
+        config
+            .rewrites
+            .splice(0..0, job_control.map(|signal| (signal, Some(Signal::STOP))));
+    }
+    options.finish(config).map_err(wrong)
+}
+
+fn catatonit(mut options: Options) -> Result<Config, Message> {
+    let wrong = |problem: String| Message::wrong(&problem, CATATONIT_HELP);
+    let mut config = Config::plain(Target::Nothing);
+    config.not_started_code = Some(1);
+    let mut has_program = true;
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "-g" => config.signals_group = true,
+            "-P" => has_program = false,
+            "-L" => return Err(Message::answer(LICENCE)),
+            "-h" => {
+                return Err(Message {
+                    is_on_stderr: true,
+                    ..Message::answer(CATATONIT_HELP)
+                });
+            }
+            "-V" | "--version" => return Err(Message::answer("tini version 0.1.7_catatonit")),
+            _ => return Err(wrong(format!("unknown option {option}"))),
+        }
+    }
+    if !has_program {
+        return Ok(config);
+    }
+    options.finish(config).map_err(wrong)
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
+}
+
+// === impl Message ===
+
+impl Message {
+    fn answer(text: &str) -> Self {
+        Self {
+            text: text.to_owned(),
+            is_on_stderr: false,
+            exit_code: 0,
+        }
+    }
+
+    /// All three tools exit with 1 after a wrong command line.
+    fn wrong(problem: &str, help: &str) -> Self {
+        Self {
+            text: format!("{problem}\n\n{help}"),
+            is_on_stderr: true,
+            exit_code: 1,
+        }
+    }
+}
+
+// === impl Options ===
+
+impl Options {
+    /// The next option, such as `-s` or `--verbose`.
+    fn next(&mut self) -> Option<String> {
+        if self.rest.is_empty() {
+            let word = self.words.front()?.to_str()?.to_owned();
+            let letters = word
+                .strip_prefix('-')
+                .filter(|letters| !letters.is_empty())?;
+            self.words.pop_front();
+            if word == "--" {
+                self.has_dashes = true;
+                return None;
+            }
+            if letters.starts_with('-') {
+                let (name, value) = word.split_once('=').unwrap_or((&word, ""));
+                value.clone_into(&mut self.rest);
+                return Some(name.to_owned());
+            }
+            letters.clone_into(&mut self.rest);
+        }
+        Some(format!("-{}", self.rest.remove(0)))
+    }
+
+    /// The value of the option that was read last.
+    fn value<T>(
+        &mut self,
+        option: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let mut text = std::mem::take(&mut self.rest);
+        if text.is_empty() {
+            let word = self
+                .words
+                .pop_front()
+                .ok_or_else(|| format!("{option} needs a value"))?;
+            text = word.to_string_lossy().into_owned();
+        }
+        parse(&text).map_err(|expected| format!("{option}: found {text:?}, {expected}"))
+    }
+
+    /// Takes the remaining words as the program.
+    fn finish(self, config: Config) -> Result<Config, String> {
+        if self.words.is_empty() {
+            return Err("missing argument PROGRAM: what to run".to_owned());
+        }
+        let target = Target::Command(self.words.into());
+        Ok(Config {
+            ignores_resize: super::is_stopped_by_resize(&target),
+            target,
+            ..config
+        })
+    }
+}

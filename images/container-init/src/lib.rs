@@ -1,0 +1,43 @@
+//! Runs any program as process 1 of a container, and gives it the management interface.
+//!
+//! Read `config` first, then [`app`], then `supervisor`. The main thread runs the supervisor, which passes on signals,
+//! reaps children and stops the program. It needs no other thread, so the program is served even if the interface hangs.
+
+pub mod app;
+mod commands;
+mod config;
+mod hook;
+mod metrics;
+mod output;
+mod probe;
+mod processes;
+mod program;
+mod signal;
+mod spawn;
+mod step;
+mod supervisor;
+mod terminal;
+
+use management::Image;
+
+/// Name, version and ports of this image.
+pub const IMAGE: Image = Image {
+    name: "container-init",
+    version: env!("CARGO_PKG_VERSION"),
+    pattern: "single-container management",
+    about: "Runs any program as process 1 of a container, and gives it the management interface",
+    probe_port: 9671,
+    admin_port: 9672,
+};
+
+/// Reports a problem in the log, or on standard error if there is no log because the interface is off.
+fn warn(message: &str) {
+    use std::io::Write;
+
+    if tracing::dispatcher::has_been_set() {
+        tracing::warn!("{message}");
+    } else {
+        // A closed stream must not stop the program.
+        let _ = writeln!(std::io::stderr(), "container-init: {message}");
+    }
+}

@@ -1,0 +1,9 @@
+//! Starts the program; all other code is in the library.
+//!
+//! This image uses the allocator of the C library, because it allocates little and must start in microseconds.
+
+use std::process::ExitCode;
+
+fn main() -> ExitCode {
+    container_init::app::main()
+}

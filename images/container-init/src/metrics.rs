@@ -1,0 +1,215 @@
+//! The metrics of the program's processes, of its container, and of the program itself.
+
+mod container;
+mod merge;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
+use rustix::process::getpid;
+
+use crate::probe;
+use crate::processes::Process;
+use crate::program::Program;
+
+/// Time limit for the program's own metrics. Prometheus gives up after 10 seconds by default.
+const FETCH_TIME_MAX: Duration = Duration::from_secs(5);
+const PAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+pub(crate) const CHARTS: &[Chart] = &[
+    Chart::new(
+        "Processors that the program uses",
+        "container_init_cpu_seconds_total",
+    ),
+    Chart::new(
+        "Memory of the program",
+        "container_init_resident_memory_bytes",
+    ),
+    Chart::new("Processes", "container_init_processes"),
+    Chart::new("Network traffic", "container_init_network_bytes_total"),
+];
+
+/// The sources of the metrics.
+pub(crate) struct Metrics {
+    program: Arc<Program>,
+    /// The value of `--metrics-from`.
+    url: Option<String>,
+    runtime: tokio::runtime::Handle,
+    /// The highest CPU time so far, in clock ticks. A sum over processes that end meanwhile can be too low.
+    cpu_ticks: AtomicU64,
+    fetch_errors: NamedMutex<LoggedReasons>,
+}
+
+/// Sums over the processes of the program.
+#[derive(Default)]
+struct Totals {
+    processes: u64,
+    zombies: u64,
+    threads: u64,
+    cpu_ticks: u64,
+    resident_pages: u64,
+    open_files: u64,
+    restarts: u64,
+    orphans_reaped: u64,
+}
+
+/// All metrics of this image, for its README.
+pub(crate) fn declared() -> Vec<Metric> {
+    let mut families = Families::default();
+    add_totals(&Totals::default(), &mut families);
+    container::read(&mut families);
+    add_fetch_result(true, &mut families);
+    families.declared()
+}
+
+pub(crate) fn read(metrics: &Metrics, families: &mut Families) {
+    add_totals(&metrics.totals(), families);
+    container::read(families);
+}
+
+fn add_totals(totals: &Totals, families: &mut Families) {
+    families.gauge(
+        "container_init_processes",
+        "Processes of the program, without zombies",
+        totals.processes,
+    );
+    families.gauge(
+        "container_init_zombies",
+        "Processes that have ended and that their living parent has not reaped. Only that parent can remove them",
+        totals.zombies,
+    );
+    families.gauge(
+        "container_init_threads",
+        "Threads in all processes of the program",
+        totals.threads,
+    );
+    families.counter(
+        "container_init_cpu_seconds_total",
+        "CPU time of all processes of the program, also of those that have ended, in seconds",
+        totals.cpu_ticks as f64 / rustix::param::clock_ticks_per_second().max(1) as f64,
+    );
+    families.gauge(
+        "container_init_resident_memory_bytes",
+        "Resident memory of all processes of the program. Memory that they share is counted for each",
+        totals.resident_pages * rustix::param::page_size() as u64,
+    );
+    families.gauge(
+        "container_init_open_fds",
+        "Open file descriptors in all processes of the program",
+        totals.open_files,
+    );
+    families.counter(
+        "container_init_restarts_total",
+        "How often the program was started again after a failure",
+        totals.restarts,
+    );
+    families.counter(
+        "container_init_orphans_reaped_total",
+        "Processes that container-init has reaped because their parent had ended",
+        totals.orphans_reaped,
+    );
+}
+
+fn add_fetch_result(has_succeeded: bool, families: &mut Families) {
+    families.gauge(
+        "container_init_metrics_from_up",
+        "1 if the program's own metrics could be read from --metrics-from for this page, otherwise 0",
+        has_succeeded,
+    );
+}
+
+impl Metrics {
+    pub(crate) fn new(
+        program: Arc<Program>,
+        url: Option<String>,
+        runtime: tokio::runtime::Handle,
+    ) -> Self {
+        Self {
+            program,
+            url,
+            runtime,
+            cpu_ticks: AtomicU64::new(0),
+            fetch_errors: NamedMutex::new("metrics-from", LoggedReasons::default()),
+        }
+    }
+
+    fn totals(&self) -> Totals {
+        let mut totals = Totals {
+            restarts: self.program.restarts.load(Ordering::Relaxed),
+            orphans_reaped: self.program.orphans_reaped.load(Ordering::Relaxed),
+            ..Totals::default()
+        };
+        if !self.program.is_foreign() {
+            totals.cpu_ticks = Process::read(getpid()).map_or(0, |own| own.reaped_ticks);
+        }
+        for process in self.program.processes() {
+            totals.cpu_ticks += process.own_ticks + process.reaped_ticks;
+            if process.is_zombie() {
+                totals.zombies += 1;
+                continue;
+            }
+            totals.processes += 1;
+            totals.threads += process.threads;
+            totals.resident_pages += process.resident_pages;
+            let files = std::fs::read_dir(format!("/proc/{}/fd", process.pid));
+            totals.open_files += files.map_or(0, |files| files.count() as u64);
+        }
+        totals.cpu_ticks = totals.cpu_ticks.max(
+            self.cpu_ticks
+                .fetch_max(totals.cpu_ticks, Ordering::Relaxed),
+        );
+        totals
+    }
+
+    async fn fetch(&self, url: &str) -> Result<String, String> {
+        if self.program.is_paused() {
+            return Err("the program is paused".to_owned());
+        }
+        let request = probe::client(url)?.get(url).timeout(FETCH_TIME_MAX);
+        let answer = probe::send(request.header("Accept", "text/plain; version=0.0.4")).await?;
+        if !answer.status().is_success() {
+            return Err(format!("status {}", answer.status()));
+        }
+        let page = http_client::body(answer, PAGE_BYTES_MAX).await;
+        Ok(String::from_utf8_lossy(&page.map_err(|error| error.to_string())?).into_owned())
+    }
+}
+
+impl Wrapped for Metrics {
+    fn processes(&self) -> Vec<u32> {
+        let processes = self.program.processes().into_iter();
+        processes
+            .map(|process| process.pid.as_raw_pid().cast_unsigned())
+            .collect()
+    }
+
+    fn merge_metrics(&self, mut page: String) -> String {
+        let Some(url) = &self.url else {
+            return page;
+        };
+        let fetched = self.runtime.block_on(self.fetch(url));
+        let merged = fetched.and_then(|own| merge::pages(&page, &own));
+
+        let mut families = Families::default();
+        add_fetch_result(merged.is_ok(), &mut families);
+        let Metric { name, help, .. } = families.declared()[0];
+        let is_up = u8::from(merged.is_ok());
+        let mut logged = self.fetch_errors.lock();
+        match merged {
+            Ok(merged) => {
+                logged.clear();
+                page = merged;
+            }
+            Err(error) if logged.is_new(&error) => {
+                tracing::warn!(
+                    error,
+                    "reading --metrics-from failed; the page has only the metrics of container-init"
+                );
+            }
+            Err(_) => {}
+        }
+        format!("{page}# HELP {name} {help}\n# TYPE {name} gauge\n{name} {is_up}\n")
+    }
+}

@@ -1,0 +1,236 @@
+//! Joins the program's page of metrics with ours. Both are in Prometheus' text format.
+//!
+//! The program's series keep their names and labels. Where we have a metric of the same name, such as
+//! `process_cpu_seconds_total`, they get the label `source="child"`. Timestamps are removed.
+
+use std::collections::HashMap;
+
+/// The endings of the series that belong to a histogram or a summary.
+const ENDINGS: [&str; 3] = ["_bucket", "_sum", "_count"];
+
+/// A metric with its series.
+#[derive(Default)]
+struct Family<'p> {
+    name: &'p str,
+    help: Option<&'p str>,
+    kind: Option<&'p str>,
+    samples: Vec<Sample<'p>>,
+}
+
+struct Sample<'p> {
+    name: &'p str,
+    /// The text between the braces.
+    labels: &'p str,
+    value: &'p str,
+    /// Whether the series gets the label `source`.
+    is_marked: bool,
+}
+
+/// The metrics of a page, in their order.
+#[derive(Default)]
+struct Page<'p> {
+    families: Vec<Family<'p>>,
+    positions: HashMap<&'p str, usize>,
+}
+
+/// Returns the joined page.
+///
+/// # Errors
+/// The program's page has a line that is not valid, which would make Prometheus refuse the whole page.
+pub(super) fn pages(ours: &str, program: &str) -> Result<String, String> {
+    let mut page = Page::parse(ours)?;
+    for mut family in Page::parse(program.trim_start_matches('\u{feff}'))?.families {
+        let Some(position) = page.positions.get(family.name) else {
+            page.families.push(family);
+            continue;
+        };
+        let own = &mut page.families[*position];
+        // The series of a histogram or a summary would not fit below the type of our metric.
+        family.samples.retain(|sample| sample.name == own.name);
+        for sample in family.samples {
+            own.samples.push(Sample {
+                is_marked: true,
+                ..sample
+            });
+        }
+    }
+    Ok(page.text())
+}
+
+impl<'p> Page<'p> {
+    fn parse(text: &'p str) -> Result<Self, String> {
+        let mut page = Self::default();
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if let Some(comment) = line.strip_prefix('#') {
+                page.add_comment(comment.trim_start());
+            } else if !line.is_empty() {
+                let sample = Sample::parse(line)
+                    .ok_or_else(|| format!("line {number} is not in Prometheus' text format"))?;
+                let name = page.family_of(sample.name);
+                page.family(name).samples.push(sample);
+            }
+        }
+        Ok(page)
+    }
+
+    fn add_comment(&mut self, comment: &'p str) {
+        let mut words = comment.splitn(3, ' ');
+        match (
+            words.next(),
+            words.next().filter(|name| is_name(name)),
+            words.next(),
+        ) {
+            (Some("HELP"), Some(name), help) => self.family(name).help = help,
+            (
+                Some("TYPE"),
+                Some(name),
+                Some(kind @ ("counter" | "gauge" | "histogram" | "summary")),
+            ) => {
+                self.family(name).kind = Some(kind);
+            }
+            _ => {}
+        }
+    }
+
+    /// The name of the metric to which a series belongs.
+    fn family_of(&self, series: &'p str) -> &'p str {
+        let has_parts = |name: &&str| {
+            let kind = self
+                .positions
+                .get(name)
+                .and_then(|it| self.families[*it].kind);
+            matches!(kind, Some("histogram" | "summary"))
+        };
+        let mut stems = ENDINGS
+            .iter()
+            .filter_map(|ending| series.strip_suffix(ending));
+        stems.find(has_parts).unwrap_or(series)
+    }
+
+    fn family(&mut self, name: &'p str) -> &mut Family<'p> {
+        let position = *self.positions.entry(name).or_insert_with(|| {
+            self.families.push(Family {
+                name,
+                ..Family::default()
+            });
+            self.families.len() - 1
+        });
+        &mut self.families[position]
+    }
+
+    fn text(&self) -> String {
+        let mut text = String::new();
+        for family in self.families.iter().filter(|it| !it.samples.is_empty()) {
+            if let Some(help) = family.help {
+                text.extend(["# HELP ", family.name, " ", help, "\n"]);
+            }
+            text.extend([
+                "# TYPE ",
+                family.name,
+                " ",
+                family.kind.unwrap_or("untyped"),
+                "\n",
+            ]);
+            for sample in &family.samples {
+                text.push_str(sample.name);
+                match (sample.labels, sample.is_marked) {
+                    ("", false) => {}
+                    ("", true) => text.push_str("{source=\"child\"}"),
+                    (labels, true) if !has_source(labels) => {
+                        text.extend(["{source=\"child\",", labels, "}"])
+                    }
+                    (labels, _) => text.extend(["{", labels, "}"]),
+                }
+                text.extend([" ", sample.value, "\n"]);
+            }
+        }
+        text
+    }
+}
+
+impl<'p> Sample<'p> {
+    fn parse(line: &'p str) -> Option<Self> {
+        let (name, rest) = line.split_at(line.find(['{', ' ', '\t'])?);
+        let (labels, rest) = match rest.trim_start().strip_prefix('{') {
+            Some(rest) => {
+                let (labels, rest) = rest.split_at(closing_brace(rest)?);
+                // The Java client writes a comma after the last label, which OpenMetrics does not allow.
+                (labels.trim().trim_end_matches(','), &rest[1..])
+            }
+            None => ("", rest),
+        };
+        let value = rest.split_whitespace().next()?;
+        let is_valid = is_name(name) && value.parse::<f64>().is_ok();
+        is_valid.then_some(Self {
+            name,
+            labels,
+            value,
+            is_marked: false,
+        })
+    }
+}
+
+/// The position of the brace that ends the labels. A value in quotes may contain braces and escaped quotes.
+fn closing_brace(labels: &str) -> Option<usize> {
+    let mut is_quoted = false;
+    let mut bytes = labels.bytes().enumerate();
+    while let Some((position, byte)) = bytes.next() {
+        match byte {
+            b'\\' if is_quoted => _ = bytes.next(),
+            b'"' => is_quoted = !is_quoted,
+            b'}' if !is_quoted => return Some(position),
+            _ => {}
+        }
+    }
+    None
+}
+
+fn has_source(labels: &str) -> bool {
+    labels.starts_with("source=") || labels.contains("\",source=\"")
+}
+
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == ':';
+    !text.is_empty()
+        && !text.starts_with(|c: char| c.is_ascii_digit())
+        && text.chars().all(is_allowed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OURS: &str =
+        "# HELP process_open_fds Ours\n# TYPE process_open_fds gauge\nprocess_open_fds 9\n";
+
+    #[test]
+    fn only_series_with_our_names_get_a_label() {
+        let program = "\u{feff}# TYPE took histogram\r\ntook_bucket{le=\"+Inf\",} 2 1700000000\r\ntook_sum 0.5\r\n\
+                       # HELP process_open_fds Theirs\nprocess_open_fds 40\n\nodd{text=\"a\\\"} b\"} NaN\n# EOF\n";
+        let expected = "process_open_fds{source=\"child\"} 40\n# TYPE took histogram\ntook_bucket{le=\"+Inf\"} 2\n\
+                        took_sum 0.5\n# TYPE odd untyped\nodd{text=\"a\\\"} b\"} NaN\n";
+        assert_eq!(pages(OURS, program).unwrap(), format!("{OURS}{expected}"));
+    }
+
+    #[test]
+    fn a_page_that_is_not_metrics_is_refused() {
+        let error = pages(OURS, "up 1\n<html> 5\n").unwrap_err();
+        assert_eq!(error, "line 2 is not in Prometheus' text format");
+    }
+
+    #[test]
+    fn damaged_pages_never_give_a_page_that_cannot_be_read() {
+        let page = "# HELP a_b é\n# TYPE a summary\na{q=\"0.5\",t=\"\\\"}\"} 1\na_sum 2e3 5\nprocess_open_fds{a=\"b\"} 1\n";
+        let mut rng = testing::Rng::from_environment();
+        for _ in 0..5000 {
+            let mut characters: Vec<char> = page.chars().collect();
+            for _ in 0..3 {
+                let position = rng.below(characters.len());
+                characters[position] = *rng.pick(&['{', '}', '"', '\\', ' ', '\n', '#', 'é', '1']);
+            }
+            if let Ok(merged) = pages(OURS, &String::from_iter(characters)) {
+                assert!(Page::parse(&merged).is_ok(), "{merged}");
+            }
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Copies the output of the program to the output of the container, and keeps its last lines, for `--logs tee`.
+//!
+//! One thread for each stream copies bytes and keeps a bounded number of them. Another thread makes log lines of
+//! those a few times a second. If the program writes faster than that, lines are missing in `ctl logs`, but never in the
+//! output of the container.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, PipeReader, PipeWriter, Read, Write};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Condvar, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use management::{Handle, NamedMutex};
+use rustix::event::{PollFd, PollFlags, poll};
+
+const STREAMS: [&str; 2] = ["stdout", "stderr"];
+/// Bytes that are read at once, which is all that a pipe holds.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Most bytes that wait to become log lines. Older ones are dropped.
+const WAITING_BYTES_MAX: usize = 256 * 1024;
+/// What a chunk costs beside its bytes.
+const CHUNK_OVERHEAD: usize = 64;
+/// A longer line is split.
+const LINE_BYTES_MAX: usize = 16 * 1024;
+/// Most bytes of a stack dump.
+const CAPTURE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Pause after log lines were made, which bounds the CPU time for that.
+const PUBLISH_PAUSE: Duration = Duration::from_millis(50);
+
+/// The pipes of the program's output.
+pub(crate) struct Tee {
+    state: NamedMutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    waiting: VecDeque<Chunk>,
+    waiting_bytes: usize,
+    /// Bytes of each stream that were dropped from `waiting` since the last lines were made.
+    dropped: [u64; 2],
+    /// Everything that the program has printed since [`Tee::begin_capture`].
+    capture: Option<Vec<u8>>,
+    /// Streams that have not ended yet.
+    open_streams: usize,
+}
+
+struct Chunk {
+    stream: usize,
+    time: SystemTime,
+    bytes: Vec<u8>,
+}
+
+impl Tee {
+    /// Starts the threads that copy. Returns the ends of the pipes for the program's standard output and error.
+    pub(crate) fn start() -> io::Result<(Arc<Self>, [PipeWriter; 2])> {
+        let state = State {
+            open_streams: STREAMS.len(),
+            ..State::default()
+        };
+        let tee = Arc::new(Self {
+            state: NamedMutex::new("output", state),
+            changed: Condvar::new(),
+        });
+        let stdout = tee.start_stream(0, io::stdout())?;
+        let stderr = tee.start_stream(1, io::stderr())?;
+        Ok((tee, [stdout, stderr]))
+    }
+
+    fn start_stream(self: &Arc<Self>, stream: usize, output: impl AsFd) -> io::Result<PipeWriter> {
+        let output = File::from(output.as_fd().try_clone_to_owned()?);
+        let (reader, writer) = io::pipe()?;
+        // Programs that change their user open /dev/stdout again, which needs the permission of the pipe.
+        let _ = rustix::fs::fchmod(&writer, rustix::fs::Mode::from_raw_mode(0o622));
+        let tee = Arc::clone(self);
+        let thread = std::thread::Builder::new().name(STREAMS[stream].to_owned());
+        thread.spawn(move || tee.copy(stream, reader, &output))?;
+        Ok(writer)
+    }
+
+    /// Starts the thread that adds the program's lines to the log of the management interface.
+    pub(crate) fn publish_to(self: &Arc<Self>, handle: Handle) -> io::Result<()> {
+        let tee = Arc::clone(self);
+        let thread = std::thread::Builder::new().name("output-lines".to_owned());
+        thread.spawn(move || tee.publish(&handle)).map(drop)
+    }
+
+    /// Waits until all output was copied. The ends of the pipes must have been closed.
+    pub(crate) fn finish(&self, timeout: Duration) {
+        let is_open = |state: &mut State| state.open_streams > 0;
+        drop(
+            self.changed
+                .wait_timeout_while(self.state.lock(), timeout, is_open),
+        );
+    }
+
+    /// Begins to collect all output. Returns false if a capture is running already.
+    pub(crate) fn begin_capture(&self) -> bool {
+        let mut state = self.state.lock();
+        let is_free = state.capture.is_none();
+        state.capture.get_or_insert_default();
+        is_free
+    }
+
+    pub(crate) fn captured_bytes(&self) -> usize {
+        self.state.lock().capture.as_ref().map_or(0, Vec::len)
+    }
+
+    pub(crate) fn end_capture(&self) -> Vec<u8> {
+        self.state.lock().capture.take().unwrap_or_default()
+    }
+
+    fn copy(&self, stream: usize, mut pipe: PipeReader, output: &File) {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            let length = match pipe.read(&mut buffer) {
+                Ok(0) => break,
+                Ok(length) => length,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(_) => break,
+            };
+            self.keep(stream, &buffer[..length]);
+            // Closing the pipe lets the program notice a closed output, as it would without this process. After other
+            // errors, such as a full disk, the program goes on.
+            if write_all(output, &buffer[..length])
+                .is_err_and(|it| it.kind() == io::ErrorKind::BrokenPipe)
+            {
+                break;
+            }
+        }
+        self.state.lock().open_streams -= 1;
+        self.changed.notify_all();
+    }
+
+    fn keep(&self, stream: usize, bytes: &[u8]) {
+        let chunk = Chunk {
+            stream,
+            time: SystemTime::now(),
+            bytes: bytes.to_vec(),
+        };
+        let mut state = self.state.lock();
+        if let Some(capture) = state
+            .capture
+            .as_mut()
+            .filter(|it| it.len() < CAPTURE_BYTES_MAX)
+        {
+            capture.extend_from_slice(bytes);
+        }
+        if state.waiting.is_empty() {
+            self.changed.notify_all();
+        }
+        state.waiting_bytes += bytes.len() + CHUNK_OVERHEAD;
+        state.waiting.push_back(chunk);
+        while state.waiting_bytes > WAITING_BYTES_MAX
+            && let Some(oldest) = state.waiting.pop_front()
+        {
+            state.waiting_bytes -= oldest.bytes.len() + CHUNK_OVERHEAD;
+            state.dropped[oldest.stream] += oldest.bytes.len() as u64;
+        }
+    }
+
+    fn publish(&self, handle: &Handle) {
+        let mut lines = [Lines::default(), Lines::default()];
+        loop {
+            let is_idle = |state: &mut State| state.waiting.is_empty();
+            let waited = self.changed.wait_while(self.state.lock(), is_idle);
+            let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+            let chunks = std::mem::take(&mut state.waiting);
+            let dropped = std::mem::take(&mut state.dropped);
+            state.waiting_bytes = 0;
+            drop(state);
+
+            for (stream, bytes) in dropped
+                .into_iter()
+                .enumerate()
+                .filter(|(_, bytes)| *bytes > 0)
+            {
+                lines[stream].skip_to_next_line();
+                let note = format!(
+                    "({bytes} bytes are missing here, but not in the output of the container)"
+                );
+                handle.add_output_line(SystemTime::now(), STREAMS[stream], &note);
+            }
+            for chunk in chunks {
+                let name = STREAMS[chunk.stream];
+                lines[chunk.stream].split(&chunk.bytes, |line| {
+                    handle.add_output_line(chunk.time, name, line)
+                });
+            }
+            std::thread::park_timeout(PUBLISH_PAUSE);
+        }
+    }
+}
+
+/// Writes everything, also to an output that another process has made non-blocking.
+fn write_all(mut output: &File, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match output.write(bytes) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(length) => bytes = &bytes[length..],
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+                ) =>
+            {
+                // The next write reports an error again.
+                let _ = poll(&mut [PollFd::new(output, PollFlags::OUT)], None);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Splits a stream into lines.
+#[derive(Default)]
+struct Lines {
+    unfinished: Vec<u8>,
+    /// Whether the beginning of the present line was dropped.
+    is_damaged: bool,
+}
+
+impl Lines {
+    fn skip_to_next_line(&mut self) {
+        self.unfinished.clear();
+        self.is_damaged = true;
+    }
+
+    fn split(&mut self, bytes: &[u8], mut add: impl FnMut(&str)) {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished.extend_from_slice(piece);
+            if !piece.ends_with(b"\n") && self.unfinished.len() < LINE_BYTES_MAX {
+                return;
+            }
+            if !std::mem::take(&mut self.is_damaged) {
+                for part in self.unfinished.chunks(LINE_BYTES_MAX) {
+                    add(String::from_utf8_lossy(part).trim_end_matches(['\r', '\n']));
+                }
+            }
+            self.unfinished.clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_whole_wherever_the_chunks_end() {
+        let text = "één\r\n\ntwee\n".as_bytes();
+        for cut in 0..text.len() {
+            let mut lines = Lines::default();
+            let mut found = Vec::new();
+            for chunk in [&text[..cut], &text[cut..]] {
+                lines.split(chunk, |line| found.push(line.to_owned()));
+            }
+            assert_eq!(found, ["één", "", "twee"], "cut at {cut}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Health checks of the program, and checks of the services that it waits for.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use management::duration;
+use management::secret::redact_text;
+
+use crate::config::values::http_url;
+use crate::config::without_secrets;
+use crate::program::Program;
+
+const EXPECTED: &str =
+    "expected http://HOST:PORT/PATH, tcp://HOST:PORT, exec:COMMAND, or file:PATH:AGE";
+
+/// A way to ask whether something works.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Probe {
+    /// A `GET` request gets a status from 200 to 399.
+    Http(String),
+    /// A connection to `HOST:PORT` is accepted.
+    Tcp(String),
+    /// A command ends with code 0.
+    Command(String),
+    /// A file exists, and was changed within this time if one is given.
+    File(PathBuf, Option<Duration>),
+}
+
+/// Runs probes and hooks.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) program: Arc<Program>,
+}
+
+impl Probe {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let (scheme, rest) = text.split_once(':').ok_or(EXPECTED)?;
+        match scheme.to_ascii_lowercase().as_str() {
+            "http" | "https" => http_url(text).map(Self::Http),
+            "tcp" => {
+                let address = rest.trim_start_matches("//").trim_end_matches('/');
+                match address.rsplit_once(':') {
+                    Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('@') => {
+                        let host = if host.is_empty() { "localhost" } else { host };
+                        Ok(Self::Tcp(format!("{host}:{port}")))
+                    }
+                    _ => Err("expected a host and a port, as in tcp://127.0.0.1:6379".to_owned()),
+                }
+            }
+            "exec" if !rest.trim().is_empty() => Ok(Self::Command(rest.to_owned())),
+            "file" if !rest.is_empty() => match rest.rsplit_once(':') {
+                Some((path, age)) => {
+                    let age = duration::parse(age)
+                        .map_err(|error| format!("after the last colon: {error}"))?;
+                    Ok(Self::File(path.into(), Some(age)))
+                }
+                None => Ok(Self::File(rest.into(), None)),
+            },
+            _ => Err(EXPECTED.to_owned()),
+        }
+    }
+}
+
+/// The probe as it is written, without secrets.
+impl fmt::Display for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Http(url) => f.write_str(&redact_text(url)),
+            Self::Tcp(address) => write!(f, "tcp://{address}"),
+            Self::Command(line) => write!(f, "exec:{}", without_secrets([line.as_str()])),
+            Self::File(path, None) => write!(f, "file:{}", path.display()),
+            Self::File(path, Some(age)) => {
+                write!(f, "file:{}:{}", path.display(), duration::format(*age))
+            }
+        }
+    }
+}
+
+impl Caller {
+    /// Runs a probe once. An error names the probe and says what is wrong.
+    pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), String> {
+        let result = tokio::time::timeout(timeout, self.ask(probe)).await;
+        let result = result
+            .unwrap_or_else(|_| Err(format!("no answer within {}", duration::format(timeout))));
+        result.map_err(|error| format!("{probe}: {error}"))
+    }
+
+    async fn ask(&self, probe: &Probe) -> Result<(), String> {
+        match probe {
+            Probe::Http(url) => {
+                let answer = send(client(url)?.get(url)).await?;
+                let status = answer.status();
+                // A server may log an error if its client leaves before the end of the answer.
+                let _ = http_client::body(answer, 64 * 1024).await;
+                if status.is_success() || status.is_redirection() {
+                    Ok(())
+                } else {
+                    Err(format!("status {status}"))
+                }
+            }
+            Probe::Tcp(address) => {
+                let connection = tokio::net::TcpStream::connect(address).await;
+                connection.map(drop).map_err(|error| error.to_string())
+            }
+            Probe::Command(line) => self.program.commands.run(line, None, None).await,
+            Probe::File(path, age_max) => {
+                let metadata = tokio::fs::metadata(path).await;
+                let changed = metadata
+                    .and_then(|it| it.modified())
+                    .map_err(|error| error.to_string())?;
+                // A time in the future counts as fresh.
+                let age = changed.elapsed().unwrap_or_default();
+                if age_max.is_some_and(|max| age > max) {
+                    return Err("the file has not been changed for longer than that".to_owned());
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// A client for one request. No connection stays open, because a server with one thread would serve nothing else.
+pub(crate) fn client(url: &str) -> Result<reqwest::Client, String> {
+    let builder = http_client::builder(&[url])
+        .user_agent(crate::IMAGE.name)
+        .pool_max_idle_per_host(0);
+    http_client::build(builder).map_err(|error| error.to_string())
+}
+
+pub(crate) async fn send(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
+    let answer = request.send().await;
+    answer.map_err(|error| http_client::Error::from(error).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_probe_is_read_and_shown() {
+        for (text, shown) in [
+            ("HTTP://user:pw@app:80/health", "http://***@app/health"),
+            ("tcp://[::1]:6379/", "tcp://[::1]:6379"),
+            ("tcp://:6379", "tcp://localhost:6379"),
+            ("exec:redis-cli -a pw ping", "exec:redis-cli -a *** ping"),
+            ("file:/run/a:b:30s", "file:/run/a:b:30s"),
+        ] {
+            assert_eq!(Probe::parse(text).unwrap().to_string(), shown);
+        }
+        for wrong in [
+            "6379",
+            "tcp://db",
+            "exec: ",
+            "file:/run/alive:30",
+            "localhost:80",
+        ] {
+            assert!(Probe::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Reads the tree of processes from `/proc`.
+
+use std::collections::HashMap;
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// A process at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Process {
+    pub(crate) pid: Pid,
+    pub(crate) parent: Option<Pid>,
+    /// The process group.
+    pub(crate) group: Option<Pid>,
+    /// The letter of proc_pid_stat(5), such as `R` for running.
+    state: char,
+    /// CPU time of the process itself, in clock ticks.
+    pub(crate) own_ticks: u64,
+    /// CPU time of the children that the process has reaped, in clock ticks.
+    pub(crate) reaped_ticks: u64,
+    pub(crate) threads: u64,
+    pub(crate) resident_pages: u64,
+}
+
+impl Process {
+    /// Reads a process; `None` if it does not exist.
+    pub(crate) fn read(pid: Pid) -> Option<Self> {
+        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        Self::parse(pid, &String::from_utf8_lossy(&stat))
+    }
+
+    fn parse(pid: Pid, stat: &str) -> Option<Self> {
+        // The name of the process, in the second field, may contain spaces and parentheses.
+        let (_, rest) = stat.rsplit_once(") ")?;
+        let fields: Vec<&str> = rest.split(' ').collect();
+        let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
+        let process = |field| Pid::from_raw(i32::try_from(number(field)?).ok()?);
+        Some(Self {
+            pid,
+            parent: process(4),
+            group: process(5),
+            state: rest.chars().next()?,
+            own_ticks: number(14)? + number(15)?,
+            reaped_ticks: number(16)? + number(17)?,
+            threads: number(20)?,
+            resident_pages: number(24)?,
+        })
+    }
+
+    /// Whether the process has ended and waits for its parent to reap it. A process whose first thread has ended looks
+    /// the same, but still has other threads.
+    pub(crate) fn is_zombie(&self) -> bool {
+        self.state == 'Z' && self.threads <= 1
+    }
+
+    /// Whether a signal has stopped the process.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.state == 'T'
+    }
+
+    /// Sends a signal. A process that has ended, or that this user may not signal, is skipped.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let _ = kill_process(self.pid, signal);
+    }
+}
+
+/// Whether `/proc` shows the PID namespace of this process. If it shows another one, its numbers mean other processes.
+pub(crate) fn are_visible() -> bool {
+    let own = fs::read_link("/proc/self").unwrap_or_default();
+    own.to_str() == Some(&std::process::id().to_string())
+}
+
+/// All descendants of a process, each parent before its children. A process for which `is_wanted` is false is left
+/// out with its descendants. The list is empty unless [`are_visible`].
+pub(crate) fn descendants(root: Pid, is_wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
+    if !are_visible() {
+        return Vec::new();
+    }
+    let mut children: HashMap<Option<Pid>, Vec<Process>> = HashMap::new();
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let pid = entry
+            .file_name()
+            .to_str()
+            .and_then(|name| Pid::from_raw(name.parse().ok()?));
+        if let Some(process) = pid.and_then(Process::read).filter(&is_wanted) {
+            children.entry(process.parent).or_default().push(process);
+        }
+    }
+
+    let mut found = children.remove(&Some(root)).unwrap_or_default();
+    let mut next = 0;
+    while let Some(parent) = found.get(next) {
+        let more = children.remove(&Some(parent.pid)).unwrap_or_default();
+        found.extend(more);
+        next += 1;
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_process_cannot_fake_its_fields() {
+        let stat = "7 (a) Z 9 (b) S 1 7 7 0 -1 0 0 0 0 0 10 20 3 4 20 0 2 0 100 4096 55 0";
+        let process = Process::parse(Pid::from_raw(7).unwrap(), stat).unwrap();
+        assert_eq!(process.parent, Some(Pid::INIT));
+        assert_eq!((process.own_ticks, process.reaped_ticks), (30, 7));
+        assert_eq!((process.threads, process.resident_pages), (2, 55));
+        assert!(!process.is_zombie());
+    }
+}

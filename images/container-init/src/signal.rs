@@ -1,0 +1,118 @@
+//! Names and numbers of signals, and the descriptor from which this process reads its signals.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+
+use nix::libc;
+use nix::sys::signal::{self, SigSet, SigmaskHow};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+pub(crate) use rustix::process::Signal;
+use rustix_libc_wrappers::process::SignalExt;
+
+/// The signals of this process, which are blocked and read one by one.
+pub(crate) struct Signals(SignalFd);
+
+/// A signal that has arrived.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Received {
+    pub(crate) signal: Signal,
+    /// Whether the kernel has sent it, as for a key or a new size of the terminal.
+    pub(crate) is_from_kernel: bool,
+}
+
+/// Reads `TERM`, `sigterm`, `15` or `RTMIN+3`.
+pub(crate) fn parse(text: &str) -> Result<Signal, String> {
+    let upper = text.trim().to_ascii_uppercase();
+    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+    let offset = |text: &str| {
+        if text.is_empty() {
+            Some(0)
+        } else {
+            text.parse::<i8>().ok().map(i32::from)
+        }
+    };
+    let real_time = Signal::rt_min().as_raw()..=Signal::rt_max().as_raw();
+
+    let number = if let Some(rest) = name.strip_prefix("RTMIN") {
+        offset(rest)
+            .map(|offset| real_time.start() + offset)
+            .filter(|it| real_time.contains(it))
+    } else if let Some(rest) = name.strip_prefix("RTMAX") {
+        offset(rest)
+            .map(|offset| real_time.end() + offset)
+            .filter(|it| real_time.contains(it))
+    } else {
+        let named = format!("SIG{name}").parse::<signal::Signal>();
+        named.ok().map(|it| it as i32).or(name.parse().ok())
+    };
+    number
+        .and_then(from_number)
+        .ok_or_else(|| "expected a signal such as TERM, SIGQUIT, 15 or RTMIN+3".to_owned())
+}
+
+pub(crate) fn from_number(number: i32) -> Option<Signal> {
+    <Signal as SignalExt>::from_raw(number)
+}
+
+/// The name of a signal, such as `SIGTERM`.
+pub(crate) fn name(signal: Signal) -> String {
+    match signal::Signal::try_from(signal.as_raw()) {
+        Ok(named) => named.as_str().to_owned(),
+        Err(_) => format!("SIGRTMIN+{}", signal.as_raw() - Signal::rt_min().as_raw()),
+    }
+}
+
+impl Signals {
+    /// Blocks all signals in this thread and in those that it starts. Must be called before any thread is started.
+    pub(crate) fn block() -> io::Result<Self> {
+        let all = SigSet::all();
+        signal::sigprocmask(SigmaskHow::SIG_BLOCK, Some(&all), None)?;
+        // If the parent has left SIGCHLD ignored, the kernel would discard the exit codes of all children. A handler
+        // undoes that. It never runs, because the signal is blocked.
+        signal_hook::flag::register(libc::SIGCHLD, Arc::default())?;
+        let descriptor =
+            SignalFd::with_flags(&all, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+        Ok(Self(descriptor))
+    }
+
+    /// The next signal that waits. Signals that this process has caused itself, by writing to a closed pipe or to a
+    /// file that is too large, are not meant for the program and are skipped.
+    pub(crate) fn next(&self) -> Option<Received> {
+        loop {
+            let info = self.0.read_signal().ok()??;
+            let Some(signal) = from_number(info.ssi_signo.cast_signed()) else {
+                continue;
+            };
+            if info.ssi_pid != std::process::id() || signal == Signal::CHILD {
+                return Some(Received {
+                    signal,
+                    is_from_kernel: info.ssi_code == libc::SI_KERNEL,
+                });
+            }
+        }
+    }
+}
+
+impl AsFd for Signals {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_signal_may_be_written_in_the_usual_ways() {
+        for text in ["TERM", "SIGTERM", "sigterm", "15", " term "] {
+            assert_eq!(parse(text), Ok(Signal::TERM), "{text}");
+        }
+        assert_eq!(name(parse("SIGRTMIN+3").unwrap()), "SIGRTMIN+3");
+        assert_eq!(parse("RTMAX").unwrap().as_raw(), 64);
+        for text in ["", "0", "65", "-15", "RTMIN-20", "RTMAX+1", "STOPP"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! The loop of the main thread: starts the program, passes on signals, reaps children, restarts and stops.
+
+mod events;
+mod start;
+mod stop;
+
+use std::io::{self, PipeWriter};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{self, Pid, PidfdFlags, WaitOptions};
+
+use crate::config::values::Restart;
+use crate::config::{Config, Target, Verbosity};
+use crate::program::Program;
+use crate::signal::{self, Received, Signal, Signals};
+use crate::terminal::Terminal;
+use crate::warn;
+pub(crate) use events::{Event, Events, Sender};
+use stop::Stop;
+
+/// The exit code after a failure of this process itself.
+pub(crate) const OWN_FAILURE: u8 = 125;
+/// How long processes that the program has left behind get to end, if no stop sets a time.
+const LEFTOVER_TIME: Duration = Duration::from_secs(2);
+/// How long killed processes are waited for. One that waits for a broken disk never ends.
+const KILL_TIME: Duration = Duration::from_secs(1);
+/// The pause before the first restart. It doubles with each further one.
+const RESTART_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause. A program that has run for this time gets the shortest pause again.
+const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The management interface, as the supervisor sees it.
+pub(crate) trait Observer {
+    /// The program has started or ended.
+    fn set_running(&self, is_running: bool);
+    /// A signal has asked for a stop. The interface saves and drains, and then sends [`Event::Stop`].
+    fn request_stop(&self);
+    /// Whether a shutdown has begun.
+    fn is_shutting_down(&self) -> bool;
+    /// Shows that the loop works. Returns the longest time until the next call.
+    fn beat(&self) -> Duration;
+}
+
+/// Looks after the program until it has ended for good.
+pub(crate) struct Supervisor {
+    config: Config,
+    signals: Signals,
+    events: Events,
+    program: Arc<Program>,
+    observer: Option<Box<dyn Observer>>,
+    terminal: Option<Terminal>,
+    /// The pipes for the program's standard output and error, with `--logs tee`.
+    output: Option<[PipeWriter; 2]>,
+    /// Becomes readable when the process of [`Target::Foreign`] ends.
+    foreign: Option<OwnedFd>,
+    phase: Phase,
+    /// The first signal that has asked for a stop.
+    stop_signal: Option<Signal>,
+    stop: Option<Stop>,
+    restart_pause: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The program waits for [`Event::Start`], or there is no program.
+    Waiting,
+    Running {
+        pid: Pid,
+        since: Instant,
+    },
+    /// The first process has ended, and the others were asked to end. They are killed at `until`.
+    Leftovers {
+        exit_code: u8,
+        until: Instant,
+        are_killed: bool,
+    },
+    Restarting {
+        exit_code: u8,
+        at: Instant,
+    },
+    /// This process ends with this code.
+    Finished(u8),
+}
+
+impl Supervisor {
+    pub(crate) fn new(config: Config, signals: Signals) -> io::Result<Self> {
+        let mut phase = Phase::Waiting;
+        let mut foreign = None;
+        let mut foreign_pid = None;
+        if let Target::Foreign(pid) = config.target {
+            foreign = Some(process::pidfd_open(pid, PidfdFlags::empty()).map_err(|error| {
+                io::Error::other(format!(
+                    "cannot watch process {pid}: {error}; check --pid, and that both containers share their PID namespace"
+                ))
+            })?);
+            foreign_pid = Some(pid);
+            phase = Phase::Running {
+                pid,
+                since: Instant::now(),
+            };
+        }
+        if config.adopts_orphans {
+            process::set_child_subreaper(Some(process::getpid()))?;
+        }
+        if config.parent_death_signal.is_some() {
+            process::set_parent_process_death_signal(config.parent_death_signal)?;
+        }
+        Ok(Self {
+            config,
+            signals,
+            events: Events::new()?,
+            program: Arc::new(Program::new(foreign_pid)),
+            observer: None,
+            terminal: None,
+            output: None,
+            foreign,
+            phase,
+            stop_signal: None,
+            stop: None,
+            restart_pause: RESTART_PAUSE,
+        })
+    }
+
+    pub(crate) fn program(&self) -> &Arc<Program> {
+        &self.program
+    }
+
+    pub(crate) fn sender(&self) -> Sender {
+        self.events.sender()
+    }
+
+    pub(crate) fn set_output(&mut self, pipes: [PipeWriter; 2]) {
+        self.output = Some(pipes);
+    }
+
+    pub(crate) fn set_observer(&mut self, observer: Box<dyn Observer>) {
+        observer.set_running(matches!(self.phase, Phase::Running { .. }));
+        self.observer = Some(observer);
+        if let Some(pid) = self.program.pid() {
+            self.report(&format!("the program runs as process {pid}"));
+        }
+    }
+
+    /// The exit code, if the program could not be started.
+    pub(crate) fn early_exit_code(&self) -> Option<u8> {
+        match self.phase {
+            Phase::Finished(exit_code) => Some(exit_code),
+            _ => None,
+        }
+    }
+
+    /// Runs until the program has ended for good, and returns the exit code of this process.
+    pub(crate) fn run(mut self) -> u8 {
+        loop {
+            // Ends come first, so that no signal goes to a program that has ended already.
+            let has_children = self.reap();
+            self.advance(has_children);
+            if let Phase::Finished(exit_code) = self.phase {
+                self.program.set_paused(false);
+                self.program.is_unfinished.store(false, Ordering::Relaxed);
+                return exit_code;
+            }
+
+            self.wait();
+            while let Some(received) = self.signals.next() {
+                self.on_signal(received);
+            }
+            while let Some(event) = self.events.next() {
+                self.on_event(event);
+            }
+        }
+    }
+
+    /// Sleeps until a signal or an event arrives, or a time is over.
+    fn wait(&mut self) {
+        let now = Instant::now();
+        let phase_end = match self.phase {
+            Phase::Leftovers { until, .. } => Some(until),
+            Phase::Restarting { at, .. } => Some(at),
+            Phase::Running { .. } => self.stop.as_ref().map(Stop::next_time),
+            Phase::Waiting | Phase::Finished(_) => None,
+        };
+        let next_beat = self.observer.as_ref().map(|observer| now + observer.beat());
+        let wake_up = [phase_end, next_beat].into_iter().flatten().min();
+        let timeout =
+            wake_up.and_then(|time| Timespec::try_from(time.saturating_duration_since(now)).ok());
+
+        let sources = [self.signals.as_fd(), self.events.as_fd()].into_iter();
+        let sources = sources.chain(self.foreign.as_ref().map(AsFd::as_fd));
+        let mut sources: Vec<PollFd<'_>> = sources
+            .map(|it| PollFd::from_borrowed_fd(it, PollFlags::IN))
+            .collect();
+        // After an interruption, the loop just looks at everything once more.
+        let _ = poll(&mut sources, timeout.as_ref());
+        if sources
+            .get(2)
+            .is_some_and(|foreign| !foreign.revents().is_empty())
+        {
+            self.report("the process has ended");
+            self.phase = Phase::Finished(0);
+        }
+    }
+
+    /// Collects the exit codes of all children that have ended. Returns whether children are left.
+    fn reap(&mut self) -> bool {
+        loop {
+            let ended = self
+                .program
+                .commands
+                .while_none_starts(|| process::wait(WaitOptions::NOHANG));
+            let (pid, status) = match ended {
+                Ok(Some(ended)) => ended,
+                Ok(None) => return true,
+                Err(_) => return false,
+            };
+            let by_signal = status.terminating_signal().map(|number| 128 + number);
+            let exit_code = status
+                .exit_status()
+                .or(by_signal)
+                .and_then(|code| u8::try_from(code).ok());
+            let exit_code = exit_code.unwrap_or(OWN_FAILURE);
+
+            match self.phase {
+                Phase::Running {
+                    pid: program,
+                    since,
+                } if program == pid => self.on_end(pid, exit_code, since),
+                _ if self.program.commands.ended(pid, exit_code) => {}
+                _ => {
+                    self.program.orphans_reaped.fetch_add(1, Ordering::Relaxed);
+                    if self.config.verbosity >= Verbosity::Orphans {
+                        warn(&format!(
+                            "reaped the orphan {pid}, which ended with code {exit_code}"
+                        ));
+                    }
+                }
+            }
+        }
+    }
+
+    /// The first process of the program has ended.
+    fn on_end(&mut self, pid: Pid, exit_code: u8, since: Instant) {
+        self.report(&format!("the program has ended with exit code {exit_code}"));
+        self.set_pid(None);
+        if let Some(terminal) = self.terminal.take() {
+            terminal.give_to(nix::unistd::getpgrp());
+        }
+        if since.elapsed() > RESTART_PAUSE_MAX {
+            self.restart_pause = RESTART_PAUSE;
+        }
+
+        let exit_code = self.config.mapped(exit_code);
+        if !self.config.adopts_orphans && !process::getpid().is_init() {
+            self.phase = Phase::Finished(exit_code);
+            return;
+        }
+        self.ask_leftovers_to_end(pid);
+        // A shell that dies of a stop signal leaves its children behind, which need their time to finish.
+        let time_of_stop = self.stop.as_ref().map(Stop::deadline);
+        let until = match (time_of_stop, self.stop_signal) {
+            (Some(deadline), _) => deadline,
+            (None, Some(_)) => Instant::now() + self.config.grace.unwrap_or(stop::GRACE_DEFAULT),
+            (None, None) => Instant::now() + LEFTOVER_TIME,
+        };
+        self.phase = Phase::Leftovers {
+            exit_code,
+            until,
+            are_killed: false,
+        };
+    }
+
+    /// Does what is due.
+    fn advance(&mut self, has_children: bool) {
+        let now = Instant::now();
+        match self.phase {
+            Phase::Running { .. } => self.advance_stop(now),
+            Phase::Leftovers {
+                exit_code,
+                until,
+                are_killed,
+            } => {
+                // Children can also be commands of health checks, which are not waited for.
+                let are_gone = !has_children || self.has_no_leftovers();
+                if are_gone || (are_killed && now >= until) {
+                    self.phase = self.after_end(exit_code);
+                } else if now >= until {
+                    warn(
+                        "processes that the program has left behind did not end after SIGTERM; killing them",
+                    );
+                    self.kill_all();
+                    self.phase = Phase::Leftovers {
+                        exit_code,
+                        until: now + KILL_TIME,
+                        are_killed: true,
+                    };
+                }
+            }
+            Phase::Restarting { exit_code, .. } if self.is_stopping() => {
+                self.phase = Phase::Finished(exit_code)
+            }
+            Phase::Restarting { at, .. } if now >= at => {
+                self.program.restarts.fetch_add(1, Ordering::Relaxed);
+                self.start();
+            }
+            Phase::Restarting { .. } | Phase::Waiting | Phase::Finished(_) => {}
+        }
+    }
+
+    /// Decides between a restart and the end.
+    fn after_end(&mut self, exit_code: u8) -> Phase {
+        let restarts = self.program.restarts.load(Ordering::Relaxed);
+        let may_restart = matches!(self.config.restart, Restart::OnFailure(max) if restarts < max);
+        if exit_code == 0 || !may_restart || self.is_stopping() {
+            return Phase::Finished(exit_code);
+        }
+        let pause = self.restart_pause;
+        self.restart_pause = (pause * 2).min(RESTART_PAUSE_MAX);
+        let time = management::duration::format(pause);
+        warn(&format!(
+            "the program has failed with exit code {exit_code}; starting it again in {time}"
+        ));
+        Phase::Restarting {
+            exit_code,
+            at: Instant::now() + pause,
+        }
+    }
+
+    fn on_signal(
+        &mut self,
+        Received {
+            signal,
+            is_from_kernel,
+        }: Received,
+    ) {
+        let is_resize = signal == Signal::WINCH && is_from_kernel;
+        if signal == Signal::CHILD || (is_resize && self.config.ignores_resize) {
+            return;
+        }
+        let Some(passed_on) = self.config.rewritten(signal) else {
+            return;
+        };
+        if [Signal::TERM, Signal::INT].contains(&signal) && self.on_stop_signal(signal) {
+            return;
+        }
+        if !self.program.is_foreign() {
+            self.send(passed_on);
+        }
+        if self.config.follows_job_control
+            && [Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal)
+        {
+            // The shell that has started this process must see it stop. For process 1, this has no effect.
+            let _ = process::kill_process(process::getpid(), Signal::STOP);
+        }
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Start if self.phase == Phase::Waiting && !self.is_stopping() => self.start(),
+            Event::Start => {}
+            Event::Fail(reason) => {
+                warn(&reason);
+                self.abandon(OWN_FAILURE);
+            }
+            Event::Stop(within) => self.begin_stop(within),
+            Event::Kill => self.begin_stop(Duration::ZERO),
+        }
+    }
+
+    fn is_stopping(&self) -> bool {
+        let is_shutting_down = self
+            .observer
+            .as_ref()
+            .is_some_and(|it| it.is_shutting_down());
+        is_shutting_down || self.stop_signal.is_some() || self.stop.is_some()
+    }
+
+    fn set_pid(&self, pid: Option<Pid>) {
+        self.program.set_pid(pid);
+        if let Some(observer) = &self.observer {
+            observer.set_running(pid.is_some());
+        }
+    }
+
+    /// Sends a signal to the program, if it runs.
+    fn send(&self, signal: Signal) {
+        let Phase::Running { pid, .. } = self.phase else {
+            return;
+        };
+        if self.config.verbosity == Verbosity::Everything {
+            warn(&format!("sending {} to the program", signal::name(signal)));
+        }
+        // The program may have left its group.
+        let has_reached_group =
+            self.config.signals_group && process::kill_process_group(pid, signal).is_ok();
+        if !has_reached_group && process::kill_process(pid, signal) == Err(rustix::io::Errno::PERM)
+        {
+            let name = signal::name(signal);
+            warn(&format!(
+                "the program has become another user, and cannot be sent {name}; add the capability KILL"
+            ));
+        }
+    }
+
+    /// Reports an ordinary event.
+    fn report(&self, message: &str) {
+        if self.observer.is_some() {
+            tracing::info!("{message}");
+        } else if self.config.verbosity == Verbosity::Everything {
+            warn(message);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Starts the program.
+
+use std::ffi::OsString;
+use std::os::fd::AsFd;
+use std::time::Instant;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use super::{Phase, Supervisor};
+use crate::config::Target;
+use crate::spawn::{self, Child, Isolation, NotStarted};
+use crate::step;
+use crate::terminal::Terminal;
+
+impl Supervisor {
+    /// Starts the program, if there is one to start. If that fails, this process is finished.
+    pub(crate) fn start(&mut self) {
+        let Target::Command(words) = self.config.target.clone() else {
+            return;
+        };
+        match self.spawn(&words) {
+            Ok(pid) => {
+                self.phase = Phase::Running {
+                    pid,
+                    since: Instant::now(),
+                };
+                self.report(&format!("the program runs as process {pid}"));
+                self.set_pid(Some(pid));
+            }
+            Err(error) => {
+                crate::warn(&error.to_string());
+                self.phase = Phase::Finished(self.config.not_started_code.unwrap_or(error.code));
+            }
+        }
+    }
+
+    fn spawn(&mut self, words: &[OsString]) -> Result<Pid, NotStarted> {
+        let path = spawn::find(&words[0]).and_then(spawn::ensure_runnable)?;
+        let mut isolation = self.config.isolation;
+        let mut terminal = Terminal::in_foreground();
+        if terminal.is_some() && self.config.keeps_terminal() {
+            // In a session of its own, the program can read and write the terminal, but gets no signals from it.
+            isolation = Isolation::Session;
+            terminal = None;
+        } else if isolation == Isolation::None {
+            terminal = None;
+        } else if terminal.is_some() {
+            isolation = Isolation::Group;
+        }
+
+        let needs_step = terminal.is_some() || spawn::is_foreign_binary(&path);
+        let step = needs_step
+            .then(|| step::command(&path, words, terminal.is_some()))
+            .flatten();
+        let (file, arguments) = step
+            .as_ref()
+            .map_or((&path, words), |(file, arguments)| (file, arguments));
+        let pipe = |stream: usize| self.output.as_ref().map(|pipes| pipes[stream].as_fd());
+        let child = Child {
+            path: file,
+            arguments,
+            isolation,
+            streams: [None, pipe(0), pipe(1)],
+        };
+        let pid = child.start()?;
+
+        if let (Some(terminal), None) = (&terminal, step) {
+            terminal.give_to(nix::unistd::Pid::from_raw(pid.as_raw_pid()));
+            // Without the step, the program may have read too early, and the terminal has stopped it then.
+            let _ = kill_process_group(pid, Signal::CONT);
+        }
+        self.terminal = terminal;
+        Ok(pid)
+    }
+}

@@ -1,0 +1,216 @@
+//! Stops the program: the signals of `--stop`, and the end of all processes that are left.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal as by_number;
+use rustix::process::{Pid, WaitId, WaitIdOptions, getpid, waitid};
+
+use super::{KILL_TIME, OWN_FAILURE, Phase, Supervisor};
+use crate::config::Target;
+use crate::config::values::StopStep;
+use crate::program::SEARCHES_MAX;
+use crate::signal::{self, Signal};
+use crate::{processes, warn};
+
+/// How long leftovers may take after a stop signal, under the name of a tool that has no `--grace`.
+pub(super) const GRACE_DEFAULT: Duration = Duration::from_secs(25);
+
+/// A stop that is under way.
+pub(super) struct Stop {
+    steps: VecDeque<StopStep>,
+    /// When the next step is due; `None` after the last one.
+    next_step: Option<Instant>,
+    /// When everything is killed.
+    deadline: Instant,
+    has_killed: bool,
+}
+
+impl Stop {
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// When something must be done next.
+    pub(super) fn next_time(&self) -> Instant {
+        let deadline = if self.has_killed {
+            self.deadline + KILL_TIME
+        } else {
+            self.deadline
+        };
+        self.next_step.map_or(deadline, |step| step.min(deadline))
+    }
+}
+
+impl Supervisor {
+    /// Handles SIGTERM or SIGINT. Returns false if the signal must be passed on to the program as any other.
+    pub(super) fn on_stop_signal(&mut self, signal: Signal) -> bool {
+        self.stop_signal.get_or_insert(signal);
+        if self.config.target == Target::Nothing {
+            self.phase = Phase::Finished(0);
+            return true;
+        }
+        let Some(grace) = self.config.grace else {
+            return false;
+        };
+        // Some programs stop faster after a second signal.
+        if self.stop.is_some() {
+            return false;
+        }
+        match &self.observer {
+            Some(observer) => observer.request_stop(),
+            None => self.begin_stop(grace),
+        }
+        true
+    }
+
+    /// Begins a stop, or shortens the one that is under way.
+    pub(super) fn begin_stop(&mut self, within: Duration) {
+        let now = Instant::now();
+        let requested = self.stop_signal.unwrap_or(Signal::TERM);
+        match &mut self.phase {
+            Phase::Waiting => {
+                let as_if_signalled = u8::try_from(128 + requested.as_raw()).unwrap_or(OWN_FAILURE);
+                self.phase = Phase::Finished(self.config.mapped(as_if_signalled));
+            }
+            // A sidecar leaves the end of the program to the engine, unless it was given signals to send.
+            Phase::Running { .. } if self.program.is_foreign() && self.config.stop.is_empty() => {
+                self.phase = Phase::Finished(0);
+            }
+            Phase::Leftovers {
+                until,
+                are_killed: false,
+                ..
+            } => *until = (*until).min(now + within),
+            _ => {}
+        }
+
+        if let Some(stop) = &mut self.stop {
+            stop.deadline = stop.deadline.min(now + within);
+            return;
+        }
+        let mut steps = VecDeque::from(self.config.stop.clone());
+        if steps.is_empty() {
+            let signal = self.config.rewritten(requested).unwrap_or(Signal::TERM);
+            steps.push_back(StopStep { signal, wait: None });
+        }
+        self.stop = Some(Stop {
+            steps,
+            next_step: Some(now),
+            deadline: now + within,
+            has_killed: false,
+        });
+    }
+
+    /// Sends the signal that is due while the program runs.
+    pub(super) fn advance_stop(&mut self, now: Instant) {
+        let Some(stop) = &mut self.stop else {
+            return;
+        };
+        if stop.has_killed {
+            if now >= stop.deadline + KILL_TIME {
+                warn(
+                    "the program has not ended after SIGKILL; it may wait for a disk that does not answer",
+                );
+                self.phase = Phase::Finished(OWN_FAILURE);
+            }
+            return;
+        }
+
+        let is_due = stop.next_step.is_some_and(|time| now >= time);
+        let step = stop.steps.pop_front_if(|_| is_due);
+        // A last step with a time is followed by SIGKILL.
+        let signal = step.map_or(Signal::KILL, |step| step.signal);
+        if now >= stop.deadline || (is_due && signal == Signal::KILL) {
+            stop.has_killed = true;
+            stop.next_step = None;
+            stop.deadline = now;
+            warn("the program has not ended in time; killing all its processes");
+            self.kill_all();
+        } else if let Some(step) = step {
+            stop.next_step = step.wait.map(|wait| now + wait);
+            self.report(&format!(
+                "stopping the program with {}",
+                signal::name(signal)
+            ));
+            self.send(signal);
+            // A stopped program would not act on the signal.
+            if self
+                .program
+                .pid()
+                .and_then(processes::Process::read)
+                .is_some_and(|it| it.is_stopped())
+            {
+                self.send(Signal::CONT);
+            }
+        }
+    }
+
+    /// Kills the program at once, and ends with this code.
+    pub(crate) fn abandon(&mut self, exit_code: u8) {
+        if !self.program.is_foreign() {
+            self.kill_all();
+        }
+        self.phase = Phase::Finished(exit_code);
+    }
+
+    /// Sends SIGTERM to all processes that are left after the end of the first one, whose id was `group`.
+    pub(super) fn ask_leftovers_to_end(&self, group: Pid) {
+        if !processes::are_visible() {
+            signal_blindly(Some(group), by_number::Signal::SIGTERM);
+            return;
+        }
+        // Most programs leave nothing behind, and `/proc` need not be read then.
+        let no_hang = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        if waitid(WaitId::All, no_hang).is_err() {
+            return;
+        }
+        // A process of the group has just got the stop signal, and a second one may make it give up its work.
+        let group_was_told =
+            self.config.signals_group && (self.stop_signal.is_some() || self.stop.is_some());
+        for process in self.program.processes() {
+            if !group_was_told || process.group != Some(group) {
+                process.signal(Signal::TERM);
+            }
+            if process.is_stopped() {
+                process.signal(Signal::CONT);
+            }
+        }
+    }
+
+    pub(super) fn has_no_leftovers(&self) -> bool {
+        // An orphan that has just ended is reaped in the next turn, so it counts too.
+        processes::are_visible() && self.program.processes().is_empty()
+    }
+
+    /// Kills all processes of the program, also those that are started in the meantime.
+    pub(super) fn kill_all(&self) {
+        self.send(Signal::KILL);
+        if !processes::are_visible() {
+            signal_blindly(self.program.pid(), by_number::Signal::SIGKILL);
+            return;
+        }
+        let mut killed = Vec::new();
+        for _ in 0..SEARCHES_MAX {
+            let mut found = self.program.processes();
+            found.retain(|process| !killed.contains(&process.pid));
+            if found.is_empty() {
+                return;
+            }
+            for process in found {
+                process.signal(Signal::KILL);
+                killed.push(process.pid);
+            }
+        }
+    }
+}
+
+/// Signals processes without `/proc`: all others in the container if this is process 1, otherwise a process group.
+fn signal_blindly(group: Option<Pid>, signal: by_number::Signal) {
+    // Both calls fail if there is no such process.
+    if getpid().is_init() {
+        let _ = by_number::kill(nix::unistd::Pid::from_raw(-1), signal);
+    } else if let Some(group) = group {
+        let _ = by_number::killpg(nix::unistd::Pid::from_raw(group.as_raw_pid()), signal);
+    }
+}

@@ -1,0 +1,30 @@
+//! Hands the terminal to the program, so that keys such as Ctrl-C reach it and shells have job control.
+
+use std::fs::File;
+use std::os::fd::{AsFd, OwnedFd};
+
+use nix::unistd::{self, Pid};
+
+/// The controlling terminal of this process.
+pub(crate) struct Terminal(OwnedFd);
+
+impl Terminal {
+    /// The terminal, if this process is in its foreground. A process in the background must not take it from its shell.
+    pub(crate) fn in_foreground() -> Option<Self> {
+        let terminal = Self::open()?;
+        let is_ours = unistd::tcgetpgrp(&terminal.0) == Ok(unistd::getpgrp());
+        is_ours.then_some(terminal)
+    }
+
+    pub(crate) fn open() -> Option<Self> {
+        let standard_input = || std::io::stdin().as_fd().try_clone_to_owned();
+        let device = File::open("/dev/tty").map(OwnedFd::from);
+        device.or_else(|_| standard_input()).ok().map(Self)
+    }
+
+    /// Puts a process group into the foreground. The caller must block SIGTTOU.
+    pub(crate) fn give_to(&self, group: Pid) {
+        // The terminal may have been closed, or the group may be outside this PID namespace.
+        let _ = unistd::tcsetpgrp(&self.0, group);
+    }
+}

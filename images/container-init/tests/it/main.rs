@@ -1,0 +1,1 @@
+//! Tests container-init from outside, with the built binary.
