@@ -1,5 +1,8 @@
 //! Network statistics that an image counts for each listener and each upstream server.
 
+use std::collections::HashMap;
+use std::net::SocketAddr;
+
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -10,6 +13,12 @@ mod tcp;
 pub trait TrafficSource: Send + Sync {
     /// Returns the current counters of every listener and upstream.
     fn snapshot(&self) -> Vec<Traffic>;
+
+    /// The IP address and port for each [`Traffic::address`] that is a host name. The kernel's round-trip times are
+    /// found by these.
+    fn resolved_addresses(&self) -> HashMap<String, SocketAddr> {
+        HashMap::new()
+    }
 }
 
 /// Whether traffic counters belong to a listener or to an upstream server.
@@ -48,12 +57,23 @@ pub struct Traffic {
 }
 
 /// The answer of `/mgmt/v1/network`: the counters of the image, and what the kernel knows of its connections.
-pub(crate) fn report(traffic: &[Traffic], other_processes: &[u32]) -> Value {
+pub(crate) fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Value {
+    let traffic = source.map(TrafficSource::snapshot).unwrap_or_default();
+    let resolved = source
+        .map(TrafficSource::resolved_addresses)
+        .unwrap_or_default();
     let groups = tcp::groups(other_processes);
     let with_tcp = |traffic: &Traffic| {
         let mut entry = json!(traffic);
+        let address = resolved
+            .get(&traffic.address)
+            .copied()
+            .or_else(|| socket_address(&traffic.address));
         let mut all_groups = groups.iter().flatten();
-        entry["tcp"] = json!(all_groups.find(|group| group.belongs_to(traffic)));
+        entry["tcp"] = json!(
+            all_groups
+                .find(|group| address.is_some_and(|address| group.is_of(traffic.kind, address)))
+        );
         entry
     };
     let traffic: Vec<Value> = traffic.iter().map(with_tcp).collect();
@@ -65,6 +85,12 @@ pub(crate) fn report(traffic: &[Traffic], other_processes: &[u32]) -> Value {
                 .into();
     }
     report
+}
+
+/// Reads `IP:PORT`, also within a URL.
+fn socket_address(text: &str) -> Option<SocketAddr> {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    rest.split('/').next()?.parse().ok()
 }
 
 /// Overflows of listen queues and retransmissions, for all processes of this network namespace.

@@ -1,6 +1,6 @@
 //! The metrics of the proxy. They are calculated from the counters of the workers when a client reads them.
 
-use std::fmt::Display;
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -134,13 +134,21 @@ fn add_table<const N: usize>(
     }
 }
 
-/// The address for `/mgmt/v1/network`, which finds the kernel's round-trip times by IP address and port. Unix sockets
-/// and host names that were not resolved appear as they are configured.
-fn traffic_address(socket: Option<SocketAddr>, configured: &impl Display) -> String {
-    socket.map_or_else(|| configured.to_string(), |socket| socket.to_string())
-}
-
 impl TrafficSource for Workers {
+    fn resolved_addresses(&self) -> HashMap<String, SocketAddr> {
+        let mut addresses = HashMap::new();
+        for pool in self.pools() {
+            addresses.extend(
+                pool.bound_address
+                    .map(|it| (pool.conf.listen.to_string(), it)),
+            );
+            for server in &pool.health.servers {
+                addresses.extend(server.resolved().map(|it| (server.address.to_string(), it)));
+            }
+        }
+        addresses
+    }
+
     fn snapshot(&self) -> Vec<Traffic> {
         let mut traffic = Vec::new();
         for pool in self.pools() {
@@ -157,7 +165,7 @@ impl TrafficSource for Workers {
             traffic.push(Traffic {
                 kind: TrafficKind::Listener,
                 name: pool.conf.name.clone(),
-                address: traffic_address(pool.bound_address, &pool.conf.listen),
+                address: pool.conf.listen.to_string(),
                 open: u64::from(pool.health.clients.load(Relaxed)),
                 connections: clients(|stats| {
                     stats.client_eof.get() + stats.client_err.get() + stats.client_connections.get()
@@ -178,7 +186,7 @@ impl TrafficSource for Workers {
                 traffic.push(Traffic {
                     kind: TrafficKind::Upstream,
                     name: format!("{}/{}", pool.conf.name, server.label),
-                    address: traffic_address(server.resolved(), &server.address),
+                    address: server.address.to_string(),
                     open: sum(|stats| stats.server_connections.get()),
                     connections: sum(|stats| {
                         stats.server_eof.get()

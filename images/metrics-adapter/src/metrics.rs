@@ -9,7 +9,6 @@ mod statsd;
 #[cfg(test)]
 mod tests;
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::statsd::registry;
@@ -207,20 +206,6 @@ impl TrafficSource for AppState {
                 errors: read(&counters.failures),
             }
         }));
-        for traffic in &mut all {
-            // The kernel's round-trip times are found by `IP:PORT`.
-            if let Some(address) = tcp_address(&traffic.address) {
-                traffic.address = address.to_string();
-            }
-        }
         all
-    }
-}
-
-/// The address in a URL that names an IP address and a TCP port.
-fn tcp_address(url: &str) -> Option<SocketAddr> {
-    match url.split_once("://")? {
-        ("tcp" | "http" | "https", address) => address.parse().ok(),
-        _ => None,
     }
 }

@@ -115,10 +115,7 @@ pub(super) async fn network_counters(
     let counters = lock(&core.network).clone();
     let report_core = Arc::clone(&core);
     let read = move || {
-        let traffic = counters
-            .map(|counters| counters.snapshot())
-            .unwrap_or_default();
-        traffic::report(&traffic, &report_core.wrapped_processes())
+        traffic::report(counters.as_deref(), &report_core.wrapped_processes())
             .to_string()
             .into_bytes()
     };

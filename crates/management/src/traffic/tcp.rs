@@ -21,7 +21,7 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
 use serde::Serialize;
 
-use super::{Traffic, TrafficKind};
+use super::TrafficKind;
 
 /// Positions of `tcpi_rtt` and `tcpi_total_retrans` in the kernel's `struct tcp_info`, which only ever grows at its end.
 const RTT_OFFSET: usize = 68;
@@ -51,10 +51,9 @@ struct Socket {
 }
 
 impl Group {
-    /// Whether these are the connections that the image counts in `traffic`. An upstream server that is known only by
-    /// its host name matches no group.
-    pub(super) fn belongs_to(&self, traffic: &Traffic) -> bool {
-        self.kind == traffic.kind && traffic.address.parse() == Ok(self.address)
+    /// Whether these are the connections of this listener, or to this upstream server.
+    pub(super) fn is_of(&self, kind: TrafficKind, address: SocketAddr) -> bool {
+        self.kind == kind && self.address == address
     }
 }
 

@@ -71,7 +71,9 @@ fn setup(folder: &Path, host: &str) -> Setup {
 fn proxy_with_host_names(server: &Server) -> Proxy {
     let port = free_port();
     let entry = server.entry("a").replace("127.0.0.1", "localhost");
-    let config = format!("redis:\n  listen: localhost:{port}\n  redis: true\n  servers:\n{entry}");
+    let config = format!(
+        "redis:\n  listen: localhost:{port}\n  redis: true\n  preconnect: true\n  servers:\n{entry}"
+    );
     Proxy::start(&config, &[])
 }
 
@@ -99,18 +101,26 @@ fn charts_locks_and_state_are_described() {
 }
 
 #[test]
-fn the_network_statistics_have_ip_addresses_instead_of_host_names() {
+fn a_server_with_a_host_name_has_a_round_trip_time() {
     let server = Server::redis(&[]);
     let proxy = proxy_with_host_names(&server);
     assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
 
-    let network = http::get(proxy.admin, "/mgmt/v1/network").unwrap().json();
-    let traffic = network["traffic"].as_array().unwrap();
-    assert_eq!(traffic.len(), 2);
-    for entry in traffic {
-        let address = entry["address"].as_str().unwrap();
-        assert!(address.parse::<std::net::SocketAddr>().is_ok(), "{entry}");
-    }
+    let upstream = testing::wait::until_some("the proxy is connected to its server", || {
+        let network = http::get(proxy.admin, "/mgmt/v1/network").unwrap().json();
+        Some(network["traffic"][1].clone()).filter(|upstream| upstream["tcp"].is_object())
+    });
+    assert!(
+        upstream["address"]
+            .as_str()
+            .unwrap()
+            .starts_with("localhost:"),
+        "{upstream}"
+    );
+    assert!(
+        upstream["tcp"]["rtt_us_median"].as_u64() > Some(0),
+        "{upstream}"
+    );
 }
 
 /// `epoll_wait` fails with `EINTR` after its thread was stopped, by a signal or by the profiler.

@@ -163,10 +163,9 @@ fn of_an_address_no_more_than_host_and_port_is_shown() {
     let text = format!("inputs:\n- type: json\n  url: {origin}/x/hush7?token=hush7\n");
     let adapter = own(folder.path(), &text);
     assert!(adapter.metrics().contains("a 1"));
-    let address = origin.trim_start_matches("http://");
-    for (path, expected) in [("/mgmt/v1/config", &*origin), ("/mgmt/v1/network", address)] {
+    for path in ["/mgmt/v1/config", "/mgmt/v1/network"] {
         let shown = get(adapter.admin, path, &[]).text();
-        assert!(shown.contains(expected), "{path}: {shown}");
+        assert!(shown.contains(&origin), "{path}: {shown}");
         assert!(!shown.contains("hush7"), "{path}: {shown}");
     }
 }
