@@ -18,6 +18,7 @@
 
 mod ambassador_proxy;
 mod child;
+mod container_init;
 mod figures;
 mod http;
 mod leader_elector;
@@ -45,8 +46,9 @@ use report::Report;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// All images that have a benchmark.
-const IMAGES: [&Image; 6] = [
+const IMAGES: [&Image; 7] = [
     &ambassador_proxy::IMAGE,
+    &container_init::IMAGE,
     &leader_elector::IMAGE,
     &log_sidecar::IMAGE,
     &metrics_adapter::IMAGE,
