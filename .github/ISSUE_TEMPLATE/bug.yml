@@ -4,7 +4,7 @@ body:
   - type: dropdown
     attributes:
       label: Image
-      options: [ambassador-proxy, leader-elector, log-sidecar, metrics-adapter, scatter-gather, workqueue-worker]
+      options: [ambassador-proxy, container-init, leader-elector, log-sidecar, metrics-adapter, scatter-gather, workqueue-worker]
     validations:
       required: true
   - type: textarea

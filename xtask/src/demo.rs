@@ -2,6 +2,7 @@
 //!
 //! Each recipe has a module. All numbers that a demo prints are read from the running containers.
 
+mod container_init;
 mod leader_election;
 mod log_saver;
 mod metrics;
@@ -25,7 +26,7 @@ struct Demo {
 }
 
 /// All demos, in the order in which they run.
-const DEMOS: [Demo; 7] = [
+const DEMOS: [Demo; 8] = [
     Demo {
         recipe: "sharded-cache",
         image: "ambassador-proxy",
@@ -60,6 +61,11 @@ const DEMOS: [Demo; 7] = [
         recipe: "scatter-gather",
         image: "scatter-gather",
         run: scatter_gather::run,
+    },
+    Demo {
+        recipe: "container-init",
+        image: "container-init",
+        run: container_init::run,
     },
 ];
 

@@ -60,7 +60,7 @@ const RECORDER: [Need; 1] = [Need {
     is_installed: || on_path("valgrind"),
 }];
 
-const PEERS: [Need; 17] = [
+const PEERS: [Need; 20] = [
     Need {
         package: "redis-server",
         purpose: "a real Redis behind the images",
@@ -145,6 +145,21 @@ const PEERS: [Need; 17] = [
         package: "ruby-redis",
         purpose: "Ruby, and its client for Redis",
         is_installed: || succeeds("ruby", &["-e", "require 'redis'"]),
+    },
+    Need {
+        package: "tini",
+        purpose: "an init program to which container-init is compared",
+        is_installed: || on_path("tini"),
+    },
+    Need {
+        package: "dumb-init",
+        purpose: "an init program to which container-init is compared",
+        is_installed: || on_path("dumb-init"),
+    },
+    Need {
+        package: "catatonit",
+        purpose: "an init program to which container-init is compared",
+        is_installed: || on_path("catatonit"),
     },
 ];
 

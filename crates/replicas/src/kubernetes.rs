@@ -5,8 +5,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request};
-use kube::{Client, Config};
+use kube::Client;
+use kube::client::Body;
+use reqwest::Url;
 use serde_json::{Value, json};
+use tower::BoxError;
 
 use crate::{ANSWER_WITHIN, Refused, has_status};
 
@@ -65,29 +68,23 @@ impl Workload {
             )?,
         };
 
-        // This fails only if the process has a TLS provider already, which can be used too.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let url = server.url.parse();
-        let mut config =
-            Config::new(url.context("the URL of the Kubernetes API server is invalid")?);
-        // The library would load the certificates of the system, which an image may not have.
-        config.root_cert = Some(Vec::new());
-        config.connect_timeout = Some(ANSWER_WITHIN);
-        config.read_timeout = Some(ANSWER_WITHIN);
-        config.default_retry = false;
-
+        let base =
+            Url::parse(&server.url).context("the URL of the Kubernetes API server is invalid")?;
+        let mut http = http_client::builder(&[&server.url]).timeout(ANSWER_WITHIN);
         let mut token_file = None;
-        if config.cluster_url.scheme_str() == Some("https") {
+        if base.scheme() == "https" {
             let authority = server.service_account.join("ca.crt");
-            // The library reads the file too, but its errors do not name the file.
-            http_client::authorities(&authority)?;
-            config.root_cert_file = Some(authority);
+            http = http.tls_certs_only(http_client::authorities(&authority)?);
             token_file = Some(server.service_account.join("token"));
         }
+        let http = http_client::build(http)?;
 
+        // The library's own transport would add more than a megabyte to each image, for ways to log in that a pod
+        // never uses.
+        let base = server.url.trim_end_matches('/').to_owned();
+        let transport = tower::service_fn(move |request| send(http.clone(), base.clone(), request));
         Ok(Self {
-            client: Client::try_from(config)
-                .context("setting up the client for the Kubernetes API server failed")?,
+            client: Client::new(transport, namespace.clone()),
             token_file,
             namespace,
             kind,
@@ -178,6 +175,21 @@ impl std::fmt::Display for Workload {
         let kind = self.kind.as_str();
         write!(f, "the {kind} {}/{}", self.namespace, self.name)
     }
+}
+
+/// Sends a request of the library with our HTTP client.
+async fn send(
+    http: reqwest::Client,
+    base: String,
+    request: Request<Body>,
+) -> Result<http::Response<reqwest::Body>, BoxError> {
+    let (head, body) = request.into_parts();
+    let request = http.request(head.method, format!("{base}{}", head.uri));
+    let request = request
+        .headers(head.headers)
+        .body(body.collect_bytes().await?);
+    let answer = request.send().await.map_err(http_client::Error::from)?;
+    Ok(answer.into())
 }
 
 fn read(path: &Path) -> Result<String> {

@@ -12,6 +12,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -31,7 +32,7 @@ const LAST_OUTPUT_TIME: Duration = Duration::from_secs(5);
 
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
-    match replaced::load() {
+    match replaced::load().or_else(|| config::without_interface().map(Ok)) {
         Some(Ok(config)) => return exit_code(run_plain(config)),
         Some(Err(message)) => return print(&message),
         None => {}
@@ -70,7 +71,7 @@ fn foreign_target(pid: Option<i32>) -> Result<Target, ConfigError> {
     })
 }
 
-/// Runs a program under the name of a replaced tool.
+/// Runs a program with nothing but the supervisor.
 fn run_plain(config: Config) -> Result<u8> {
     let mut supervisor = Supervisor::new(config, Signals::block()?)?;
     supervisor.start();
@@ -88,7 +89,7 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     }
 
     // The program starts before the interface if it can, so that the interface does not delay it.
-    let must_prepare = prepare::is_needed(&args);
+    let must_prepare = prepare::is_needed(&args, &loaded.shared);
     if !must_prepare {
         supervisor.start();
     }
@@ -107,14 +108,13 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
         prepare::start(&args, &supervisor, state)?;
     }
 
+    let program = Arc::clone(supervisor.program());
     let exit_code = supervisor.run();
+    program.commands.kill_all();
     if let Some(tee) = tee {
         tee.finish(LAST_OUTPUT_TIME);
     }
-    if let Some(interface) = interface {
-        interface.finish();
-    }
-    Ok(exit_code)
+    Ok(interface.map_or(exit_code, |interface| interface.finish(exit_code)))
 }
 
 /// Prints what the configuration says, and looks for the program if one is given.

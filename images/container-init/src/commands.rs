@@ -99,6 +99,14 @@ impl Commands {
         true
     }
 
+    /// Kills all running commands with their children, because this process is about to end.
+    pub(crate) fn kill_all(&self) {
+        for group in lock(&self.0).keys() {
+            // The command may have ended at this moment.
+            let _ = kill_process_group(*group, Signal::KILL);
+        }
+    }
+
     /// Whether this is the process group of a running command.
     pub(crate) fn has_group(&self, group: Pid) -> bool {
         lock(&self.0).contains_key(&group)

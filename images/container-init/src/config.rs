@@ -12,7 +12,7 @@ use clap::{Arg, Command, value_parser};
 use management::secret::{REDACTED, redact_text, secret_name};
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
 use management::{ConfigError, Invocation, LoadError, Loaded, Location, docs};
-use rustix::process::Pid;
+use rustix::process::{Pid, getppid};
 
 use crate::IMAGE;
 use crate::signal::Signal;
@@ -29,6 +29,9 @@ const STOPPED_BY_RESIZE: [&str; 6] = [
     "httpd",
     "httpd-foreground",
 ];
+
+/// The variable that names the process for which the sockets of systemd's socket activation are meant.
+const SOCKET_OWNER: &str = "LISTEN_PID";
 
 /// Flags that have no effect without the management interface.
 const NEED_INTERFACE: [&str; 11] = [
@@ -56,8 +59,12 @@ pub(crate) struct Config {
     pub(crate) rewrites: Vec<(Signal, Option<Signal>)>,
     /// Whether a new size of the terminal is kept from the program.
     pub(crate) ignores_resize: bool,
+    /// Whether Ctrl-C must come to this process, because a stop has hooks or steps, or a restart must not follow.
+    pub(crate) handles_interrupt: bool,
     /// Whether this process stops itself after it has passed on SIGTSTP, SIGTTIN or SIGTTOU.
     pub(crate) follows_job_control: bool,
+    /// Whether the program gets the default effect of signals that were ignored when this process started.
+    pub(crate) resets_ignored_signals: bool,
     /// The time for a stop. `None` means that SIGTERM and SIGINT are only passed on, as other init programs do.
     pub(crate) grace: Option<Duration>,
     /// The signals of a stop. If it is empty, the signal that has asked for the stop is sent.
@@ -134,6 +141,22 @@ pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
     )
 }
 
+/// The configuration for the command line `--interface off -- PROGRAM…`, if no variable sets anything else. Reading the
+/// full command line takes more time and memory than all other work of such a process.
+pub(crate) fn without_interface() -> Option<Config> {
+    let mut flags: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let dashes = flags.iter().position(|word| word == "--")?;
+    let program = flags.split_off(dashes + 1);
+    let is_off = flags == ["--interface", "off", "--"] || flags == ["--interface=off", "--"];
+    let prefix = IMAGE.variable("");
+    let has_variables =
+        std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(prefix.as_bytes()));
+    (is_off && !has_variables && !program.is_empty()).then(|| Config {
+        grace: Some(management::SharedArgs::defaults(&IMAGE).grace),
+        ..Config::plain(Target::Command(program))
+    })
+}
+
 impl Config {
     /// The settings of an init program that only passes on signals and reaps orphans.
     pub(crate) fn plain(target: Target) -> Self {
@@ -143,7 +166,9 @@ impl Config {
             isolation: Isolation::Group,
             signals_group: false,
             rewrites: Vec::new(),
+            handles_interrupt: false,
             follows_job_control: false,
+            resets_ignored_signals: false,
             grace: None,
             stop: Vec::new(),
             exit_map: Vec::new(),
@@ -225,6 +250,10 @@ impl Config {
         let plain = Self::plain(target);
         Ok(Self {
             signals_group: args.group,
+            handles_interrupt: args.save.is_some()
+                || args.drain.is_some()
+                || args.stop.is_some()
+                || args.restart != Restart::Never,
             rewrites: args.rewrite.clone(),
             ignores_resize: plain.ignores_resize || args.ignore_resize,
             grace: Some(loaded.shared.grace),
@@ -241,6 +270,12 @@ impl Config {
         rule.map_or(Some(signal), |(_, to)| *to)
     }
 
+    /// Whether a signal begins a stop. The first signal of `--stop` does, because an image's STOPSIGNAL may be that one.
+    pub(crate) fn begins_stop(&self, signal: Signal) -> bool {
+        let first_step = self.stop.first().map(|step| step.signal);
+        [Signal::TERM, Signal::INT].contains(&signal) || first_step == Some(signal)
+    }
+
     /// The exit code of this process for an exit code of the program.
     pub(crate) fn mapped(&self, exit_code: u8) -> u8 {
         let rule = self.exit_map.iter().rfind(|(from, _)| *from == exit_code);
@@ -251,6 +286,7 @@ impl Config {
     pub(crate) fn keeps_terminal(&self) -> bool {
         let is_rewritten = |signal| self.rewritten(signal) != Some(signal);
         self.ignores_resize
+            || self.handles_interrupt
             || [Signal::WINCH, Signal::INT, Signal::QUIT]
                 .into_iter()
                 .any(is_rewritten)
@@ -293,6 +329,27 @@ pub(crate) fn without_secrets<'w>(words: impl IntoIterator<Item = &'w str>) -> S
         follows_secret_name = word.starts_with('-') && !word.contains('=') && is_secret(word);
     }
     shown.join(" ")
+}
+
+/// Whether systemd's socket activation has given sockets to this process.
+pub(crate) fn has_sockets(pid: Pid) -> bool {
+    std::env::var_os(SOCKET_OWNER).is_some_and(|owner| owner == pid.to_string().as_str())
+}
+
+/// The environment as `NAME=VALUE`, with which this process replaces itself by the program. Sockets that were given to
+/// the parent are then meant for the program.
+pub(crate) fn environment_of_program() -> Vec<OsString> {
+    let takes_sockets = getppid().is_some_and(has_sockets);
+    let mut environment = Vec::new();
+    for (mut entry, mut value) in std::env::vars_os() {
+        if takes_sockets && entry == SOCKET_OWNER {
+            value = std::process::id().to_string().into();
+        }
+        entry.push("=");
+        entry.push(value);
+        environment.push(entry);
+    }
+    environment
 }
 
 /// The folders in which programs are searched.

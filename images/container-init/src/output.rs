@@ -113,6 +113,7 @@ impl Tee {
 
     fn copy(&self, stream: usize, mut pipe: PipeReader, output: &File) {
         let mut buffer = vec![0; CHUNK_BYTES];
+        let mut has_failed = false;
         loop {
             let length = match pipe.read(&mut buffer) {
                 Ok(0) => break,
@@ -123,10 +124,14 @@ impl Tee {
             self.keep(stream, &buffer[..length]);
             // Closing the pipe lets the program notice a closed output, as it would without this process. After other
             // errors, such as a full disk, the program goes on.
-            if write_all(output, &buffer[..length])
-                .is_err_and(|it| it.kind() == io::ErrorKind::BrokenPipe)
-            {
-                break;
+            match write_all(output, &buffer[..length]) {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+                Err(error) if !has_failed => {
+                    has_failed = true;
+                    tracing::error!(stream = STREAMS[stream], %error, "output of the program cannot be written, and is lost");
+                }
+                Err(_) => {}
+                Ok(()) => has_failed = false,
             }
         }
         self.state.lock().open_streams -= 1;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::duration;
-use management::secret::redact_text;
+use management::secret::redact_value;
 
 use crate::config::values::http_url;
 use crate::config::without_secrets;
@@ -67,7 +67,12 @@ impl Probe {
 impl fmt::Display for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Http(url) => f.write_str(&redact_text(url)),
+            // Unlike `redact_text`, this does not take a quote in the password for the end of the URL.
+            Self::Http(url) => f.write_str(
+                redact_value(url.as_str().into())
+                    .as_str()
+                    .unwrap_or_default(),
+            ),
             Self::Tcp(address) => write!(f, "tcp://{address}"),
             Self::Command(line) => write!(f, "exec:{}", without_secrets([line.as_str()])),
             Self::File(path, None) => write!(f, "file:{}", path.display()),

@@ -82,6 +82,22 @@ impl Program {
         })
     }
 
+    /// Kills all processes that `/proc` shows, also those that are started in the meantime.
+    pub(crate) fn kill_processes(&self) {
+        let mut killed = Vec::new();
+        for _ in 0..SEARCHES_MAX {
+            let mut found = self.processes();
+            found.retain(|process| !killed.contains(&process.pid));
+            if found.is_empty() {
+                return;
+            }
+            for process in found {
+                process.signal(Signal::KILL);
+                killed.push(process.pid);
+            }
+        }
+    }
+
     pub(crate) fn is_paused(&self) -> bool {
         self.pause.lock().is_wanted
     }

@@ -63,6 +63,15 @@ pub(crate) fn name(signal: Signal) -> String {
     }
 }
 
+/// Makes sure that children ignore none of the standard signals. All signals must be blocked already.
+pub(crate) fn reset_ignored() {
+    // A child inherits that a signal is ignored, but not a handler. The handlers never run.
+    let numbers = signal::Signal::iterator().map(|signal| signal as i32);
+    for number in numbers.filter(|number| !signal_hook::consts::FORBIDDEN.contains(number)) {
+        let _ = signal_hook::flag::register(number, Arc::default());
+    }
+}
+
 impl Signals {
     /// Blocks all signals in this thread and in those that it starts. Must be called before any thread is started.
     pub(crate) fn block() -> io::Result<Self> {

@@ -60,10 +60,10 @@ pub(crate) fn find(name: &OsStr) -> Result<PathBuf, NotStarted> {
     for folder in std::env::split_paths(&search_path) {
         // An empty entry means the working folder.
         let path = Path::new(".").join(folder).join(name);
-        if !path.is_file() {
+        if name.is_empty() || !path.exists() {
             continue;
         }
-        if rustix::fs::access(&path, Access::EXEC_OK).is_ok() {
+        if path.is_file() && rustix::fs::access(&path, Access::EXEC_OK).is_ok() {
             return Ok(path);
         }
         not_executable.get_or_insert(path);

@@ -1,8 +1,9 @@
 //! A step between this process and the program: the binary is started once more, and replaces itself by the program.
 //!
-//! The step is needed in two cases. On a terminal, the program's process group must be in the foreground before its
-//! first instruction, or its first read would stop it. And a binary for another processor must get a clear error,
-//! while the usual way to start a program would give it to the shell as a script.
+//! The step is needed in three cases. On a terminal, the program's process group must be in the foreground before its
+//! first instruction, or its first read would stop it. With socket activation, `LISTEN_PID` must hold the program's
+//! process ID, which is not known earlier. And a binary for another processor must get a clear error, while the usual
+//! way to start a program would give it to the shell as a script.
 
 use std::ffi::{CString, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -13,6 +14,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd;
 
+use crate::config;
 use crate::spawn::{self, NotStarted};
 use crate::terminal::Terminal;
 
@@ -65,11 +67,15 @@ pub(crate) fn main() -> Option<NotStarted> {
     let Ok(file) = CString::new(path.as_os_str().as_bytes()) else {
         return Some(NotStarted::new(&path, Errno::EINVAL));
     };
-    // Only `execvp` gives a script without the line `#!` to the shell.
+    let environment: Vec<CString> = config::environment_of_program()
+        .iter()
+        .filter_map(|entry| CString::new(entry.as_bytes()).ok())
+        .collect();
+    // Only `execvpe` gives a script without the line `#!` to the shell.
     let Err(error) = if spawn::is_foreign_binary(&path) {
-        unistd::execv(&file, &arguments)
+        unistd::execve(&file, &arguments, &environment)
     } else {
-        unistd::execvp(&file, &arguments)
+        unistd::execvpe(&file, &arguments, &environment)
     };
     Some(NotStarted::new(&path, error))
 }

@@ -103,6 +103,9 @@ impl Supervisor {
                 since: Instant::now(),
             };
         }
+        if config.resets_ignored_signals {
+            signal::reset_ignored();
+        }
         if config.adopts_orphans {
             process::set_child_subreaper(Some(process::getpid()))?;
         }
@@ -343,7 +346,7 @@ impl Supervisor {
         let Some(passed_on) = self.config.rewritten(signal) else {
             return;
         };
-        if [Signal::TERM, Signal::INT].contains(&signal) && self.on_stop_signal(signal) {
+        if self.config.begins_stop(signal) && self.on_stop_signal(signal) {
             return;
         }
         if !self.program.is_foreign() {

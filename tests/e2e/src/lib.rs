@@ -5,6 +5,7 @@
 
 mod answer;
 pub mod compose;
+pub mod container_init;
 pub mod docker;
 pub mod fleet;
 pub mod leader_election;

@@ -13,7 +13,7 @@ const HEAD: &str = "# Map\n\n\
                     `cargo xtask docs` writes this page.\n";
 
 /// Frequent changes, and the files to open for them.
-const CHANGES: [(&str, &[&str]); 22] = [
+const CHANGES: [(&str, &[&str]); 26] = [
     (
         "a flag of one image",
         &["images/scatter-gather/src/config.rs"],
@@ -56,6 +56,20 @@ const CHANGES: [(&str, &[&str]); 22] = [
         &[
             "images/ambassador-proxy/src/config/keys.rs",
             "images/ambassador-proxy/src/config/pools.rs",
+        ],
+    ),
+    (
+        "container-init: signals, reaping, the steps of a stop",
+        &[
+            "images/container-init/src/supervisor.rs",
+            "images/container-init/src/supervisor/stop.rs",
+        ],
+    ),
+    (
+        "container-init: a kind of check or hook",
+        &[
+            "images/container-init/src/probe.rs",
+            "images/container-init/src/hook.rs",
         ],
     ),
     (
@@ -123,6 +137,14 @@ const CHANGES: [(&str, &[&str]); 22] = [
             "images/workqueue-worker/src/attempt.rs",
             "images/workqueue-worker/src/exec.rs",
         ],
+    ),
+    (
+        "thread dumps and profiles",
+        &["crates/stacks/src/dump.rs", "crates/stacks/src/profile.rs"],
+    ),
+    (
+        "a platform of `--replicate`",
+        &["crates/replicas/src/lib.rs"],
     ),
     ("an object store", &["crates/object-storage/src/lib.rs"]),
     (

@@ -283,6 +283,16 @@ fn metrics_containers_are_started_alike() {
     );
 }
 
+#[test]
+fn container_init_containers_are_started_alike() {
+    let composed = services("container-init");
+    for container in pods("container-init").iter().flat_map(containers) {
+        let name = container["name"].as_str().expect("a name");
+        assert_eq!(container["command"], composed[name]["entrypoint"], "{name}");
+        assert_eq!(container["args"], composed[name]["command"], "{name}");
+    }
+}
+
 /// Members of a group must find each other before any of them is ready, and the flags must name
 /// those that run.
 #[test]

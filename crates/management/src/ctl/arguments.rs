@@ -91,7 +91,7 @@ pub(super) enum Action {
     Locks,
     /// Show connections, traffic, round-trip times and retransmissions
     Network,
-    /// Close the ports and finish the work under way. The process keeps running
+    /// Report not ready, take no new work, and finish the work under way. The process keeps running
     Drain,
     /// Accept work again after a drain
     Undrain,

@@ -111,7 +111,7 @@ impl Client {
                 Failure::Forbidden(detail.unwrap_or("the request is forbidden").to_owned())
             }
             (StatusCode::NOT_FOUND, Some(_)) => Failure::Refused(format!(
-                "{} has no such endpoint; it may be the probe port instead of the admin port, or an older version",
+                "{} has no such endpoint; it may be the probe port instead of the admin port, or the image or its version cannot do this",
                 self.place
             )),
             (_, Some(detail)) => Failure::Refused(detail.to_owned()),

@@ -52,7 +52,8 @@ pub fn crowd_on_every_port(subject: &Subject) {
 }
 
 /// The same as [`crowd_on_every_port`] with more clients than the process may have open files. It starts
-/// with a soft limit of 64 files, and must raise this to the hard limit of 1,024.
+/// with a soft limit of 64 files, and must raise this to the hard limit of 1,024. Only container-init keeps
+/// its limit.
 ///
 /// # Panics
 /// See [`crowd_on_every_port`].
@@ -73,10 +74,13 @@ fn with_files(subject: &Subject, soft: u32, hard: u32, count: usize) {
     let limit = format!("--nofile={soft}:{hard}");
     let child = Child::start(child::through(&["prlimit", &limit], &instance.command()));
     instance.until_ready();
+    // The program under container-init inherits the limit, and must get the one that the container was given.
+    let keeps_limit = subject.program.ends_with("container-init");
+    let expected = if keeps_limit { soft } else { hard };
     assert_eq!(
         instance.metric("process_max_fds"),
-        Some(hard.into()),
-        "the process raises its limit of open files to the hard limit"
+        Some(expected.into()),
+        "the limit of open files, after a start with {limit}"
     );
     withstand_crowds(&instance, &child, count, &SILENT);
 }

@@ -1,10 +1,12 @@
 //! Turns the checks `--startup`, `--live` and `--ready` into the health of this process.
 
+use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use management::{Critical, Handle, LoggedReasons, lock};
+use rustix::io::Errno;
 use tokio::sync::watch;
 
 use super::state::State;
@@ -16,6 +18,8 @@ use crate::processes::Process;
 const LIVE_FAILURES_MAX: u32 = 3;
 /// Longest time between two checks of a program that is starting.
 const STARTUP_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Most file descriptors that one check needs.
+const CHECK_DESCRIPTORS: usize = 8;
 const NOT_STARTED: &str = "the program has not started yet";
 
 /// The health of the program.
@@ -28,6 +32,8 @@ pub(super) struct Health {
     has_started: watch::Sender<bool>,
     /// Whether `--ready` has passed since the last start of the program.
     was_ready: AtomicBool,
+    /// Whether the last run of `--ready` has passed.
+    is_ready: AtomicBool,
     live_failures: AtomicU32,
     live_error: Mutex<String>,
 }
@@ -49,6 +55,7 @@ impl Health {
             timeout: args.check_timeout,
             has_started: watch::Sender::new(false),
             was_ready: AtomicBool::new(false),
+            is_ready: AtomicBool::new(false),
             live_failures: AtomicU32::new(0),
             live_error: Mutex::default(),
         });
@@ -109,6 +116,7 @@ impl Health {
     fn set_started(&self, has_started: bool) {
         self.live_failures.store(0, Ordering::Relaxed);
         self.was_ready.store(false, Ordering::Relaxed);
+        self.is_ready.store(false, Ordering::Relaxed);
         self.has_started.send_replace(has_started);
         self.handle.set_ready(has_started);
     }
@@ -126,13 +134,17 @@ impl Health {
         }
     }
 
-    /// Runs a check, unless the program cannot answer yet.
-    async fn check(&self, probe: &Probe) -> Option<Result<(), String>> {
+    /// Runs a check, unless the program cannot answer yet. `has_passed` is the previous result of the check.
+    async fn check(&self, probe: &Probe, has_passed: bool) -> Option<Result<(), String>> {
         let mut has_started = self.has_started.subscribe();
         // Waiting here lets the first check run at the moment of the start.
         let started = tokio::time::timeout(self.every, has_started.wait_for(|it| *it));
         started.await.ok()?.ok()?;
         if self.caller.program.is_paused() {
+            return Some(Ok(()));
+        }
+        // Clients of the probe port can use up our descriptors, and that says nothing about the program.
+        if has_passed && lacks_descriptors() {
             return Some(Ok(()));
         }
         let result = self.caller.check(probe, self.timeout).await;
@@ -149,7 +161,9 @@ impl Health {
     async fn ready(self: Arc<Self>, probe: Probe) -> Result<(), String> {
         let start = Instant::now();
         loop {
-            let result = self.check(&probe).await.ok_or(NOT_STARTED)?;
+            let has_passed = self.is_ready.load(Ordering::Relaxed);
+            let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
+            self.is_ready.store(result.is_ok(), Ordering::Relaxed);
             let was_ready = self.was_ready.fetch_or(result.is_ok(), Ordering::Relaxed);
             // A program that has just started is asked more often, so that it gets work as soon as it can.
             if result.is_ok() || was_ready || start.elapsed() >= self.every {
@@ -160,7 +174,8 @@ impl Health {
     }
 
     async fn live(self: Arc<Self>, probe: Probe) -> Result<(), String> {
-        let result = self.check(&probe).await.ok_or(NOT_STARTED)?;
+        let has_passed = self.live_failures.load(Ordering::Relaxed) == 0;
+        let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
         match &result {
             Ok(()) => self.live_failures.store(0, Ordering::Relaxed),
             Err(error) => {
@@ -191,4 +206,11 @@ impl Health {
         }
         Ok(())
     }
+}
+
+/// Whether this process is so close to its limit of open files that it cannot run a check.
+fn lacks_descriptors() -> bool {
+    let files: [_; CHECK_DESCRIPTORS] = std::array::from_fn(|_| File::open("/"));
+    let mut errors = files.iter().filter_map(|file| file.as_ref().err());
+    errors.any(|error| Errno::from_io_error(error) == Some(Errno::MFILE))
 }

@@ -1,11 +1,12 @@
 //! Starts the management interface, and lets it stand for the program.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
 use management::settings::EffectiveValue;
-use management::{Builder, Effective, Handle, Heartbeat, Loaded, Signal, Wrapped};
+use management::{Builder, Effective, ExitReason, Handle, Heartbeat, Loaded, Signal, Wrapped};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
@@ -19,6 +20,7 @@ use crate::hook::Hook;
 use crate::metrics::{self, Metrics};
 use crate::output::Tee;
 use crate::probe::Caller;
+use crate::program::Program;
 use crate::supervisor::{Event, Observer, Sender, Supervisor};
 
 const NO_STATE: &str =
@@ -69,7 +71,7 @@ impl Interface {
             supervisor.sender(),
         ));
         handle.set_drain(Arc::<Work>::clone(&work));
-        kill_on_abort(&handle, supervisor.sender());
+        kill_on_abort(&handle, supervisor.sender(), Arc::clone(&program));
 
         let metrics = Arc::new(Metrics::new(
             Arc::clone(&program),
@@ -126,15 +128,20 @@ impl Interface {
         self.restored_first.clone()
     }
 
-    /// Lets the interface finish its answers, after the program has ended.
-    pub(super) fn finish(self) {
+    /// Lets the interface finish its answers, after the program has ended with `exit_code`. Returns the exit code of
+    /// this process.
+    pub(super) fn finish(self, exit_code: u8) -> u8 {
         self.handle.finish_now();
-        self.handle.run(self.work);
+        match self.handle.run(self.work) {
+            // The management thread may end the process first, and the code must be the same then.
+            reason @ ExitReason::Aborted => reason.code(),
+            _ => exit_code,
+        }
     }
 }
 
 /// A forced shutdown ends this process at once, and must not leave the program behind.
-fn kill_on_abort(handle: &Handle, events: Sender) {
+fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
     let mut states = handle.states();
     handle.runtime().spawn(async move {
         let has_ended = |state: &management::State| {
@@ -143,8 +150,17 @@ fn kill_on_abort(handle: &Handle, events: Sender) {
                 management::State::Stopped | management::State::Failed
             )
         };
-        if states.wait_for(has_ended).await.is_ok() {
-            events.send(Event::Kill);
+        if states.wait_for(has_ended).await.is_err() {
+            return;
+        }
+        events.send(Event::Kill);
+
+        // The management thread ends the process without waiting for the supervisor. It cannot do so during this task.
+        program.commands.kill_all();
+        if program.is_foreign() {
+            program.set_paused(false);
+        } else if program.is_unfinished.load(Ordering::Relaxed) {
+            program.kill_processes();
         }
     });
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use management::{LoggedReasons, duration};
+use management::{LoggedReasons, SharedArgs, duration};
 
 use super::state::State;
 use crate::config::Args;
@@ -15,8 +15,11 @@ use crate::supervisor::{Event, Supervisor};
 /// Time between two tries of `--wait-for`.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-pub(super) fn is_needed(args: &Args) -> bool {
-    !args.wait_for.is_empty() || matches!(args.restore, Some(Hook::Command(_)))
+/// Whether the program must wait. A socket that cannot be created must be noticed before the program runs.
+pub(super) fn is_needed(args: &Args, shared: &SharedArgs) -> bool {
+    shared.admin_socket.is_some()
+        || !args.wait_for.is_empty()
+        || matches!(args.restore, Some(Hook::Command(_)))
 }
 
 /// Prepares on a thread of its own, so that the supervisor can act on signals meanwhile.

@@ -127,15 +127,7 @@ fn tini(mut options: Options) -> Result<Config, Message> {
             _ => return Err(wrong(format!("unknown option {option}"))),
         }
     }
-    // tini's own usage line is `tini PROGRAM -- ARGUMENTS`, and the dashes are not passed on.
-    if let Some(dashes) = options
-        .words
-        .iter()
-        .position(|word| word == "--")
-        .filter(|_| !options.has_dashes)
-    {
-        options.words.remove(dashes);
-    }
+    options.remove_late_dashes();
     options.finish(config).map_err(wrong)
 }
 
@@ -149,17 +141,22 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
     let mut config = Config::plain(Target::Nothing);
     config.not_started_code = Some(2);
     config.follows_job_control = true;
+    config.resets_ignored_signals = true;
     let mut has_session = variable("DUMB_INIT_SETSID").as_deref() != Some("0");
     if variable("DUMB_INIT_DEBUG").as_deref() == Some("1") {
         config.verbosity = Verbosity::Everything;
     }
 
     while let Some(option) = options.next() {
-        match option.as_str() {
+        let option = unabbreviated(&option);
+        if option.starts_with("--") && option != "--rewrite" && !options.rest.is_empty() {
+            return Err(wrong(format!("{option} takes no value")));
+        }
+        match option {
             "-c" | "--single-child" => has_session = false,
             "-r" | "--rewrite" => config
                 .rewrites
-                .push(options.value(&option, values::rewrite).map_err(wrong)?),
+                .push(options.value(option, values::signal_pair).map_err(wrong)?),
             "-v" | "--verbose" => config.verbosity = Verbosity::Everything,
             "-h" | "--help" => return Err(answer(DUMB_INIT_HELP)),
             "-V" | "--version" => return Err(answer("dumb-init v1.2.5")),
@@ -181,6 +178,22 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
             .splice(0..0, job_control.map(|signal| (signal, Some(Signal::STOP))));
     }
     options.finish(config).map_err(wrong)
+}
+
+/// The long option of dumb-init that begins with this text, if there is exactly one. Otherwise the text itself.
+fn unabbreviated(option: &str) -> &str {
+    let names = [
+        "--single-child",
+        "--rewrite",
+        "--verbose",
+        "--help",
+        "--version",
+    ];
+    let mut matching = names.into_iter().filter(|name| name.starts_with(option));
+    match (matching.next(), matching.next()) {
+        (Some(name), None) => name,
+        _ => option,
+    }
 }
 
 fn catatonit(mut options: Options) -> Result<Config, Message> {
@@ -206,6 +219,7 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
     if !has_program {
         return Ok(config);
     }
+    options.remove_late_dashes();
     options.finish(config).map_err(wrong)
 }
 
@@ -274,6 +288,15 @@ impl Options {
             text = word.to_string_lossy().into_owned();
         }
         parse(&text).map_err(|expected| format!("{option}: found {text:?}, {expected}"))
+    }
+
+    /// Removes the dashes of `tini PROGRAM -- ARGUMENTS`, which tini and catatonit do not pass on.
+    fn remove_late_dashes(&mut self) {
+        if !self.has_dashes
+            && let Some(dashes) = self.words.iter().position(|word| word == "--")
+        {
+            self.words.remove(dashes);
+        }
     }
 
     /// Takes the remaining words as the program.

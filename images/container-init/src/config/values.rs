@@ -50,17 +50,23 @@ pub(super) fn stop_steps(text: &str) -> Result<StopSteps, String> {
     Ok(StopSteps(steps))
 }
 
-/// Reads `TERM=QUIT` or `WINCH=0`. A colon may stand for the equals sign, as with dumb-init.
+/// Reads the value of `--rewrite`, and refuses a rule that could have no effect.
 pub(super) fn rewrite(text: &str) -> Result<(Signal, Option<Signal>), String> {
-    let (from, to) = text
-        .split_once(['=', ':'])
-        .ok_or("expected two signals, as in TERM=QUIT or WINCH=0")?;
-    let from = signal::parse(from)?;
+    let (from, to) = signal_pair(text)?;
     if [Signal::KILL, Signal::STOP, Signal::CHILD].contains(&from) {
         return Err(
             "expected a signal that can be passed on; KILL, STOP and CHLD cannot".to_owned(),
         );
     }
+    Ok((from, to))
+}
+
+/// Reads `TERM=QUIT` or `WINCH=0`. A colon may stand for the equals sign, as with dumb-init.
+pub(super) fn signal_pair(text: &str) -> Result<(Signal, Option<Signal>), String> {
+    let (from, to) = text
+        .split_once(['=', ':'])
+        .ok_or("expected two signals, as in TERM=QUIT or WINCH=0")?;
+    let from = signal::parse(from)?;
     match to.trim() {
         "0" => Ok((from, None)),
         to => Ok((from, Some(signal::parse(to)?))),

@@ -1,7 +1,8 @@
 //! Joins the program's page of metrics with ours. Both are in Prometheus' text format.
 //!
 //! The program's series keep their names and labels. Where we have a metric of the same name, such as
-//! `process_cpu_seconds_total`, they get the label `source="child"`. Timestamps are removed.
+//! `process_cpu_seconds_total`, they get the label `source="child"`. Timestamps are removed, and so are the series
+//! `…_created` with which client libraries tell when a counter, a histogram or a summary was made.
 
 use std::collections::HashMap;
 
@@ -39,7 +40,9 @@ struct Page<'p> {
 /// The program's page has a line that is not valid, which would make Prometheus refuse the whole page.
 pub(super) fn pages(ours: &str, program: &str) -> Result<String, String> {
     let mut page = Page::parse(ours)?;
-    for mut family in Page::parse(program.trim_start_matches('\u{feff}'))?.families {
+    let mut program = Page::parse(program.trim_start_matches('\u{feff}'))?;
+    program.remove_creation_times();
+    for mut family in program.families {
         let Some(position) = page.positions.get(family.name) else {
             page.families.push(family);
             continue;
@@ -92,15 +95,27 @@ impl<'p> Page<'p> {
         }
     }
 
+    /// Removes the series that tell when another metric was made. The text format has them as metrics of their own,
+    /// which `OpenMetrics` forbids.
+    fn remove_creation_times(&mut self) {
+        for position in 0..self.families.len() {
+            let Some(stem) = self.families[position].name.strip_suffix("_created") else {
+                continue;
+            };
+            let is_of_counter = self.kind(&format!("{stem}_total")) == Some("counter");
+            if is_of_counter || matches!(self.kind(stem), Some("histogram" | "summary")) {
+                self.families[position].samples.clear();
+            }
+        }
+    }
+
+    fn kind(&self, name: &str) -> Option<&'p str> {
+        self.families[*self.positions.get(name)?].kind
+    }
+
     /// The name of the metric to which a series belongs.
     fn family_of(&self, series: &'p str) -> &'p str {
-        let has_parts = |name: &&str| {
-            let kind = self
-                .positions
-                .get(name)
-                .and_then(|it| self.families[*it].kind);
-            matches!(kind, Some("histogram" | "summary"))
-        };
+        let has_parts = |name: &&str| matches!(self.kind(name), Some("histogram" | "summary"));
         let mut stems = ENDINGS
             .iter()
             .filter_map(|ending| series.strip_suffix(ending));

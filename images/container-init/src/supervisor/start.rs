@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::os::fd::AsFd;
 use std::time::Instant;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, getpid, kill_process_group};
 
 use super::{Phase, Supervisor};
-use crate::config::Target;
+use crate::config::{self, Target};
 use crate::spawn::{self, Child, Isolation, NotStarted};
 use crate::step;
 use crate::terminal::Terminal;
@@ -29,7 +29,8 @@ impl Supervisor {
             }
             Err(error) => {
                 crate::warn(&error.to_string());
-                self.phase = Phase::Finished(self.config.not_started_code.unwrap_or(error.code));
+                let exit_code = self.config.not_started_code.unwrap_or(error.code);
+                self.phase = Phase::Finished(self.config.mapped(exit_code));
             }
         }
     }
@@ -38,7 +39,9 @@ impl Supervisor {
         let path = spawn::find(&words[0]).and_then(spawn::ensure_runnable)?;
         let mut isolation = self.config.isolation;
         let mut terminal = Terminal::in_foreground();
-        if terminal.is_some() && self.config.keeps_terminal() {
+        // As the job of a shell, this process must get Ctrl-Z itself, or the shell would not see the job stop.
+        let is_job = isolation == Isolation::Session && !leads_session();
+        if terminal.is_some() && (is_job || self.config.keeps_terminal()) {
             // In a session of its own, the program can read and write the terminal, but gets no signals from it.
             isolation = Isolation::Session;
             terminal = None;
@@ -48,7 +51,8 @@ impl Supervisor {
             isolation = Isolation::Group;
         }
 
-        let needs_step = terminal.is_some() || spawn::is_foreign_binary(&path);
+        let needs_step =
+            terminal.is_some() || config::has_sockets(getpid()) || spawn::is_foreign_binary(&path);
         let step = needs_step
             .then(|| step::command(&path, words, terminal.is_some()))
             .flatten();
@@ -72,4 +76,9 @@ impl Supervisor {
         self.terminal = terminal;
         Ok(pid)
     }
+}
+
+fn leads_session() -> bool {
+    // The id of a session outside this PID namespace is 0, which the function of rustix does not accept.
+    nix::unistd::getsid(None) == Ok(nix::unistd::getpid())
 }

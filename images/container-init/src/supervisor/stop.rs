@@ -59,7 +59,11 @@ impl Supervisor {
         }
         match &self.observer {
             Some(observer) => observer.request_stop(),
-            None => self.begin_stop(grace),
+            None => {
+                self.begin_stop(grace);
+                // The first signal of the stop is sent at once, so that later signals do not overtake it.
+                self.advance_stop(Instant::now());
+            }
         }
         true
     }

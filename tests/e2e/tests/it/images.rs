@@ -43,6 +43,17 @@ pub(crate) struct Container {
     pub(crate) id: String,
 }
 
+impl Container {
+    /// Runs `docker run --detach` with these arguments.
+    pub(crate) fn run(engine: &Engine, arguments: &[&str]) -> Result<Self> {
+        let id = engine.docker(&[&["run", "--detach"], arguments].concat())?;
+        Ok(Self {
+            engine: engine.clone(),
+            id,
+        })
+    }
+}
+
 impl Drop for Container {
     fn drop(&mut self) {
         let removed = self
@@ -154,15 +165,20 @@ fn connect_client(container: &Container, port: u16) -> Result<Container> {
 
 /// The Python image that this machine has.
 pub(crate) fn python_image() -> String {
-    let chosen = std::env::var_os("PYTHON_IMAGE").and_then(|it| it.into_string().ok());
+    main_container("PYTHON_IMAGE", "python:3.12-slim")
+}
+
+/// The image that this machine has for a variable of the recipes.
+pub(crate) fn main_container(variable: &str, public: &str) -> String {
+    let chosen = std::env::var_os(variable).and_then(|it| it.into_string().ok());
     let stand_in = || {
         main_containers::variables()
             .into_iter()
-            .find_map(|(variable, image)| (variable == "PYTHON_IMAGE").then_some(image))
+            .find_map(|(name, image)| (name == variable).then_some(image))
     };
     chosen
         .or_else(stand_in)
-        .unwrap_or_else(|| "python:3.12-slim".to_owned())
+        .unwrap_or_else(|| public.to_owned())
 }
 
 /// Waits until a container is healthy.

@@ -4,6 +4,8 @@
 //! Each test starts its own copy of a recipe, and the tests run at the same time. So they also
 //! check that copies of a recipe do not disturb each other.
 
+mod container_init;
+mod empty_engine;
 mod guide;
 mod images;
 mod leader_election;

@@ -7,10 +7,10 @@ use anyhow::Result;
 use e2e::docker::{Engine, docker};
 use e2e::wait;
 
-use crate::images::{start, wait_healthy};
+use crate::empty_engine::EmptyEngine;
+use crate::images::{Container, start, wait_healthy};
 
 const IMAGE: &str = concat!("leader-elector:", env!("CARGO_PKG_VERSION"));
-const SOCKET: &str = "/var/run/docker.sock";
 
 /// Profiles and stacks need `ptrace`, which Docker's default seccomp profile allows without any capability.
 #[test]
@@ -36,26 +36,23 @@ fn ctl_looks_into_a_container_without_privileges() -> Result<()> {
 
 #[test]
 fn a_container_starts_and_stops_replicas_of_itself() -> Result<()> {
-    /// Removes the original and its replicas, also after a failure.
-    struct Containers(String);
-    impl Drop for Containers {
-        fn drop(&mut self) {
-            for suffix in ["", "-replica-1", "-replica-2"] {
-                let _ = docker(&["rm", "--force", "--volumes", &format!("{}{suffix}", self.0)]);
-            }
-        }
-    }
+    // The socket of an engine gives the rights of root, so the container gets that of an engine of its own. All
+    // replicas end with that engine.
+    let empty = EmptyEngine::start("replicas", &[])?;
+    empty.load(IMAGE)?;
+    let engine = &empty.engine;
+    let socket = empty.socket();
+    let group = std::fs::metadata(&socket)?.gid();
 
-    let name = format!("replicate-test-{}", std::process::id());
-    let _containers = Containers(name.clone());
-    let group = std::fs::metadata(SOCKET)?.gid();
+    let name = "original";
     let command = format!(
-        "run --detach --name {name} --network none --group-add {group} -v {SOCKET}:{SOCKET} -v /var/lib/leader-elector \
-         {IMAGE} --backend single --replicate docker:{name}"
+        "--name {name} --network none --group-add {group} -v {}:/var/run/docker.sock -v /var/lib/leader-elector \
+         {IMAGE} --backend single --replicate docker:{name}",
+        socket.display()
     );
-    docker(&command.split(' ').collect::<Vec<_>>())?;
+    let _original = Container::run(engine, &command.split(' ').collect::<Vec<_>>())?;
     let ctl = |container: &str, words: &[&str]| {
-        docker(&[&["exec", container, "/leader-elector", "ctl"], words].concat())
+        engine.docker(&[&["exec", container, "/leader-elector", "ctl"], words].concat())
     };
     let until_running = |container: &str| {
         wait::until("a running process", Duration::from_mins(1), || {
@@ -65,30 +62,31 @@ fn a_container_starts_and_stops_replicas_of_itself() -> Result<()> {
         })
     };
     let volume = |container: &str| {
-        e2e::docker::inspect(
+        engine.inspect(
             container,
             r#"{{range .Mounts}}{{if eq .Type "volume"}}{{.Name}}{{end}}{{end}}"#,
         )
     };
 
-    until_running(&name)?;
+    until_running(name)?;
     assert_eq!(
-        ctl(&name, &["replicate", "3"])?,
+        ctl(name, &["replicate", "3"])?,
         "asked docker for 3 replicas instead of 1"
     );
     let replica = format!("{name}-replica-2");
     until_running(&replica)?;
-    assert_ne!(volume(&replica)?, volume(&name)?);
+    assert_ne!(volume(&replica)?, volume(name)?);
 
     // A replica knows the number too.
     assert_eq!(
         ctl(&replica, &["replicate", "1", "--dry-run"])?,
         "would ask docker for 1 replica instead of 3"
     );
-    ctl(&name, &["replicate", "1"])?;
+    ctl(name, &["replicate", "1"])?;
     let label = format!("--filter=label=leader-elector.replica-of={name}");
     wait::until("no replica", Duration::from_mins(1), || {
-        Ok(docker(&["ps", "--all", "--quiet", &label])?
+        Ok(engine
+            .docker(&["ps", "--all", "--quiet", &label])?
             .is_empty()
             .then_some(()))
     })

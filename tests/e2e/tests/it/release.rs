@@ -10,11 +10,11 @@ use anyhow::{Context, Result, ensure};
 use e2e::compose::Compose;
 use e2e::docker::{Engine, docker, inspect};
 use e2e::{root, wait};
-use serde_json::json;
 use tempfile::TempDir;
-use testing::{Child, Signal, child, free_address, free_port, http};
+use testing::{Child, child, free_address, free_port, http};
 
-use crate::images::{ask_for_leadership, commands, start, stop, wait_healthy};
+use crate::empty_engine::EmptyEngine;
+use crate::images::{Container, ask_for_leadership, commands, start, stop, wait_healthy};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The user of all images.
@@ -27,14 +27,6 @@ struct Registry {
     _folder: TempDir,
     /// Beginning of the names of images in this registry, such as `127.0.0.1:5000/patterns`.
     prefix: String,
-}
-
-/// A second Docker engine, which shares neither images nor containers with the engine of this machine.
-struct EmptyEngine {
-    process: Child,
-    /// Data of the engine and its socket.
-    folder: TempDir,
-    engine: Engine,
 }
 
 // === impl Registry ===
@@ -60,58 +52,6 @@ impl Registry {
             _folder: folder,
             prefix: format!("{address}/patterns"),
         })
-    }
-}
-
-// === impl EmptyEngine ===
-
-impl EmptyEngine {
-    fn start() -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let path = |name: &str| folder.path().join(name).display().to_string();
-        let host = format!("unix://{}", path("docker.sock"));
-        // The containers of this test need no network, and the firewall belongs to the other engine. Without a bridge
-        // (`bridge: none`), this engine would remove the one of the other engine.
-        let config = json!({
-            "data-root": path("data"),
-            "exec-root": path("exec"),
-            "hosts": [host],
-            "iptables": false,
-            "pidfile": path("pid"),
-            "storage-driver": "vfs",
-        });
-        fs::write(path("config.json"), config.to_string())?;
-        let arguments = [
-            // In place of the configuration file of this machine.
-            format!("--config-file={}", path("config.json")),
-            // Both engines may use the same containerd.
-            "--containerd-namespace=empty-engine".to_owned(),
-            "--containerd-plugins-namespace=empty-engine-plugins".to_owned(),
-        ];
-        let mut command = child::command("dockerd", &arguments);
-        command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
-        let process = Child::start(command);
-        let engine = Engine::at(host);
-        let version = ["version", "--format", "{{.Server.Version}}"];
-        wait::until("an empty Docker engine", STARTED_WITHIN, || {
-            Ok(engine.docker(&version).ok())
-        })?;
-        Ok(Self {
-            process,
-            folder,
-            engine,
-        })
-    }
-}
-
-impl Drop for EmptyEngine {
-    fn drop(&mut self) {
-        // The engine unmounts its containers when it ends, but not its own folder. Both must be done before the
-        // folder can be removed.
-        self.process.signal(Signal::SIGTERM);
-        self.process.end();
-        let data = self.folder.path().join("data");
-        let _ = Command::new("umount").arg(data).output();
     }
 }
 
@@ -159,7 +99,7 @@ fn images() -> Result<Vec<String>> {
 fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     let registry = Registry::start()?;
     release(&["--only-push", "--registry", &registry.prefix])?;
-    let empty = EmptyEngine::start()?;
+    let empty = EmptyEngine::start("release", &[])?;
     let engine = &empty.engine;
 
     // `docker run` pulls each image, because the engine does not have it.
@@ -171,6 +111,10 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
             leads(&unpacked.join(&image))?;
         }
         let readme = fs::read_to_string(unpacked.join("README.md"))?;
+        if image == "container-init" {
+            runs_a_program(engine, &readme, &registry.prefix)?;
+            continue;
+        }
         let commands = commands(&readme, &format!("{}/{image}", registry.prefix));
         let command = commands.first().context("a command in the README")?;
         let container = start(engine, command, USER).with_context(|| command.clone())?;
@@ -215,6 +159,29 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     let container = start(engine, &run.replace(" --name leader", ""), USER)?;
     ask_for_leadership(&container, ask.context("a request in the notes")?)?;
     Ok(())
+}
+
+/// Installs container-init as its README says, and lets it run a program. The engine has no image of another
+/// project, so the program is the installed link `catatonit`, which only waits for a signal with `-P`.
+fn runs_a_program(engine: &Engine, readme: &str, registry: &str) -> Result<()> {
+    let image = format!("{registry}/container-init:{VERSION}");
+    let install = readme
+        .lines()
+        .find_map(|line| {
+            line.strip_prefix("docker ")
+                .filter(|it| it.contains(" install "))
+        })
+        .context("a command in the README that installs")?;
+    ensure!(install.contains(&image), "{install}");
+    engine.docker(&install.split(' ').collect::<Vec<_>>())?;
+
+    let options = ["--network=none", "--volume=init:/init:ro", &image];
+    let container = Container::run(
+        engine,
+        &[&options[..], &["--", "/init/catatonit", "-P"]].concat(),
+    )?;
+    wait_healthy(&container)?;
+    stop(&container)
 }
 
 /// Starts a program with the arguments of the first example in its README, and asks it for leadership.

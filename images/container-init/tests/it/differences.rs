@@ -1,0 +1,49 @@
+//! The cases in which container-init differs from tini, dumb-init or catatonit. A comparison must name one of them to
+//! expect different results, and the compiler reports a case that no comparison names.
+
+/// The first cell of a row in the README's table of differences.
+#[derive(Clone, Copy)]
+pub(crate) struct Difference(
+    #[expect(dead_code, reason = "the text only links a comparison to the README")] &'static str,
+);
+
+macro_rules! differences {
+    ($($name:ident = $case:literal;)*) => {
+        $(pub(crate) const $name: Difference = Difference($case);)*
+        const CASES: &[&str] = &[$($case),*];
+    };
+}
+
+differences! {
+    LEFTOVERS = "Processes are left when the program ends";
+    NOT_STARTED = "The program cannot be started";
+    APACHE_RESIZE = "The terminal gets a new size, and the program is Apache";
+    INIT_KILLED = "The init process is killed with SIGKILL, and is not process 1";
+    FAULT_SIGNALS = "Another process sends SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGSYS, SIGTTIN or SIGTTOU";
+    BLOCKED_SIGNALS = "The program's blocked signals";
+    IGNORED_SIGNALS = "SIGPIPE or SIGCHLD is ignored when the init process starts";
+    CLOSED_STREAM = "Standard input, output or error is closed when the init process starts";
+    SOCKET_ACTIVATION = "`LISTEN_PID` names the init process, as with systemd's socket activation";
+    LATE_FLAGS = "`tini ls -l`";
+    SIGNAL_NAMES = "A signal in `tini -p` or `dumb-init -r`";
+    TINI_VERBOSE = "`tini -v`";
+    TINI_WARNING = "tini is not process 1, and has no `-s`";
+    DUMB_INIT_TERMINAL = "dumb-init is the first process on a terminal";
+    DUMB_INIT_ORPHANS = "dumb-init is not process 1";
+}
+
+#[test]
+fn the_readme_lists_exactly_these_differences() {
+    let readme = include_str!("../../README.md");
+    let (_, table) = readme
+        .split_once("| Case | container-init | The original |\n")
+        .unwrap();
+    let rows = table
+        .lines()
+        .skip(1)
+        .take_while(|line| line.starts_with('|'));
+    let cases: Vec<&str> = rows
+        .map(|row| row.split('|').nth(1).unwrap().trim())
+        .collect();
+    assert_eq!(cases, CASES);
+}

@@ -1,0 +1,169 @@
+//! Tests the checks `--startup`, `--live` and `--ready`.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::{Duration, SystemTime};
+
+use tempfile::tempdir;
+use testing::server::Server;
+use testing::{free_address, wait};
+
+use crate::wrapped::{Wrapped, pid_in, read, state_of};
+
+/// Uses one kind of check for all three flags. The check fails at first, with `reason`. `set_passing` changes that.
+fn assert_check_decides(check: &str, reason: &str, mut set_passing: impl FnMut(bool)) {
+    let folder = tempdir().unwrap();
+    let flags = ["--startup", check, "--live", check, "--ready", check];
+    let args = [&flags[..], &["--check-every=30ms", "--", "sleep", "600"]].concat();
+    let wrapped = Wrapped::start(folder.path(), &args);
+    let statuses = || ["/startupz", "/livez", "/readyz"].map(|path| wrapped.status(path));
+
+    let waiting = wrapped.child.logged("waiting for the program to start");
+    assert!(
+        waiting["reason"].as_str().unwrap().contains(reason),
+        "{waiting}"
+    );
+    assert_eq!(statuses(), [503, 200, 503]);
+
+    set_passing(true);
+    wait::until("all checks pass", || statuses() == [200; 3]);
+
+    set_passing(false);
+    wrapped.until_failure("/livez", reason);
+    assert_eq!(statuses(), [200, 503, 503]);
+
+    set_passing(true);
+    wait::until("all checks pass again", || statuses() == [200; 3]);
+}
+
+#[test]
+fn check_by_http() {
+    let status = Arc::new(AtomicU16::new(500));
+    let answered = Arc::clone(&status);
+    let server = Server::start(move |_| (answered.load(Ordering::Relaxed), String::new()));
+    assert_check_decides(
+        &format!("http://{}/health", server.address),
+        "status 500",
+        |passes| {
+            status.store(if passes { 200 } else { 500 }, Ordering::Relaxed);
+        },
+    );
+}
+
+#[test]
+fn check_by_tcp() {
+    let address = free_address();
+    let mut listeners = Vec::new();
+    assert_check_decides(
+        &format!("tcp://{address}"),
+        "Connection refused",
+        |passes| {
+            listeners.clear();
+            listeners.extend(passes.then(|| TcpListener::bind(address).unwrap()));
+        },
+    );
+}
+
+#[test]
+fn check_by_command() {
+    let folder = tempdir().unwrap();
+    let file = folder.path().join("healthy");
+    let check = format!(
+        "exec:test -e {} || {{ echo too busy; exit 3; }}",
+        file.display()
+    );
+    assert_check_decides(&check, "exit code 3: too busy", |passes| {
+        if passes {
+            fs::write(&file, "")
+        } else {
+            fs::remove_file(&file)
+        }
+        .unwrap();
+    });
+}
+
+#[test]
+fn check_by_the_age_of_a_file() {
+    let folder = tempdir().unwrap();
+    let path = folder.path().join("alive");
+    let file = File::create(&path).unwrap();
+    let set_fresh = |is_fresh: bool| {
+        let age = Duration::from_secs(if is_fresh { 0 } else { 7200 });
+        file.set_modified(SystemTime::now() - age).unwrap();
+    };
+    set_fresh(false);
+    assert_check_decides(
+        &format!("file:{}:1h", path.display()),
+        "has not been changed",
+        set_fresh,
+    );
+}
+
+#[test]
+fn a_program_that_is_not_ready_is_still_live() {
+    let folder = tempdir().unwrap();
+    let args = [
+        "--ready=file:ready",
+        "--check-every=30ms",
+        "--",
+        "sleep",
+        "600",
+    ];
+    let wrapped = Wrapped::start(folder.path(), &args);
+    wrapped.until_failure("/readyz", "file:ready: No such file");
+    assert_eq!(wrapped.status("/livez"), 200);
+
+    fs::write(folder.path().join("ready"), "").unwrap();
+    wrapped.until_status("/readyz", 200);
+}
+
+#[test]
+fn a_check_that_hangs_is_killed_with_its_children_and_reaped() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let check = "--ready=exec:sleep 600 & echo $! >> children; echo $$ >> shells; wait";
+    let wrapped = Wrapped::start(
+        folder,
+        &[check, "--check-timeout=300ms", "--", "sleep", "600"],
+    );
+
+    wrapped.until_failure("/readyz", "no answer within 300ms");
+    for pid in [pid_in(folder, "shells"), pid_in(folder, "children")] {
+        wait::until("the process is gone, and is not a zombie", || {
+            state_of(pid).is_none()
+        });
+    }
+}
+
+#[test]
+fn a_check_that_hangs_delays_no_other_check_and_no_stop() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let checks = [
+        "--live=exec:sleep 600 & echo $! > hanging; wait",
+        "--ready=exec:echo >> runs",
+    ];
+    let rest = [
+        "--check-timeout=1h",
+        "--check-every=30ms",
+        "--",
+        "sleep",
+        "600",
+    ];
+    let mut wrapped = Wrapped::start(folder, &[&checks[..], &rest].concat());
+    let hanging = pid_in(folder, "hanging");
+
+    let runs = read(folder, "runs").len();
+    wait::until("the other check runs", || {
+        read(folder, "runs").len() > runs + 3
+    });
+    assert_eq!(wrapped.status("/readyz"), 200);
+    assert_eq!(wrapped.metric("container_init_processes"), Some(1.0));
+
+    assert_eq!(wrapped.stop(), Some(143));
+    wait::until("the child of the check has ended", || {
+        matches!(state_of(hanging), None | Some('Z'))
+    });
+}

@@ -1,0 +1,233 @@
+//! Tests the hooks for drain and saved state, and the ways in which the interface stops the program.
+
+use std::fs;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use tempfile::tempdir;
+use testing::server::Server;
+use testing::{child, free_port, wait};
+
+use crate::wrapped::{Wrapped, is_installed, pid_in, read, state_of};
+
+/// A program that adds `stop` to the file `events` when it gets SIGTERM, and then ends.
+const NOTES_ITS_STOP: &str =
+    "trap 'echo stop >> events; exit 0' TERM; sleep 600 & echo $$ > pid; wait";
+/// A program that adds `stop` to the file `events` when it gets SIGTERM, and goes on.
+const IGNORES_ITS_STOP: &str =
+    "trap 'echo stop >> events' TERM; sleep 600 & echo $$ > pid; while :; do wait; done";
+const NOTING_HOOKS: [&str; 2] = [
+    "--save=exec:echo save >> events",
+    "--drain=exec:echo drain >> events",
+];
+
+/// Starts a shell script, and waits until it has written the file `pid`.
+fn start_script(folder: &Path, flags: &[&str], script: &str) -> Wrapped {
+    let _ = fs::remove_file(folder.join("pid"));
+    let wrapped = Wrapped::ready(folder, &[flags, &["--", "sh", "-c", script]].concat());
+    pid_in(folder, "pid");
+    wrapped
+}
+
+/// A server that answers `/save` with a state. Returns its URL, and its requests as lines of method, path and body.
+fn hook_server() -> (String, Arc<Mutex<Vec<String>>>) {
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let received = Arc::clone(&requests);
+    let server = Server::start(move |request| {
+        let line = format!("{} {} {}", request.method, request.path, request.text());
+        received.lock().unwrap().push(line.trim_end().to_owned());
+        let body = if request.path == "/save" {
+            "42 orders"
+        } else {
+            ""
+        };
+        (200, body.to_owned())
+    });
+    (format!("http://{}", server.address), requests)
+}
+
+#[test]
+fn drain_and_undrain_by_command() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let flags = [
+        "--drain=exec:echo drain >> events",
+        "--undrain=exec:echo undrain >> events",
+    ];
+    let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
+
+    wrapped.ctl("drain");
+    wrapped.child.logged("the hook --drain has succeeded");
+    assert_eq!(wrapped.status("/readyz"), 503);
+    wrapped.ctl("undrain");
+    wrapped.child.logged("the hook --undrain has succeeded");
+    wrapped.until_status("/readyz", 200);
+
+    // A program that is drained already is not drained again for its stop.
+    wrapped.ctl("drain");
+    assert_eq!(wrapped.stop(), Some(0));
+    assert_eq!(read(folder, "events"), "drain\nundrain\ndrain\nstop\n");
+}
+
+#[test]
+fn all_hooks_by_url() {
+    let folder = tempdir().unwrap();
+    let (url, requests) = hook_server();
+    let hooks =
+        ["drain", "undrain", "save", "restore"].map(|name| format!("--{name}={url}/{name}"));
+    let mut flags = hooks.each_ref().map(String::as_str).to_vec();
+    flags.push("--save-dir=state");
+
+    let mut wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    wrapped.ctl("drain");
+    wrapped.child.logged("the hook --drain has succeeded");
+    wrapped.ctl("undrain");
+    wrapped.child.logged("the hook --undrain has succeeded");
+    assert_eq!(wrapped.stop(), Some(0));
+    let _restarted = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+
+    let expected = [
+        "POST /drain",
+        "POST /undrain",
+        "POST /save",
+        "POST /drain",
+        "POST /restore 42 orders",
+    ];
+    assert_eq!(*requests.lock().unwrap(), expected);
+}
+
+#[test]
+fn a_stop_saves_then_drains_then_signals() {
+    for request in [None, Some("shutdown"), Some("preempt --deadline 50s")] {
+        let folder = tempdir().unwrap();
+        let mut wrapped = start_script(folder.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
+        match request {
+            Some(words) => drop(wrapped.ctl(words)),
+            None => wrapped.child.signal(testing::Signal::SIGTERM),
+        }
+
+        assert_eq!(wrapped.child.end().code(), Some(0), "{request:?}");
+        assert_eq!(
+            read(folder.path(), "events"),
+            "save\ndrain\nstop\n",
+            "{request:?}"
+        );
+    }
+}
+
+#[test]
+fn a_preemption_kills_a_program_that_ignores_sigterm() {
+    let folder = tempdir().unwrap();
+    let flags = [&NOTING_HOOKS[..], &["--grace=1h"]].concat();
+    let mut wrapped = start_script(folder.path(), &flags, IGNORES_ITS_STOP);
+
+    wrapped.ctl("preempt --deadline 4s");
+
+    assert_eq!(wrapped.child.end().code(), Some(137));
+    assert_eq!(read(folder.path(), "events"), "save\ndrain\nstop\n");
+    assert_eq!(state_of(pid_in(folder.path(), "pid")), None);
+}
+
+#[test]
+fn redis_keeps_its_data_with_the_hooks_of_the_readme() {
+    if !is_installed("redis-server") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let port = free_port().to_string();
+    let save = format!("--save=exec:redis-cli -p {port} --rdb -");
+    let ready = format!("--ready=exec:redis-cli -p {port} ping | grep PONG");
+    let flags = [
+        "--save-dir=state",
+        &save,
+        "--restore=exec:cat > dump.rdb",
+        &ready,
+        "--",
+        "redis-server",
+    ];
+    // Redis itself saves nothing. By default it would wait 5 seconds before it sends its data.
+    let options = [
+        "--bind",
+        "127.0.0.1",
+        "--port",
+        &port,
+        "--save",
+        "",
+        "--repl-diskless-sync-delay",
+        "0",
+    ];
+    let args = [&flags[..], &options].concat();
+    let ask = |words: &[&str]| {
+        child::command("redis-cli", &["-p", &port])
+            .args(words)
+            .output()
+            .unwrap()
+            .stdout
+    };
+
+    let mut wrapped = Wrapped::ready(folder.path(), &args);
+    assert_eq!(ask(&["set", "orders", "42"]), b"OK\n");
+    assert_eq!(wrapped.stop(), Some(0));
+    assert!(!folder.path().join("dump.rdb").exists());
+
+    let _restarted = Wrapped::ready(folder.path(), &args);
+    assert_eq!(ask(&["get", "orders"]), b"42\n");
+}
+
+#[test]
+fn a_save_that_fails_or_hangs_keeps_the_old_state() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let start = |save: &str, limit: &str| {
+        let flags = [
+            "--save-dir=state",
+            "--restore=exec:cat > restored",
+            "--save",
+            save,
+            limit,
+        ];
+        start_script(folder, &flags, NOTES_ITS_STOP)
+    };
+    assert_eq!(start("exec:echo good", "--grace=1h").stop(), Some(0));
+
+    for (save, limit) in [
+        ("exec:echo $$ > hook; echo half; exit 1", "--grace=1h"),
+        (
+            "exec:echo $$ > hook; echo half; exec sleep 600",
+            "--hook-timeout=1s",
+        ),
+        (
+            "exec:echo $$ > hook; echo half; exec sleep 600",
+            "--grace=3s",
+        ),
+    ] {
+        assert_eq!(start(save, limit).stop(), Some(0), "{save} with {limit}");
+        let hook = pid_in(folder, "hook");
+        wait::until("the hook has ended", || {
+            matches!(state_of(hook), None | Some('Z'))
+        });
+        fs::remove_file(folder.join("restored")).unwrap();
+
+        let _restarted = start("exec:false", "--grace=1h");
+        assert_eq!(read(folder, "restored"), "good\n", "{save} with {limit}");
+    }
+}
+
+#[test]
+fn a_forced_shutdown_leaves_no_process() {
+    let folder = tempdir().unwrap();
+    let script =
+        "trap '' TERM; setsid sh -c 'echo $$ > session; exec sleep 600' & echo $$ > pid; wait";
+    let check = "--live=exec:sleep 600 & echo $! > child-of-check; wait";
+    let mut wrapped = start_script(folder.path(), &[check, "--check-timeout=1h"], script);
+    let pids = ["pid", "session", "child-of-check"].map(|name| pid_in(folder.path(), name));
+
+    assert!(wrapped.force_shutdown());
+
+    assert_eq!(wrapped.child.end().code(), Some(1));
+    for pid in pids {
+        wait::until(&format!("one of {pids:?}, {pid}, has ended"), || {
+            matches!(state_of(pid), None | Some('Z'))
+        });
+    }
+}

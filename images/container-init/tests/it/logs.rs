@@ -1,0 +1,110 @@
+//! Tests `--logs tee`.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::process::Command;
+
+use tempfile::tempdir;
+use testing::{Child, Rng, child, http, wait};
+
+use crate::wrapped::Wrapped;
+
+/// Starts a command with its standard output in the file `output` of its working folder.
+fn start_into_file(command: &Command) -> Child {
+    let mut redirected = child::through(&["sh", "-c", "exec \"$@\" > output", "sh"], command);
+    redirected.current_dir(command.get_current_dir().unwrap());
+    Child::start(redirected)
+}
+
+#[test]
+fn binary_output_arrives_complete_and_unchanged() {
+    let folder = tempdir().unwrap();
+    let mut rng = Rng::from_environment();
+    // The length of the block is odd, so that its copies meet the buffers at different places.
+    let block: Vec<u8> = (0..1_000_003)
+        .map(|_| rng.draw().to_le_bytes()[0])
+        .collect();
+    let mut bytes = block.repeat(50);
+    bytes.extend(b"no final line break");
+    fs::write(folder.path().join("input"), &bytes).unwrap();
+
+    let [output, errors] = ["output", "errors"].map(|name| folder.path().join(name));
+    let flags = [
+        "--probe-addr=127.0.0.1:0",
+        "--admin-addr=127.0.0.1:0",
+        "--log=off",
+        "--logs=tee",
+    ];
+    let status = child::command(crate::wrapped::BINARY, &flags)
+        .args([
+            "--",
+            "sh",
+            "-c",
+            r"printf 'a\000\377\r\nb' >&2; exec cat input",
+        ])
+        .current_dir(folder.path())
+        .stdout(File::create(&output).unwrap())
+        .stderr(File::create(&errors).unwrap())
+        .status();
+
+    assert_eq!(status.unwrap().code(), Some(0));
+    let output = fs::read(output).unwrap();
+    assert_eq!(output.len(), bytes.len());
+    assert!(output == bytes, "the bytes differ");
+    assert_eq!(fs::read(errors).unwrap(), b"a\0\xff\r\nb");
+}
+
+#[test]
+fn a_follower_sees_old_and_new_lines_of_both_streams() {
+    let folder = tempdir().unwrap();
+    let script =
+        "echo first line; while read line; do echo \"out $line\"; echo \"err $line\" >&2; done";
+    let mut wrapped = Wrapped::ready(folder.path(), &["--logs=tee", "--", "sh", "-c", script]);
+    let follower = Child::start(wrapped.ctl_command("logs -f"));
+    let until_line = |stream: &str, text: &str| {
+        wait::until(&format!("the follower prints {text:?}"), || {
+            follower
+                .log()
+                .iter()
+                .any(|line| line.contains(stream) && line.ends_with(text))
+        });
+    };
+
+    until_line("stdout", "first line");
+    wrapped.child.tell("één");
+    until_line("stdout", "out één");
+    until_line("stderr", "err één");
+}
+
+#[test]
+fn a_follower_that_never_reads_does_not_block_the_program() {
+    const ROUNDS: u64 = 30;
+    const ROUND_BYTES: u64 = 1_000_000;
+    let folder = tempdir().unwrap();
+    let script =
+        format!("while read line; do yes $(printf %0999d 0) | head -c {ROUND_BYTES}; done");
+    let args = ["--logs=tee", "--", "sh", "-c", &script];
+    let mut wrapped =
+        Wrapped::start_by(folder.path(), &args, |it| Some(start_into_file(&it))).unwrap();
+    let mut follower = http::connect(wrapped.admin, wait::LONGEST).unwrap();
+    follower
+        .write_all(&http::request("GET", "/mgmt/v1/logs?follow=1", &[], ""))
+        .unwrap();
+    follower.read_exact(&mut [0; 12]).unwrap();
+
+    // Much of a fast output never reaches followers. So each round waits until its lines were sent to them.
+    for round in 1..=ROUNDS {
+        let last_lines = || {
+            http::get(wrapped.admin, "/mgmt/v1/logs?tail=1")
+                .unwrap()
+                .body
+        };
+        let previous = last_lines();
+        wrapped.child.tell("");
+        wait::until("the output is complete", || {
+            fs::metadata(folder.path().join("output")).unwrap().len() == round * ROUND_BYTES
+        });
+        wait::until("the log has new lines", || last_lines() != previous);
+    }
+    assert_eq!(wrapped.status("/readyz"), 200);
+}

@@ -1,0 +1,106 @@
+//! Tests the commands `sidecar` and `check`.
+
+use std::fs;
+use std::os::unix::process::ExitStatusExt;
+
+use tempfile::tempdir;
+use testing::{Child, Signal, child, wait};
+
+use crate::wrapped::{BINARY, Wrapped, state_of};
+
+/// Starts a program, and a sidecar with these flags for it.
+fn program_with_sidecar(flags: &[&str]) -> (Child, Wrapped) {
+    let program = Child::start(child::command("sleep", &["600"]));
+    let pid = program.pid().to_string();
+    let args = [flags, &["sidecar", "--pid", &pid]].concat();
+    (program, Wrapped::ready(&std::env::temp_dir(), &args))
+}
+
+#[test]
+fn a_sidecar_shows_and_pauses_the_program_and_ends_with_it() {
+    let (mut program, mut sidecar) = program_with_sidecar(&[]);
+    let pid = program.pid().as_raw();
+    assert_eq!(sidecar.metric("container_init_processes"), Some(1.0));
+    assert_eq!(sidecar.program_threads("")[0]["pid"], pid);
+
+    sidecar.ctl("pause --for 10m");
+    wait::until("the program is stopped", || state_of(pid) == Some('T'));
+    sidecar.ctl("resume");
+    wait::until("the program goes on", || state_of(pid) == Some('S'));
+
+    program.kill();
+    assert_eq!(sidecar.child.end().code(), Some(0));
+}
+
+#[test]
+fn a_sidecar_that_ends_leaves_the_program_running() {
+    for (is_forced, exit_code) in [(false, 0), (true, 1)] {
+        let (program, mut sidecar) = program_with_sidecar(&[]);
+        let pid = program.pid().as_raw();
+        sidecar.ctl("pause --for 10m");
+        wait::until("the program is stopped", || state_of(pid) == Some('T'));
+
+        if is_forced {
+            assert!(sidecar.force_shutdown());
+        } else {
+            sidecar.ctl("shutdown");
+        }
+
+        assert_eq!(sidecar.child.end().code(), Some(exit_code));
+        wait::until("the program goes on", || state_of(pid) == Some('S'));
+    }
+}
+
+#[test]
+fn a_sidecar_with_stop_signals_stops_the_program() {
+    let (mut program, mut sidecar) = program_with_sidecar(&["--stop=USR1"]);
+    assert_eq!(sidecar.stop(), Some(0));
+    assert_eq!(program.end().signal(), Some(Signal::SIGUSR1 as i32));
+}
+
+#[test]
+fn check_judges_the_flags_and_the_program_and_starts_nothing() {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("script"), "#!/bin/sh\n").unwrap();
+    for (words, exit_code, text) in [
+        ("check", 0, "ok, grace: 25s"),
+        (
+            "--ready=exec:>started check touch started",
+            0,
+            "/touch, ready: exec:>started",
+        ),
+        ("check ./script", 2, "chmod +x"),
+        (
+            "check no-such-program",
+            2,
+            "there is no such program in PATH",
+        ),
+        ("--ready=6379 check", 2, "expected http://HOST:PORT/PATH"),
+        ("--drain=file:drained check", 2, "expected exec:COMMAND"),
+        (
+            "--interface=off --live=file:alive check",
+            2,
+            "needs the management interface",
+        ),
+        (
+            "--save-dir=state --save=exec:true check",
+            2,
+            "needs both --save and --restore",
+        ),
+        ("--stop=TERM:30s,KILL check", 2, "set a longer --grace"),
+    ] {
+        let words: Vec<&str> = words.split(' ').collect();
+        let output = child::command(BINARY, &words)
+            .current_dir(folder.path())
+            .output()
+            .unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(
+            output.status.code(),
+            Some(exit_code),
+            "{words:?}: {printed}"
+        );
+        assert!(printed.contains(text), "{words:?}: {printed}");
+    }
+    assert!(!folder.path().join("started").exists());
+}

@@ -1,0 +1,132 @@
+//! Programs on a pseudo-terminal, as with `docker run -it`.
+
+use std::process::Command;
+
+use testing::child;
+
+use crate::differences::{APACHE_RESIZE, DUMB_INIT_TERMINAL};
+use crate::inits::Init::{Catatonit, DumbInit};
+use crate::inits::{ALL, CONTAINER, DUMB_INIT, ORIGINALS, OWN, Outcome, PROGRAMS};
+use crate::inits::{compare, link_to, run, same};
+
+const DRIVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/terminal.py");
+const CTRL_C: &str = "type:\x03";
+const CTRL_Z: &str = "type:\x1a";
+const RESIZE: [&str; 3] = ["wait:ready", "resize", "type:\n"];
+
+/// Runs a command as process 1 with a controlling terminal. `terminal.py` explains the steps.
+fn on_terminal(steps: &[&str], command: &Command) -> Outcome {
+    let wrapper = [
+        &["python3", "-I", DRIVER],
+        steps,
+        &["--"],
+        &CONTAINER,
+        &["--ctty"],
+    ];
+    run(child::through(&wrapper.concat(), command))
+}
+
+#[test]
+fn the_program_is_in_the_foreground() {
+    let differences = [(
+        DUMB_INIT_TERMINAL,
+        &[DumbInit][..],
+        "foreground, session, exit 0",
+    )];
+    compare(&ALL, "foreground, group, exit 0", &differences, |init| {
+        on_terminal(&[], &init.command(&[], &[PROGRAMS, "foreground"]))
+    });
+}
+
+#[test]
+fn the_program_can_read_at_once() {
+    let program = ["sed", "s/^/=/; q"];
+    same(&ALL, "hello, exit 0", |init| {
+        on_terminal(&["type:hello\n"], &init.command(&[], &program))
+    });
+}
+
+#[test]
+fn ctrl_c_ends_the_program() {
+    let program = [PROGRAMS, "sleep"];
+    let steps = ["wait:ready", CTRL_C];
+    same(&ALL, "exit 130", |init| {
+        on_terminal(&steps, &init.command(&[], &program))
+    });
+    same(&OWN, "exit 130", |init| {
+        on_terminal(&steps, &init.command(&["--ignore-resize"], &program))
+    });
+}
+
+#[test]
+fn a_shell_has_job_control() {
+    let start_job = format!("type:'{PROGRAMS}' sleep\n");
+    let steps = [
+        &start_job,
+        "wait:ready",
+        CTRL_Z,
+        "wait:Stopped",
+        "type:kill -KILL %1; exec sh -c 'exit 7'\n",
+    ];
+    // catatonit is left out, because it blocks the signal of Ctrl-Z.
+    let inits: Vec<_> = ALL.into_iter().filter(|init| *init != Catatonit).collect();
+    same(&inits, "exit 7", |init| {
+        on_terminal(
+            &steps,
+            &init.command(&[], &["bash", "--norc", "+o", "history", "-i"]),
+        )
+    });
+}
+
+#[test]
+fn dumb_init_can_be_suspended_as_the_job_of_a_shell() {
+    let steps = [
+        "type:\"$@\"\n",
+        "wait:ready",
+        CTRL_Z,
+        "wait:Stopped",
+        "type:kill -KILL %1; exec sh -c 'exit 7'\n",
+    ];
+    same(&DUMB_INIT, "exit 7", |init| {
+        let job = init.command(&[], &[PROGRAMS, "sleep"]);
+        on_terminal(
+            &steps,
+            &child::through(&["bash", "--norc", "+o", "history", "-is"], &job),
+        )
+    });
+}
+
+#[test]
+fn a_script_gets_the_terminal_back() {
+    let script = ["sh", "-c", r#""$@"; sed 's/^/=/; q'"#, "sh"];
+    same(&OWN, "hello, exit 0", |init| {
+        on_terminal(
+            &["type:hello\n"],
+            &child::through(&script, &init.command(&[], &["true"])),
+        )
+    });
+}
+
+#[test]
+fn a_new_size_reaches_the_program_unless_a_flag_forbids_it() {
+    let program = [PROGRAMS, "resize"];
+    same(&ALL, "resized, exit 0", |init| {
+        on_terminal(&RESIZE, &init.command(&[], &program))
+    });
+    for flag in ["--ignore-resize", "--rewrite=WINCH=0"] {
+        same(&OWN, "not resized, exit 0", |init| {
+            on_terminal(&RESIZE, &init.command(&[flag], &program))
+        });
+    }
+}
+
+/// The case of docker-library/httpd#280.
+#[test]
+fn a_new_size_does_not_reach_apache() {
+    let httpd = link_to(PROGRAMS, "httpd");
+    let program = [httpd.to_str().unwrap(), "resize"];
+    let differences = [(APACHE_RESIZE, &ORIGINALS[..], "resized, exit 0")];
+    compare(&ALL, "not resized, exit 0", &differences, |init| {
+        on_terminal(&RESIZE, &init.command(&[], &program))
+    });
+}

@@ -1,0 +1,151 @@
+//! Tests threads, stack dumps and profiles of real programs, and that the interface hides their secrets.
+
+use tempfile::tempdir;
+use testing::{free_port, wait};
+
+use crate::wrapped::{self, PYTHON_SERVICE, Wrapped, is_installed};
+
+#[test]
+fn threads_of_python_have_a_state_and_a_cpu_time() {
+    if !is_installed("python3") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let script = "import sys, threading, time\nthreading.Thread(target=time.sleep, args=[600]).start()\nsys.stdin.read()";
+    let wrapped = Wrapped::ready(folder.path(), &["--", "python3", "-c", script]);
+
+    let threads = wait::until_some("the second thread sleeps", || {
+        let threads = wrapped.program_threads("");
+        (threads.get(1)?["waits_for"] == "a timer").then_some(threads)
+    });
+    assert_eq!(threads.len(), 2);
+    assert_eq!(threads[1]["state"], "sleeping");
+    assert_eq!(threads[0]["name"], "python3");
+    assert!(threads[0]["cpu_ms"].is_u64(), "{threads:?}");
+
+    let refusal = wrapped.ctl_refused("threads --dump");
+    assert!(refusal.contains("set --dump-signal"), "{refusal}");
+}
+
+#[test]
+fn native_stacks_of_redis_name_its_functions() {
+    if !is_installed("redis-server") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let port = free_port().to_string();
+    let ready = format!("--ready=tcp://127.0.0.1:{port}");
+    let wrapped = Wrapped::ready(
+        folder.path(),
+        &[
+            &ready,
+            "--",
+            "redis-server",
+            "--bind",
+            "127.0.0.1",
+            "--port",
+            &port,
+        ],
+    );
+
+    let mut stack = String::new();
+    let has_event_loop = wait::came(|| {
+        stack = wrapped.program_threads("--native")[0]["frames"].to_string();
+        stack.contains("aeMain")
+    });
+    assert!(has_event_loop, "{stack}");
+    assert_eq!(wrapped.program_threads("")[0]["frames"].to_string(), "[]");
+}
+
+/// Asks a program twice for its dump, which must name `function`. The program must live on.
+fn assert_dumps(signal: &str, port: u16, program: &[&str], function: &str) {
+    let folder = tempdir().unwrap();
+    let ready = format!("--ready=tcp://127.0.0.1:{port}");
+    let wrapped = Wrapped::ready(
+        folder.path(),
+        &[&[&ready, "--dump-signal", signal, "--"], program].concat(),
+    );
+    for _ in 0..2 {
+        let dump = wrapped.ctl("threads --dump");
+        assert_eq!(dump.matches(function).count(), 1, "{dump}");
+    }
+}
+
+#[test]
+fn dump_of_a_jvm() {
+    if is_installed("javac") {
+        let port = free_port();
+        let program = wrapped::java_service(port);
+        let program: Vec<&str> = program.iter().map(String::as_str).collect();
+        assert_dumps("QUIT", port, &program, "Service.main");
+    }
+}
+
+#[test]
+fn dump_of_python() {
+    if is_installed("python3") {
+        let port = free_port();
+        assert_dumps(
+            "USR1",
+            port,
+            &["python3", PYTHON_SERVICE, &port.to_string()],
+            "in serve_clients",
+        );
+    }
+}
+
+#[test]
+fn a_profile_shows_a_busy_program() {
+    if !is_installed("python3") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let wrapped = Wrapped::ready(folder.path(), &["--", "python3", "-c", "while True: pass"]);
+
+    let mut profile = String::new();
+    let shows_interpreter = wait::came(|| {
+        profile = wrapped.ctl("profile --seconds 0.3");
+        profile.contains("PyEval_EvalFrame")
+    });
+    assert!(shows_interpreter, "{profile}");
+}
+
+#[test]
+fn secrets_in_arguments_and_hooks_are_hidden() {
+    let folder = tempdir().unwrap();
+    let flags = [
+        "--ready=exec:false --password hush1",
+        "--drain=exec:DB_PASSWORD=hush2 false",
+        "--check-every=30ms",
+    ];
+    let program = [
+        "--",
+        "sh",
+        "-c",
+        "read line",
+        "--token=hush3",
+        "--requirepass",
+        "hush4",
+        "db://u:hush5@h",
+        "--port=7",
+    ];
+    let wrapped = Wrapped::start(folder.path(), &[&flags[..], &program].concat());
+    wrapped.until_failure("/readyz", "exit code 1");
+    wrapped.ctl("drain");
+    wrapped
+        .child
+        .logged("the hook --drain has failed, and is not tried again");
+
+    assert!(wrapped.ctl("config").contains("--port=7"));
+    for words in [
+        "config",
+        "config --json",
+        "status",
+        "status --json",
+        "logs",
+        "threads",
+    ] {
+        let printed = wrapped.ctl(words);
+        assert!(!printed.contains("hush"), "{words}: {printed}");
+    }
+}
