@@ -152,6 +152,7 @@ impl Drop for Wrapped {
 }
 
 /// Whether a program is installed. If not, the test is skipped.
+#[expect(clippy::print_stdout, reason = "a skipped test says why")]
 pub(crate) fn is_installed(program: &str) -> bool {
     let search = child::command("/bin/sh", &["-c", "command -v \"$0\"", program]).output();
     let is_found = search.unwrap().status.success();
