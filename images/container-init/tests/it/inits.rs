@@ -33,6 +33,7 @@ pub(crate) const CONTAINER: [&str; 10] = [
 
 /// An init program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::enum_variant_names, reason = "dumb-init has this name")]
 pub(crate) enum Init {
     Tini,
     DumbInit,
@@ -190,6 +191,7 @@ pub(crate) fn under_shell(script: &str, command: &Command) -> Outcome {
 }
 
 /// Whether this machine can run the scenarios. If not, the test is skipped.
+#[expect(clippy::print_stdout, reason = "a skipped test says why")]
 pub(crate) fn can_run() -> bool {
     static CAN_RUN: LazyLock<bool> = LazyLock::new(|| {
         let mut python = child::command("python3", &["-c", ""]);
