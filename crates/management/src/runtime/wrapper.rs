@@ -1,4 +1,4 @@
-//! What an image needs that runs another program and stands for it, as container-init does.
+//! Lets an image run another program and stand for it, as container-init does.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

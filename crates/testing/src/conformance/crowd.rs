@@ -53,12 +53,13 @@ pub fn crowd_on_every_port(subject: &Subject) {
 
 /// The same as [`crowd_on_every_port`] with more clients than the process may have open files. It starts
 /// with a soft limit of 64 files, and must raise this to the hard limit of 1,024. Only container-init keeps
-/// its limit.
+/// its limit, and so starts with 1,024.
 ///
 /// # Panics
 /// See [`crowd_on_every_port`].
 pub fn more_than_1024_files(subject: &Subject) {
-    with_files(subject, 64, 1024, 1100);
+    let soft = if keeps_limit(subject) { 1024 } else { 64 };
+    with_files(subject, soft, 1024, 1100);
 }
 
 /// The same as [`crowd_on_every_port`] with 100 clients and a hard limit of 64 open files.
@@ -69,14 +70,17 @@ pub fn more_connections_than_64_files(subject: &Subject) {
     with_files(subject, 64, 64, 100);
 }
 
+/// The program under container-init inherits the limit, and must get the one that the container was given.
+fn keeps_limit(subject: &Subject) -> bool {
+    subject.program.ends_with("container-init")
+}
+
 fn with_files(subject: &Subject, soft: u32, hard: u32, count: usize) {
     let instance = subject.instance();
     let limit = format!("--nofile={soft}:{hard}");
     let child = Child::start(child::through(&["prlimit", &limit], &instance.command()));
     instance.until_ready();
-    // The program under container-init inherits the limit, and must get the one that the container was given.
-    let keeps_limit = subject.program.ends_with("container-init");
-    let expected = if keeps_limit { soft } else { hard };
+    let expected = if keeps_limit(subject) { soft } else { hard };
     assert_eq!(
         instance.metric("process_max_fds"),
         Some(expected.into()),
