@@ -39,7 +39,7 @@ pub fn threads_have_stacks(subject: &Subject) {
     assert!(
         named("management")["frames"]
             .to_string()
-            .contains("management::"),
+            .contains("tokio::runtime"),
         "{threads:#?}"
     );
     assert!(

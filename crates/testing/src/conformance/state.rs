@@ -41,7 +41,13 @@ pub fn state_that_is_saved_and_restored(subject: &Subject) {
         409,
         "a running process takes no state"
     );
-    instance.ctl_text(&format!("state restore {}", copy.display()));
+    let restore = instance.ctl(&format!("state restore {}", copy.display()));
+    if subject.program.ends_with("workqueue-worker") {
+        // A queue is restored only at the start.
+        assert_failure(&restore, 1, "workqueue-worker import");
+    } else {
+        assert!(restore.status.success(), "{restore:?}");
+    }
     assert!(instance.state()["restored"]["sha256"].is_string());
     instance.until_ready();
 
