@@ -93,7 +93,8 @@ impl From<Thread> for ThreadDump {
     }
 }
 
-#[cfg(all(test, target_arch = "x86_64"))]
+#[cfg(test)]
+#[cfg(target_arch = "x86_64")]
 mod tests {
     use std::sync::Mutex;
     use std::time::{Duration, Instant};
