@@ -98,6 +98,13 @@ impl Browser {
     /// # Panics
     /// The browser refuses the command, or does not answer.
     pub fn command(&mut self, method: &str, parameters: Value) -> Value {
+        let answer = self.send(method, parameters);
+        assert_eq!(answer["error"], Value::Null, "{method}");
+        answer["result"].clone()
+    }
+
+    /// Sends a command, and returns the whole answer, which may be an error.
+    fn send(&mut self, method: &str, parameters: Value) -> Value {
         self.commands_sent += 1;
         let id = self.commands_sent;
         let mut command = json!({"id": id, "method": method, "params": parameters});
@@ -112,8 +119,7 @@ impl Browser {
             let message = self.messages.recv_timeout(wait::LONGEST);
             let message = message.unwrap_or_else(|error| panic!("{method}: {error}"));
             if message["id"] == id {
-                assert_eq!(message["error"], Value::Null, "{command}");
-                return message["result"].clone();
+                return message;
             }
             self.note_error(&message);
         }
@@ -153,7 +159,18 @@ impl Browser {
     #[track_caller]
     pub fn until(&mut self, condition: &str) {
         let script = format!("Boolean({condition})");
-        if !wait::came(|| self.run(&script) == true) {
+        let parameters = json!({"expression": script, "returnByValue": true});
+        let is_true = || {
+            // While the browser goes to another page, the answer is an error, and the condition is not true yet.
+            let answer = self.send("Runtime.evaluate", parameters.clone());
+            assert_eq!(
+                answer["result"]["exceptionDetails"],
+                Value::Null,
+                "{script}"
+            );
+            answer["result"]["result"]["value"] == true
+        };
+        if !wait::came(is_true) {
             let text = self.run("document.body.innerText");
             panic!(
                 "{condition} is not true within {:?}. The page says: {text}",
