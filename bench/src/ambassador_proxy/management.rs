@@ -33,7 +33,7 @@ const PAGE_REQUESTS: [&str; 5] = [
     "/mgmt/v1/network",
 ];
 
-/// What an operator does while the proxy is under load.
+/// The activity of an operator while the proxy is under load.
 #[derive(Clone, Copy)]
 enum Activity {
     Nothing,

@@ -22,7 +22,7 @@ pub struct Call<R, H> {
     pub path: &'static str,
     /// The rights that the token of a request needs.
     pub scope: R,
-    /// What the call answers or does, without a full stop.
+    /// The description of the call for users, without a full stop.
     pub about: &'static str,
     /// The code that serves the call.
     pub handler: H,
@@ -47,7 +47,7 @@ pub struct Endpoint {
     pub path: &'static str,
     /// The scope that a token needs; `None` if the endpoint is open to everyone.
     pub scope: Option<Scope>,
-    /// What the endpoint answers or does, without a full stop.
+    /// The description of the endpoint for users, without a full stop.
     pub about: &'static str,
 }
 

@@ -44,7 +44,7 @@ const RELOAD_CALL: AdminCall<Handle> = AdminCall::post(
     |method| on(method, reload),
 );
 
-/// What triggers a reload besides `POST /mgmt/v1/reload` and [`Handle::reload`], and how long a reload may take.
+/// The triggers of a reload besides `POST /mgmt/v1/reload` and [`Handle::reload`], and how long a reload may take.
 #[derive(Clone, Copy, Debug)]
 pub struct ReloadOn {
     /// The signal that triggers a reload. SIGHUP also reopens the log file first, as it does in every image.
@@ -67,7 +67,7 @@ impl Default for ReloadOn {
     }
 }
 
-/// What an image reports after it has applied a new configuration.
+/// The report of an image after it has applied a new configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Reloaded {
     /// The body of the response to the reload request. It is also logged.

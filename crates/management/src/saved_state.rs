@@ -70,7 +70,7 @@ pub(crate) struct Keeper {
     saves_failed: AtomicU64,
 }
 
-/// What has happened to the file in `--save-dir`.
+/// The results of the last save and the last restore.
 #[derive(Default)]
 struct Status {
     /// The file that is in the folder.

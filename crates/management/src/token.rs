@@ -11,7 +11,7 @@ use ring::hmac;
 use crate::health::lock;
 use crate::secret::Secret;
 
-/// What a token allows. Each scope includes the ones before it.
+/// The rights of a token. Each scope includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// Read everything but the saved state.

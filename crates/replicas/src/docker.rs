@@ -16,7 +16,7 @@ use crate::{call, has_status};
 pub struct CopyRules {
     /// Name of the image. The labels of a copy begin with it.
     pub image: &'static str,
-    /// What a copy is called in its name and its labels, such as `copy`.
+    /// The word for a copy in its name and its labels, such as `copy`.
     pub word: &'static str,
     /// Whether a copy writes to the volumes of its original. If not, it gets empty volumes in their places.
     pub shares_volumes: bool,

@@ -42,7 +42,7 @@ pub struct Stack {
     pub cpu_ns: u64,
 }
 
-/// What was recorded of one thread.
+/// The samples and the CPU time of one thread.
 #[derive(Default)]
 struct Recording {
     name: String,

@@ -19,7 +19,7 @@ pub struct Thread {
     pub state: String,
     /// The function of the kernel in which the thread waits, if the kernel tells it.
     pub wchan: Option<String>,
-    /// What the thread waits for, in plain words; `None` if it runs or the reason is unknown.
+    /// The event that the thread waits for, in plain words; `None` if it runs or the reason is unknown.
     pub waits_for: Option<String>,
     /// CPU time that the thread has used since its start, in milliseconds.
     pub cpu_ms: u64,

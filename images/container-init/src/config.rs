@@ -80,7 +80,7 @@ pub(crate) struct Config {
     pub(crate) verbosity: Verbosity,
 }
 
-/// What the supervisor looks after.
+/// The program that the supervisor starts or watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     /// A program to start, with its arguments.

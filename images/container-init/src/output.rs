@@ -19,7 +19,7 @@ const STREAMS: [&str; 2] = ["stdout", "stderr"];
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Most bytes that wait to become log lines. Older ones are dropped.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
-/// What a chunk costs beside its bytes.
+/// Estimated memory of a chunk in addition to its content, in bytes.
 const CHUNK_OVERHEAD: usize = 64;
 /// A longer line is split.
 const LINE_BYTES_MAX: usize = 16 * 1024;

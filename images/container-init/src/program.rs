@@ -9,9 +9,9 @@ use crate::commands::Commands;
 use crate::processes::{self, Process};
 
 /// How often a pause or a kill looks for processes that were started in the meantime.
-pub(crate) const SEARCHES_MAX: usize = 100;
+const SEARCHES_MAX: usize = 100;
 
-/// What the supervisor and the management interface share.
+/// The state of the program, shared by the supervisor and the management interface.
 pub(crate) struct Program {
     /// The first process of the program; 0 while it does not run.
     pid: AtomicI32,

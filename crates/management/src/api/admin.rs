@@ -23,7 +23,7 @@ use crate::timestamp::rfc3339;
 use crate::token::Scope;
 use crate::{API_VERSION, duration, traffic};
 
-/// What every image can do. `/mgmt/v1/info` adds `state` and `replicate` where those are available.
+/// The capabilities of every image. `/mgmt/v1/info` adds `state` and `replicate` where those are available.
 const CAPABILITIES: &[&str] = &[
     "config",
     "lifecycle",

@@ -20,7 +20,7 @@ pub const NAME: &str = "inspect-stacks";
 const SUCCESS: &[u8] = b"\n-- success";
 const FAILURE: &[u8] = b"\n-- failure";
 
-/// What the helper does.
+/// A request to the helper process: a thread dump or a CPU profile.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) enum Job {
     Threads {

@@ -33,7 +33,7 @@ pub(super) struct Header {
     pub(super) saved: String,
 }
 
-/// What is known of a whole file.
+/// The header, size and checksum of a complete state file.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Manifest {
     #[serde(flatten)]

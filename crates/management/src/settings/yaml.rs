@@ -1,7 +1,7 @@
 //! Parses a YAML document into a tree of scalars, lists and mappings with their line numbers.
 //!
 //! serde is not used, because its data model loses line numbers, duplicate keys, and the text of a scalar as written.
-//! That text matters: nutcracker reads `0400` as four hundred, and `1.10` may be a name. [`Field`](super::Field)
+//! The spelling matters: nutcracker reads `0400` as four hundred, and `1.10` may be a name. [`Field`](super::Field)
 //! decides what a scalar means when it is read.
 
 use std::cell::RefCell;

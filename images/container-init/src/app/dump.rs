@@ -27,7 +27,7 @@ pub(super) const CALLS: &[AdminCall<Dumper>] = &[AdminCall::post(
     |method| on(method, dump),
 )];
 
-/// What a dump needs.
+/// The program, and the signal and output with which its stack dump is captured.
 #[derive(Clone)]
 pub(super) struct Dumper {
     pub(super) program: Arc<Program>,

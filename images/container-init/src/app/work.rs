@@ -21,7 +21,7 @@ pub(super) struct Work {
     runtime: tokio::runtime::Handle,
 }
 
-/// What the task for hooks does, one after the other.
+/// A request to the task that runs the drain hooks in order.
 enum Task {
     /// Run `--drain` if this is true, and `--undrain` if it is false.
     SetDrained(bool),

@@ -39,7 +39,7 @@ impl Supervisor {
         let path = spawn::find(&words[0]).and_then(spawn::ensure_runnable)?;
         let mut isolation = self.config.isolation;
         let mut terminal = Terminal::in_foreground();
-        // As the job of a shell, this process must get Ctrl-Z itself, or the shell would not see the job stop.
+        // If this process is a shell's job, it must get Ctrl-Z itself, or the shell would not see it stop.
         let is_job = isolation == Isolation::Session && !leads_session();
         if terminal.is_some() && (is_job || self.config.keeps_terminal()) {
             // In a session of its own, the program can read and write the terminal, but gets no signals from it.

@@ -9,7 +9,6 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, getpid, waitid};
 use super::{KILL_TIME, OWN_FAILURE, Phase, Supervisor};
 use crate::config::Target;
 use crate::config::values::StopStep;
-use crate::program::SEARCHES_MAX;
 use crate::signal::{self, Signal};
 use crate::{processes, warn};
 
@@ -194,18 +193,7 @@ impl Supervisor {
             signal_blindly(self.program.pid(), by_number::Signal::SIGKILL);
             return;
         }
-        let mut killed = Vec::new();
-        for _ in 0..SEARCHES_MAX {
-            let mut found = self.program.processes();
-            found.retain(|process| !killed.contains(&process.pid));
-            if found.is_empty() {
-                return;
-            }
-            for process in found {
-                process.signal(Signal::KILL);
-                killed.push(process.pid);
-            }
-        }
+        self.program.kill_processes();
     }
 }
 

@@ -74,7 +74,7 @@ pub(crate) const DUMB_INIT: [Init; 2] = [DumbInit, AsDumbInit];
 pub(crate) const CATATONIT: [Init; 2] = [Catatonit, AsCatatonit];
 pub(crate) const OWN: [Init; 2] = [Own, OwnWithInterface];
 
-/// What a run has printed, and how it has ended.
+/// The output and the exit status of a run.
 pub(crate) struct Outcome {
     /// Standard output.
     pub(crate) lines: Vec<String>,
