@@ -7,10 +7,10 @@ use crate::redaction::Redaction;
 
 /// The charts on the page for people.
 pub(crate) const CHARTS: [Chart; 5] = [
-    Chart::new("Saved log lines", "log_sidecar_saved_bytes_total"),
+    Chart::new("Bytes saved", "log_sidecar_saved_bytes_total"),
     Chart::new("Not saved yet", "log_sidecar_unsaved_bytes"),
     Chart::new("Seconds overdue", "log_sidecar_overdue_seconds"),
-    Chart::new("Lost log lines", "log_sidecar_lost_bytes_total"),
+    Chart::new("Bytes lost", "log_sidecar_lost_bytes_total"),
     Chart::new("Watched files", "log_sidecar_files"),
 ];
 

@@ -105,6 +105,8 @@ pub struct Lag {
     pub overdue_ms: u64,
     /// Unsaved bytes of deleted files.
     pub pinned_bytes: u64,
+    /// Number of logs that have lost lines, and whose record of that loss is not in the store yet.
+    pub unrecorded_losses: u64,
     /// The last time at which any file was seen to have grown.
     pub grown_ms: u64,
     /// Whether a drain is in progress, during which all lines are saved without delay.
@@ -224,6 +226,7 @@ impl<D: Disk> Tail<D> {
                 unsaved
             };
             lag.pinned_bytes += log.pinned();
+            lag.unrecorded_losses += u64::from(log.has_unrecorded_loss());
             lag.grown_ms = lag.grown_ms.max(log.grown_ms);
             if self.lacks_line_end(log, now) {
                 lag.unfinished_bytes += unsaved;

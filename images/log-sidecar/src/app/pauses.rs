@@ -7,7 +7,7 @@ use std::ops::Range;
 pub(super) struct Pauses {
     /// When the current pause began; `None` if uploads are not paused.
     since_ms: Option<u64>,
-    /// Earlier pauses during which lines were overdue that are still unsaved.
+    /// Pauses that have ended. Each one is kept until the lines that it has delayed are saved.
     ended: Vec<Range<u64>>,
 }
 

@@ -239,7 +239,8 @@ impl Drain for Tailer {
         let is_waiting = !snapshot.has_searched || !lag.draining || quiet_ms < QUIET_MS;
         let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
         management::Load {
-            in_flight: bytes_left.max(is_waiting.into()),
+            // Without the record of a loss, `verify` would call the store complete.
+            in_flight: bytes_left.max(lag.unrecorded_losses).max(is_waiting.into()),
             taken: 0,
         }
     }

@@ -28,7 +28,8 @@ impl Tailer {
     /// odd numbers have normal priority.
     pub(super) fn adjust_priority(self: &Arc<Self>) {
         let lag = self.snapshot.lock().lag;
-        let is_stopping = self.is_draining() && lag.unsaved_bytes > 0;
+        let has_work = lag.unsaved_bytes > 0 || lag.unrecorded_losses > 0;
+        let is_stopping = self.is_draining() && has_work;
         let is_late = Duration::from_millis(lag.overdue_ms) > self.config.spare.max_lag;
         let needs_priority = is_stopping || is_late;
         if has_priority(self.upload_group.load(Ordering::Relaxed)) == needs_priority {

@@ -277,6 +277,15 @@ impl<F> Log<F> {
         self.end() - self.generation.saved
     }
 
+    /// Whether bytes that were seen cannot be read any more, and the store does not have the seal that says so.
+    pub(super) fn has_unrecorded_loss(&self) -> bool {
+        match self.generation.phase {
+            Phase::Open => self.state.is_searched() && self.generation.seen > self.end(),
+            Phase::Ending => !self.generation.gaps.is_empty(),
+            Phase::Sealed => false,
+        }
+    }
+
     /// Unsaved bytes of a deleted file. They take space on the disk only because this process has it open.
     pub(super) fn pinned(&self) -> u64 {
         match self.state {

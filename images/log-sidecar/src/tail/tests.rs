@@ -340,6 +340,36 @@ fn the_end_waits_for_half_a_line() {
 }
 
 #[test]
+fn the_end_waits_until_a_loss_is_recorded_in_the_store() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    let at = |ms| Now {
+        ms: DAY_MS + ms,
+        wall_ms: ms,
+    };
+    // The text is too long to be kept in memory, so it is lost when the file is emptied.
+    files.write("a.log", &"a line\n".repeat(100_000), 0);
+    tail.scan(at(0));
+    lock(&files.0).texts.clear();
+    files.write("a.log", "", 100);
+    tail.drain(at(100));
+
+    // No upload runs, as on a busy machine.
+    for ms in (200..20_000).step_by(200) {
+        tail.scan(at(ms));
+        let lag = tail.lag(at(ms));
+        assert!(lag.unsaved_bytes + lag.unrecorded_losses > 0, "at {ms} ms");
+    }
+    let lost_bytes: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
+    assert_eq!(lost_bytes, 700_000);
+    assert_eq!(tail.lag(at(20_000)).unsaved_bytes, 0);
+
+    save(&mut tail, &store, at(20_000));
+    assert_eq!(tail.lag(at(20_000)).unrecorded_losses, 0);
+}
+
+#[test]
 fn a_clock_that_jumps_loses_nothing() {
     let files = Files::default();
     let store = Objects::default();

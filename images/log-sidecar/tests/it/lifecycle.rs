@@ -133,7 +133,7 @@ fn charts_locks_and_state_are_described() {
 
     let charts = http::get(sidecar.admin, "/mgmt/v1/charts").unwrap().json();
     let charts = charts["charts"].as_array().unwrap();
-    assert_eq!(charts[0]["title"], "Saved log lines");
+    assert_eq!(charts[0]["title"], "Bytes saved");
     for chart in charts {
         let name = chart["metric"].as_str().unwrap();
         wait::until(name, || {
