@@ -15,6 +15,7 @@ pub mod request;
 pub mod response;
 pub mod route;
 mod sse;
+pub mod table;
 mod watch;
 
 use std::convert::Infallible;
@@ -35,6 +36,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use self::body::Body;
 use self::problem::Problem;
 use self::route::Call;
+use self::table::Access;
 use crate::agent::Agent;
 
 /// Maximum number of clients that watch an election or hold a lease by their connection.
@@ -193,12 +195,12 @@ impl Api {
         if self.config.names_only {
             return Ok(Call::name_of(parts.uri.path()));
         }
-        let call = Call::of(&parts.method, parts.uri.path())?;
+        let (call, access) = Call::of(&parts.method, parts.uri.path())?;
         // A web page can make a browser on this machine send requests to this address.
         refuse_browsers(&parts.headers, self.config.loopback)
             .map_err(|(status, message)| Problem::new(status, "forbidden", message))?;
         if let Some(token) = &self.config.token
-            && !call.is_open()
+            && access == Access::Token
             && !bearer(&parts.headers).is_some_and(|given| token.matches(given))
         {
             return Err(Problem::unauthorized());

@@ -63,7 +63,7 @@ fn dispatch(loaded: &Loaded<Args>) -> anyhow::Result<ExitCode> {
                 &api::admin::endpoints(),
                 &metrics::declared(),
             )?;
-            docs::splice(&text, "calls", &api::route::table())
+            docs::splice(&text, "calls", &api::table::markdown())
         });
     }
     let config = Config::load(&loaded.args, &loaded.effective, &ProcessEnvironment)?;

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::http::Method;
-use management::docs;
 use raft_leases::election::NAME_BYTES_MAX;
 
 use super::problem::Problem;
+use super::table::{Access, CALLS, ELECTION, Handler};
 use crate::config::is_name;
 
 /// A call of the API.
@@ -43,189 +43,6 @@ pub enum Call {
     Ready,
 }
 
-/// A call, as the README describes it.
-pub struct CallDescription {
-    method: &'static str,
-    path: &'static str,
-    /// Body, parameters or a header of the request.
-    with: &'static str,
-    success: &'static str,
-    otherwise: &'static str,
-}
-
-const CALLS: [CallDescription; 18] = [
-    call(
-        "POST",
-        "/v1/elections/{e}/acquire",
-        "{holder?, ttl_ms?, wait_ms?, metadata?, request_id?, session?}",
-        "200 with the lease: the application leads",
-        "409 `held`: another candidate leads; 409 `duplicate_id`: one with the same name leads; \
-         409 `lost`: the given `session` has ended; 422 `invalid`; 503 `no_quorum`; 504 `unknown`",
-    ),
-    call(
-        "POST",
-        "/v1/elections/{e}/acquire",
-        "Accept: text/event-stream",
-        "200, and the application leads until the connection closes; the events are `elected`, \
-         `renewed`, `lost` and `failed`",
-        "the same as `acquire` without this header",
-    ),
-    call(
-        "POST",
-        "/v1/elections/{e}/renew",
-        "{session, token}",
-        "200 with the renewed lease",
-        "409 `lost`: stop leading; 503 `not_renewed`: try again within the `valid_for_ms` that is \
-         left",
-    ),
-    call(
-        "POST",
-        "/v1/renew",
-        "{renewals: [{election, session, token}, …]}",
-        "200 with `{results: [lease or error, …]}`, in the order of the renewals",
-        "422 `invalid`",
-    ),
-    call(
-        "POST",
-        "/v1/elections/{e}/resign",
-        "{session, token, successor?}",
-        "200: the lease is given up; a repeated request gets the same answer",
-        "409 `not_holder`: the lease had already ended, or was resigned at another sidecar",
-    ),
-    call(
-        "GET",
-        "/v1/elections/{e}",
-        "consistency=linearizable",
-        "200 with `{election, leader, is_leader, valid_for_ms, version, age_ms, consistency}`; \
-         without the parameter, the state that this sidecar saw `age_ms` ago",
-        "503 `no_quorum`",
-    ),
-    call(
-        "GET",
-        "/v1/elections/{e}/watch",
-        "since=V",
-        "200 with an event for each change after version V, which has the whole state; the header \
-         `Last-Event-ID` resumes; with `wait_ms`, a long poll with one answer",
-        "400 `bad_request`: a parameter is not a number",
-    ),
-    call(
-        "GET",
-        "/v1/elections/{e}/is-leader",
-        "",
-        "200: the application of this sidecar leads",
-        "503 `not_leader`",
-    ),
-    call(
-        "POST",
-        "/v1/elections/{e}/check",
-        "{token}",
-        "200 with `{\"current\": true}`: the token belongs to the current lease",
-        "409 `stale`, with the highest token of the election in `highest`",
-    ),
-    call(
-        "GET",
-        "/v1/elections",
-        "",
-        "200 with all elections that this sidecar knows",
-        "",
-    ),
-    call(
-        "GET",
-        "/healthz",
-        "",
-        "200",
-        "503 `not_live`: the sidecar or its application must be restarted",
-    ),
-    call(
-        "GET",
-        "/readyz",
-        "",
-        "200",
-        "503 `no_quorum`, only with `--ready-needs-quorum`",
-    ),
-    call(
-        "POST",
-        "/becomeLeader",
-        "",
-        "`acquire` for the first election in `--election`",
-        "the same as `acquire`",
-    ),
-    call(
-        "POST",
-        "/renewLeadership",
-        "",
-        "`renew` for the first election in `--election`; the body can be empty",
-        "the same as `renew`",
-    ),
-    call(
-        "POST",
-        "/resign",
-        "",
-        "`resign` for the first election in `--election`; the body can be empty",
-        "the same as `resign`",
-    ),
-    call(
-        "GET",
-        "/",
-        "",
-        "200 with the leader's name, in the format of the Kubernetes leader-elector",
-        "",
-    ),
-    call(
-        "GET",
-        "/isLeader",
-        "",
-        "200, and whether the application of this sidecar leads, in the format of the Kubernetes \
-         leader-elector",
-        "",
-    ),
-    call(
-        "GET",
-        "/sse",
-        "",
-        "200 with an event for each new leader, in the format of nais/elector",
-        "",
-    ),
-];
-
-const fn call(
-    method: &'static str,
-    path: &'static str,
-    with: &'static str,
-    success: &'static str,
-    otherwise: &'static str,
-) -> CallDescription {
-    CallDescription {
-        method,
-        path,
-        with,
-        success,
-        otherwise,
-    }
-}
-
-/// The table of all calls, for the README.
-pub fn table() -> String {
-    let rows = CALLS.iter().map(
-        |CallDescription {
-             method,
-             path,
-             with,
-             success,
-             otherwise,
-         }| {
-            let with = if with.is_empty() {
-                String::new()
-            } else {
-                format!(" `{with}`")
-            };
-            let call = format!("`{method} {path}`{with}");
-            vec![call, (*success).to_owned(), (*otherwise).to_owned()]
-        },
-    );
-    docs::table(&["Call", "Success", "Otherwise"], rows)
-}
-
 /// The election of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
@@ -238,23 +55,26 @@ pub enum Scope {
 // === impl Call ===
 
 impl Call {
-    /// Finds the call for a method and a path.
+    /// Finds the call for a method and a path, and the clients that may make it.
     ///
     /// # Errors
     /// The path is unknown, does not allow the method, or has an invalid election name.
-    pub fn of(method: &Method, path: &str) -> Result<Self, Problem> {
-        let Some((call, allow)) = Self::of_path(path)? else {
-            return Err(Problem::no_such_path());
+    pub fn of(method: &Method, path: &str) -> Result<(Self, Access), Problem> {
+        let found = CALLS
+            .iter()
+            .find_map(|row| Some((&row.call, name_in(path, row.call.path)?)));
+        let (entry, name) = found.ok_or_else(Problem::no_such_path)?;
+        let call = match entry.handler {
+            Handler::Named(make) => make(election(name)?),
+            Handler::Plain(make) => make(),
         };
-        let is_allowed = match allow {
-            Allow::Post => method == Method::POST,
-            Allow::Get => method == Method::GET || method == Method::HEAD,
-        };
-        if is_allowed {
-            Ok(call)
-        } else {
-            Err(Problem::method_not_allowed(allow.header()))
+
+        let is_read = entry.method == Method::GET;
+        if method == entry.method || (is_read && method == Method::HEAD) {
+            return Ok((call, entry.scope));
         }
+        let allowed = if is_read { "GET, HEAD" } else { entry.method };
+        Err(Problem::method_not_allowed(allowed))
     }
 
     /// Finds the call if only names are answered. Like the original, this accepts every path.
@@ -265,58 +85,16 @@ impl Call {
             Self::Name
         }
     }
-
-    fn of_path(path: &str) -> Result<Option<(Self, Allow)>, Problem> {
-        if let Some(rest) = path.strip_prefix("/v1/elections/") {
-            let (name, action) = rest.split_once('/').unwrap_or((rest, ""));
-            let name = || election(name);
-            return Ok(Some(match action {
-                "renew" => (Self::Renew(Scope::Named(name()?)), Allow::Post),
-                "acquire" => (Self::Acquire(Scope::Named(name()?)), Allow::Post),
-                "resign" => (Self::Resign(Scope::Named(name()?)), Allow::Post),
-                "check" => (Self::Check(name()?), Allow::Post),
-                "watch" => (Self::Watch(name()?), Allow::Get),
-                "is-leader" => (Self::IsLeader(name()?), Allow::Get),
-                "" if !rest.ends_with('/') => (Self::Read(name()?), Allow::Get),
-                _ => return Ok(None),
-            }));
-        }
-        Ok(Some(match path {
-            "/v1/renew" => (Self::RenewAll, Allow::Post),
-            "/v1/elections" => (Self::List, Allow::Get),
-            "/becomeLeader" => (Self::Acquire(Scope::Plain), Allow::Post),
-            "/renewLeadership" => (Self::Renew(Scope::Plain), Allow::Post),
-            "/resign" => (Self::Resign(Scope::Plain), Allow::Post),
-            "/" => (Self::Name, Allow::Get),
-            "/isLeader" => (Self::IsLeaderCompat, Allow::Get),
-            "/sse" => (Self::Sse, Allow::Get),
-            "/healthz" => (Self::Health, Allow::Get),
-            "/readyz" => (Self::Ready, Allow::Get),
-            _ => return Ok(None),
-        }))
-    }
-
-    /// Whether the call needs no token, because it is a health check.
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        matches!(self, Self::Health | Self::Ready)
-    }
 }
 
-/// The methods that a path allows.
-#[derive(Clone, Copy)]
-enum Allow {
-    Get,
-    Post,
-}
-
-impl Allow {
-    fn header(self) -> &'static str {
-        match self {
-            Self::Get => "GET, HEAD",
-            Self::Post => "POST",
-        }
-    }
+/// Compares a path with one of the table. Returns the part in place of the election's name, which is empty if the path
+/// of the table has no name; `None` if the paths differ.
+fn name_in<'p>(path: &'p str, pattern: &str) -> Option<&'p str> {
+    let Some((before, after)) = pattern.split_once(ELECTION) else {
+        return (path == pattern).then_some("");
+    };
+    let name = path.strip_prefix(before)?.strip_suffix(after)?;
+    (!name.contains('/')).then_some(name)
 }
 
 /// Reads the name of an election in a path.
@@ -373,7 +151,8 @@ mod tests {
     use super::*;
 
     fn find(method: Method, path: &str) -> Result<Call, u16> {
-        Call::of(&method, path).map_err(|problem| problem.status().as_u16())
+        let found = Call::of(&method, path).map(|(call, _)| call);
+        found.map_err(|problem| problem.status().as_u16())
     }
 
     #[test]
@@ -425,12 +204,10 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_what_is_served() {
-        for CallDescription { method, path, .. } in &CALLS {
-            let method = Method::from_bytes(method.as_bytes()).unwrap();
-            let call = find(method, &path.replace("{e}", "jobs"));
-            assert!(call.is_ok(), "{path}: {call:?}");
-        }
+    fn only_health_checks_need_no_token() {
+        let open = CALLS.iter().filter(|row| row.call.scope == Access::Open);
+        let paths: Vec<&str> = open.map(|row| row.call.path).collect();
+        assert_eq!(paths, ["/healthz", "/readyz"]);
     }
 
     #[test]
