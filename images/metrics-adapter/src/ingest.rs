@@ -180,8 +180,8 @@ impl Ingest {
         }
     }
 
-    /// Waits until the reader has come to its end, for at most three seconds. Who ends the process
-    /// before loses what the reader still holds for relays.
+    /// Waits up to three seconds for the reader thread to end. If the process exits earlier, lines that
+    /// were not relayed yet are lost.
     pub fn join(&self) {
         let is_running = |phase: &mut Phase| matches!(phase, Phase::Running);
         let waited = self

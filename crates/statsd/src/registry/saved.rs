@@ -147,7 +147,10 @@ impl Registry {
         if !saved.is_overflow() {
             self.limits.overflow = Overflow::Drop;
         }
+        // After a new mapping, a line may replace a summary by a histogram. A saved series must not do that.
+        let remapped = std::mem::take(&mut self.remapped);
         let interned = self.intern(&spec, now);
+        self.remapped = remapped;
         self.limits.overflow = overflow;
         if !is_in_use {
             let family = match interned {

@@ -109,8 +109,8 @@ impl Core {
         }
     }
 
-    /// Takes another mapping. Series stay, unless it has other options for them; what lines came to is
-    /// found anew.
+    /// Replaces the mapping and empties the cache of mapped lines. Series keep their values, unless the new
+    /// mapping gives them other options.
     pub fn remap(&mut self, registry: &mut Registry, mapping: Arc<Mapping>) {
         self.mapping = mapping;
         self.map_again(registry);

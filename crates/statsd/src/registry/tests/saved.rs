@@ -127,3 +127,20 @@ fn the_first_line_decides_the_type_and_the_help_of_a_restored_metric() {
     let conflict = registry.intern(&spec("kept", Shape::Gauge, &[]), 0);
     assert_eq!(conflict, Err(Refused::Conflict));
 }
+
+#[test]
+fn a_saved_summary_does_not_replace_a_live_histogram_after_a_reload() {
+    let with_timer = |shape: Shape<'_>| {
+        let mut registry = Registry::new(LIMITS);
+        let id = registry.intern(&spec("timer", shape, &[]), 0).unwrap();
+        registry.observe(id, 0.5, 1.0, 0);
+        registry
+    };
+    let saved = copy_all(&with_timer(Shape::Summary(&summary_options())), 10, 0);
+    let mut live = with_timer(Shape::Histogram(&histogram_options(1.1)));
+    live.remap();
+    let page = text(&live, 0);
+
+    assert!(live.restore(&saved[0], 0).is_err());
+    assert_eq!(text(&live, 0), page);
+}
