@@ -118,6 +118,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     let _entered = runtime.enter();
 
     let mut work = Work::default();
+    let saved_queue = SavedQueue::new(&handle);
     let mut shared_queue = None;
     let source: Arc<dyn Source>;
     let pipeline;
@@ -127,7 +128,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             if args.is_shared() {
                 warn_of_local_blobs(&config, &state);
             }
-            let (broker, blobs) = open_queue(args, &config, &tokens, &handle)?;
+            let (broker, blobs) = open_queue(args, &config, &tokens, &saved_queue, &handle)?;
             work.queue = Some(broker.clone());
             shared_queue = args.is_shared().then(|| broker.clone());
             observe(&handle, &broker, &state);
@@ -160,6 +161,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         let watcher = Box::new(commands::tell);
         let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;
         watch(&handle, &worker);
+        saved_queue.set_worker(&worker);
         work.worker = Some(worker);
     }
 
@@ -187,6 +189,7 @@ fn open_queue(
     args: &Args,
     config: &Config,
     tokens: &Tokens,
+    saved_queue: &Arc<SavedQueue>,
     handle: &Handle,
 ) -> Result<(Broker, Blobs)> {
     if args.is_shared() {
@@ -197,11 +200,10 @@ fn open_queue(
     }
     let blob_folder = args.state_folder()?.join("blobs");
     let runtime = tokio::runtime::Handle::current();
-    let saved_queue = Arc::new(SavedQueue::default());
     open_patiently(|| {
         let mut store = args.open_store()?;
         if !store.is_shared() {
-            store = saved_queue.restore_at_start(store, handle)?;
+            store = saved_queue.restore_at_start(store)?;
         }
         let blobs = Blobs::open(config.blobs.as_ref(), &blob_folder, &mut store, &runtime)?;
         let broker = Broker::start(store, config.pipeline.clone(), tokens, handle)?;

@@ -94,6 +94,8 @@ struct PendingRequest {
 /// A request to write all records.
 struct PendingExport {
     output: PipeWriter,
+    /// Whether all later requests are refused, so that no confirmed change is missing in the output.
+    is_last: bool,
     result: Sender<Result<()>>,
 }
 
@@ -164,13 +166,16 @@ impl Broker {
         }
     }
 
-    /// Writes all records as `export` does. Other requests wait meanwhile, so the records fit together.
-    pub(crate) fn export(&self, to: &mut dyn Write) -> Result<()> {
+    /// Writes all records as `export` does. Other requests wait meanwhile, so the records fit together. With `is_last`,
+    /// they are refused afterwards.
+    pub(crate) fn export(&self, to: &mut dyn Write, is_last: bool) -> Result<()> {
         let (mut records, output) = io::pipe()?;
         let (result, receiver) = channel();
-        let sent = self
-            .messages
-            .send(Message::Export(PendingExport { output, result }));
+        let sent = self.messages.send(Message::Export(PendingExport {
+            output,
+            is_last,
+            result,
+        }));
         sent.map_err(|_| Unavailable::ending())?;
 
         io::copy(&mut records, to)?;

@@ -7,31 +7,39 @@ use std::io::{Read, Write};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use anyhow::{Context, Result, bail};
-use management::{Handle, SavedState, lock};
+use management::{Handle, SavedState, State, lock};
 
 use crate::broker::Broker;
 use crate::queue::has_had_items;
 use crate::store::queue_store::QueueStore;
 use crate::store::{INCOMPLETE, export};
+use crate::worker::Worker;
 
 /// The state of a process that serves a queue. It has the same content as the file of `export`.
-#[derive(Default)]
 pub(super) struct SavedQueue {
+    handle: Handle,
     /// The records, while [`SavedQueue::restore_at_start`] runs.
     store: Mutex<Option<QueueStore>>,
     /// The queue, as soon as it runs.
     broker: OnceLock<Broker>,
+    /// The worker of this process, if it has one.
+    worker: OnceLock<Arc<Worker>>,
 }
 
 impl SavedQueue {
+    pub(super) fn new(handle: &Handle) -> Arc<Self> {
+        Arc::new(Self {
+            handle: handle.clone(),
+            store: Mutex::default(),
+            broker: OnceLock::new(),
+            worker: OnceLock::new(),
+        })
+    }
+
     /// Registers the state. If the queue is new, fills it from the file in `--save-dir`.
-    pub(super) fn restore_at_start(
-        self: &Arc<Self>,
-        store: QueueStore,
-        handle: &Handle,
-    ) -> Result<QueueStore> {
+    pub(super) fn restore_at_start(self: &Arc<Self>, store: QueueStore) -> Result<QueueStore> {
         *lock(&self.store) = Some(store);
-        handle.keep_state(Arc::<Self>::clone(self));
+        self.handle.keep_state(Arc::<Self>::clone(self));
         let store = lock(&self.store).take();
         store.context("internal error: the queue was closed while its saved state was restored")
     }
@@ -39,6 +47,11 @@ impl SavedQueue {
     /// Lets all saves read this queue. Earlier saves fail, and leave the file as it is.
     pub(super) fn set_broker(&self, broker: &Broker) {
         self.broker.get_or_init(|| broker.clone());
+    }
+
+    /// Lets the last save return the running items of this worker to the queue first.
+    pub(super) fn set_worker(&self, worker: &Arc<Worker>) {
+        self.worker.get_or_init(|| Arc::clone(worker));
     }
 }
 
@@ -49,7 +62,12 @@ impl SavedState for SavedQueue {
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
         let broker = self.broker.get().context("the queue is not open yet")?;
-        broker.export(output)
+        let is_last = self.handle.state() == State::Saving;
+        if is_last && let Some(worker) = self.worker.get() {
+            // An item that is saved as running would count as a crash after the restore.
+            worker.end(super::LAST_PATIENCE);
+        }
+        broker.export(output, is_last)
     }
 
     fn restore(&self, _version: u32, mut input: &mut dyn Read) -> Result<()> {
@@ -77,7 +95,7 @@ impl SavedState for SavedQueue {
     }
 }
 
-/// Whether a queue has never had an item, or has only the rest of an interrupted restore. A queue whose items were all
+/// Whether a queue has never had an item, or has only the records left by an interrupted restore. A queue whose items were all
 /// finished and removed is not new: an older file would make it process them again.
 fn is_new(store: &mut QueueStore) -> Result<bool> {
     if store.write(|records| records.get(INCOMPLETE))?.is_some() {

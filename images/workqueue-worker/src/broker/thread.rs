@@ -63,6 +63,8 @@ pub(super) struct QueueThread {
     end: Option<Sender<()>>,
     /// Exports that are written after the next transaction.
     exports: Vec<PendingExport>,
+    /// Whether the last export before the end of the process was written.
+    is_saved_for_good: bool,
     waiting_workers: Vec<WaitingWorker>,
     /// Items that go back to the queue, because their workers disconnected before they got the answer.
     returned_items: Vec<Report>,
@@ -122,6 +124,7 @@ impl QueueThread {
             messages,
             end: None,
             exports: Vec::new(),
+            is_saved_for_good: false,
             waiting_workers: Vec::new(),
             returned_items: Vec::new(),
             latest: Arc::clone(&broker.latest),
@@ -173,7 +176,12 @@ impl QueueThread {
 
             let batch = self.batch(first);
             let is_due = due_ms.is_some_and(|due_ms| due_ms <= self.clock.now_ms());
-            if !batch.is_empty() || is_due || self.has_waited_enough() {
+            if self.is_saved_for_good {
+                // Without an answer, the callers report that the process is ending.
+                drop(batch);
+                self.waiting_workers.clear();
+                due_ms = None;
+            } else if !batch.is_empty() || is_due || self.has_waited_enough() {
                 due_ms = self.handle(batch);
             }
             for pending in std::mem::take(&mut self.exports) {
@@ -187,6 +195,7 @@ impl QueueThread {
 
     /// Writes all records for another thread.
     fn export(&mut self, pending: PendingExport) {
+        self.is_saved_for_good |= pending.is_last;
         let started = Instant::now();
         let mut output = BufWriter::new(pending.output);
         let written = export::write(&mut self.store, &mut output, &|| self.heartbeat.beat());

@@ -13,7 +13,7 @@ use super::{INCOMPLETE, LAST_KEY, Record, key_after};
 use crate::queue::is_item;
 
 const FIRST_LINE: &[u8] = b"workqueue-worker export 1\n";
-/// Stands in place of the length of a key behind the last record.
+/// Marks the end of the records. It is written where the length of the next key would be.
 const END: u32 = u32::MAX;
 /// Records in one transaction.
 const CHUNK: usize = 1000;
@@ -93,7 +93,7 @@ pub(crate) fn import(store: &mut QueueStore, input: &mut impl Read, name: &str) 
     })?;
     write_records(store, &mut chunk)?;
 
-    // The records on a Redis server are compared with the copy, in which the items are counted.
+    // The items are counted in the local copy, so the Redis server must have the same records.
     store.mend(&|| {})?;
     let mut items = 0;
     for_each_record(store, |(key, _)| {
@@ -118,7 +118,7 @@ pub(crate) fn discard_unfinished(store: &mut QueueStore) -> Result<()> {
     store.write(|records| records.remove(INCOMPLETE))
 }
 
-/// Whether a queue has never had an item, or has only the rest of an interrupted import.
+/// Whether a queue has never had an item, or has only the records left by an interrupted import.
 pub(crate) fn may_be_replaced(store: &mut QueueStore) -> Result<bool> {
     /// A queue that was only started has its summary, and the place of its blobs.
     const UNUSED_RECORDS: usize = 2;

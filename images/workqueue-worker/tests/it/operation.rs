@@ -148,6 +148,64 @@ fn the_saved_state_fills_only_a_new_queue() {
 }
 
 #[test]
+fn every_item_that_is_confirmed_during_a_stop_is_in_the_saved_state() {
+    let served = Served::new(COPY);
+    let save_dir = served.folder.path("saved");
+    let flags = ["--save-dir", save_dir.to_str().unwrap()];
+    let mut first = served.start("serve", "first", &flags);
+    wait_for_readiness(&first, 200);
+
+    // An open connection is served even after the port has closed.
+    let connect = |_| http::connect(served.at, wait::LONGEST).unwrap();
+    let connections: Vec<_> = (0..500).map(connect).collect();
+    let mut confirmed = 0_u64;
+    for connection in connections {
+        let item = json!({"id": confirmed.to_string(), "files": [{"name": "a", "text": "a"}]});
+        let body = json!({"items": [item]}).to_string();
+        let request = http::request(
+            "POST",
+            "/v1/items",
+            &[("Content-Type", "application/json")],
+            &body,
+        );
+        if !http::exchange(connection, &request).is_ok_and(|answer| answer.status == 200) {
+            break;
+        }
+        confirmed += 1;
+        if confirmed == 1 {
+            first.signal(Signal::SIGTERM);
+        }
+    }
+    assert_eq!(first.end().code(), Some(0));
+
+    let _second = served.start("serve", "second", &flags);
+    assert!(
+        count(&served, "ready") >= confirmed,
+        "{confirmed} items were confirmed"
+    );
+}
+
+#[test]
+fn an_item_that_a_preemption_cuts_off_is_saved_as_ready() {
+    let served = Served::new("stages: {wait: {run: [sleep, '600']}}");
+    let save_dir = served.folder.path("saved");
+    let flags = ["--save-dir", save_dir.to_str().unwrap()];
+    let mut first = served.start("run", "first", &flags);
+    submit(&served, 0..1);
+    wait::until("the item runs", || count(&served, "ready") == 0);
+
+    assert!(
+        ctl(&first, &["preempt", "--deadline", "10s"])
+            .status
+            .success()
+    );
+    assert_eq!(first.end().code(), Some(0));
+
+    let _second = served.start("serve", "second", &flags);
+    assert_eq!(count(&served, "ready"), 1);
+}
+
+#[test]
 fn a_snapshot_is_refused_by_a_running_queue_and_accepted_by_import() {
     let served = Served::new(COPY);
     let queue = served.start("serve", "queue", &[]);
