@@ -37,7 +37,7 @@ enum Failure {
     /// The token is missing or wrong, or has too few rights.
     #[error("{0}")]
     Forbidden(String),
-    /// The reader of the standard output has all that it wants, as `head` does.
+    /// The program that reads the standard output has closed it, as `head` does.
     #[error("the standard output is closed")]
     OutputClosed,
     /// A signal has ended the command. The value is the exit code that shells use for that.
@@ -199,7 +199,7 @@ impl Ctl<'_> {
         self.print(answer, render::log_level)
     }
 
-    /// A filter that names only parts of the program would turn off all other lines. They keep the configured filter.
+    /// Puts the configured filter in front of a filter such as `hyper=debug`, which alone would turn off all other lines.
     async fn with_default_level(&self, filter: &str) -> Result<String, Failure> {
         if filter.split(',').any(|part| !part.contains('=')) {
             return Ok(filter.to_owned());
@@ -283,6 +283,9 @@ impl Ctl<'_> {
     }
 
     async fn save(&self, path: Option<&Path>) -> Result<(), Failure> {
+        // A save has no time limit, so a process that hangs must be noticed before.
+        self.client.json(Method::GET, "state", None).await?;
+
         let Some(path) = path else {
             let answer = self
                 .client
@@ -291,7 +294,7 @@ impl Ctl<'_> {
             return self.print(self.client.read_json(answer).await, render::state);
         };
         let output = Output::create(path)?;
-        let request = self.client.request(Method::GET, "state/snapshot");
+        let request = self.client.request(Method::POST, "state/snapshot");
         let answer = self.client.send(request).await?;
         self.download(answer, br#"{"image":"#, output).await
     }

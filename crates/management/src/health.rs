@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -73,6 +75,8 @@ pub(crate) struct Heartbeats {
 struct Entry {
     name: String,
     count: Weak<AtomicU64>,
+    /// For a thread that only waits: its file `stat` in `/proc`, which shows whether it still does.
+    status: Option<File>,
     seen: u64,
     changed: Instant,
 }
@@ -115,10 +119,22 @@ impl Heartbeats {
     }
 
     pub(crate) fn register(&self, name: &str, now: Instant) -> Heartbeat {
+        self.add(name, None, now)
+    }
+
+    /// Watches the calling thread, which is about to wait for a long time. The thread need not beat, and so never has
+    /// to wake up: it counts as alive while the kernel says that it sleeps. Returns `None` without `/proc`.
+    pub(crate) fn register_waiting(&self, name: &str, now: Instant) -> Option<Heartbeat> {
+        let status = File::open("/proc/thread-self/stat").ok()?;
+        Some(self.add(name, Some(status), now))
+    }
+
+    fn add(&self, name: &str, status: Option<File>, now: Instant) -> Heartbeat {
         let count = Arc::new(AtomicU64::new(0));
         let entry = Entry {
             name: name.to_owned(),
             count: Arc::downgrade(&count),
+            status,
             seen: 0,
             changed: now,
         };
@@ -134,7 +150,7 @@ impl Heartbeats {
                 return false;
             };
             let count = count.load(Ordering::Relaxed);
-            if count != entry.seen {
+            if count != entry.seen || entry.status.as_ref().is_some_and(is_sleeping) {
                 entry.seen = count;
                 entry.changed = now;
             }
@@ -151,6 +167,16 @@ impl Heartbeats {
             .filter(|(_, age)| *age > self.stall)
             .collect()
     }
+}
+
+/// Whether a thread sleeps, according to its file `stat`. A file that cannot be read proves no fault.
+fn is_sleeping(status: &File) -> bool {
+    // The file begins like `7 (name) S 1`, and only numbers follow.
+    let mut start = [0; 64];
+    let length = status.read_at(&mut start, 0).unwrap_or(0);
+    let name_end = start[..length].iter().rposition(|byte| *byte == b')');
+    let state = name_end.and_then(|position| start.get(position + 2));
+    state.is_none_or(|state| *state == b'S')
 }
 
 // === impl Check ===

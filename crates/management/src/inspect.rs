@@ -3,6 +3,7 @@
 //! A process cannot stop its own threads, so the work is done by a `helper`: a second process of the same binary that
 //! exists only for one request. Its memory is free again afterwards, and its failure is only a failed request.
 
+use std::collections::VecDeque;
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::Mutex;
 
-use crate::Problem;
+use crate::{Problem, lock};
 use helper::Job;
 
 mod flame_graph;
@@ -26,6 +27,11 @@ pub(crate) const FLAME_GRAPH_BEGINNING: &str = "<!doctype html><!-- flame graph 
 
 /// How long the helper may take, beside the time of a profile.
 const HELPER_TIME_MAX: Duration = Duration::from_secs(20);
+/// How many helpers [`was_helper`] remembers.
+const RECENT_HELPERS_MAX: usize = 16;
+
+/// The process IDs of the helpers that were started last.
+static RECENT_HELPERS: std::sync::Mutex<VecDeque<Pid>> = std::sync::Mutex::new(VecDeque::new());
 
 /// Lets one request at a time look at the process.
 #[derive(Debug)]
@@ -38,6 +44,18 @@ pub(crate) struct Inspector {
 
 /// A running helper. It ends by itself when its standard input is closed, which happens when this value is dropped.
 struct Helper(Option<Child>);
+
+/// Whether a child that has just ended was a helper that read stacks. An image that reaps all children asks this.
+#[must_use]
+pub fn was_helper(pid: Pid) -> bool {
+    lock(&RECENT_HELPERS).contains(&pid)
+}
+
+fn remember_helper(pid: Pid) {
+    let mut recent = lock(&RECENT_HELPERS);
+    recent.push_front(pid);
+    recent.truncate(RECENT_HELPERS_MAX);
+}
 
 // === impl Inspector ===
 
@@ -60,7 +78,7 @@ impl Inspector {
             && let Ok(json) = Helper::run(&Job::Threads { pid }, Duration::ZERO).await
             && let Ok(threads) = serde_json::from_slice::<Vec<ThreadDump>>(&json)
             // Some systems let only the ancestors of a process read its memory.
- && threads.iter().any(|thread| !thread.frames.is_empty())
+            && threads.iter().any(|thread| !thread.frames.is_empty())
         {
             return Ok(threads);
         }
@@ -131,6 +149,7 @@ impl Helper {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
+        remember_helper(Pid::from_child(&child));
         // With kernel.yama.ptrace_scope = 1, a child needs this permission. Other systems refuse the call.
         let _ = set_ptracer(PTracer::ProcessID(Pid::from_child(&child)));
 

@@ -64,6 +64,7 @@ pub use files::{ensure_writable, file_in_place_of_folder, read_text};
 pub use health::{Critical, Heartbeat, lock};
 pub use html::escape_html;
 pub use inspect::helper::NAME as HELPER_ARGUMENT;
+pub use inspect::was_helper;
 pub use lifecycle::{Drain, ExitReason, Load, SaveTime, State};
 pub use listener::{Listener, Slot};
 pub use locks::NamedMutex;

@@ -204,6 +204,17 @@ impl ExitReason {
     }
 }
 
+impl fmt::Display for ExitReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stopped { in_flight: 0 } => f.write_str("the shutdown is complete"),
+            Self::Stopped { .. } => f.write_str("the grace is over, and some work was cut off"),
+            Self::Aborted => f.write_str("the shutdown was forced"),
+            Self::Failed(reason) => f.write_str(reason),
+        }
+    }
+}
+
 impl From<ExitReason> for ExitCode {
     fn from(reason: ExitReason) -> Self {
         Self::from(reason.code())

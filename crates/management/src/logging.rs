@@ -3,7 +3,7 @@
 //! A thread that logs only writes to a ring buffer, so a slow reader of the log never blocks it. A separate thread
 //! writes the lines out.
 //!
-//! The filter is one [`EnvFilter`] behind a reload handle. Only the filter is ever replaced, because replacing a
+//! The filter is one [`Targets`] behind a reload handle. Only the filter is ever replaced, because replacing a
 //! layer that has its own filter is known to panic. Standard output stays free for data.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -15,8 +15,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::Dispatch;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
+use tracing_subscriber::{Registry, fmt, reload};
 
 use crate::health::lock;
 use crate::settings::{LogFormat, SharedArgs};
@@ -56,7 +57,7 @@ pub(crate) struct Logging {
 
 /// The current log level. The admin interface, signals and [`Logging::expire`] change it.
 struct Level {
-    reload: reload::Handle<EnvFilter, Registry>,
+    reload: reload::Handle<Targets, Registry>,
     configured: String,
     current: Mutex<Current>,
     changed: Notify,
@@ -88,7 +89,7 @@ impl Logging {
     /// The thread that writes the log cannot be started.
     pub(crate) fn new(
         shared: &SharedArgs,
-        filter: EnvFilter,
+        filter: Targets,
         ring_bytes: usize,
         has_foreign_lines: bool,
     ) -> io::Result<Self> {
@@ -246,26 +247,35 @@ impl Logging {
     }
 }
 
-/// Parses a log filter. Unlike [`EnvFilter`], refuses an empty filter and a word that is not a level.
+/// Parses a log filter such as `info,hyper=warn`.
 ///
-/// # Errors
-/// The filter is invalid. The message says what was expected.
-pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, String> {
-    let expected = || {
-        "expected a log level (off, error, warn, info, debug, trace) or directives \
-                       such as info,hyper=warn"
-            .to_owned()
+/// The library's `EnvFilter` is not used: it would take a misspelled level for a target, and its regular expressions
+/// would add half a megabyte to each image.
+pub(crate) fn parse_filter(text: &str) -> Result<Targets, String> {
+    let mut directives = text.split(',').map(str::trim);
+    directives.try_fold(Targets::new(), add_directive).ok_or_else(|| {
+        "expected a log level (off, error, warn, info, debug, trace) or directives such as info,hyper=warn".to_owned()
+    })
+}
+
+/// Returns `None` if the directive is invalid.
+fn add_directive(filter: Targets, directive: &str) -> Option<Targets> {
+    if let Some((_, span)) = directive.split_once('[') {
+        // `RUST_LOG` can select spans in this way. No image has spans, so the directive has no effect.
+        return span.contains(']').then_some(filter);
+    }
+    let Some((target, level)) = directive.split_once('=') else {
+        let level: LevelFilter = LEVELS[named_level(directive)?].parse().ok()?;
+        return Some(filter.with_default(level));
     };
-    if text.trim().is_empty() {
-        return Err(expected());
-    }
-    // `EnvFilter` would read a misspelled level as a target, and enable all levels for that target.
-    let known =
-        |part: &str| part.contains('=') || part.contains('[') || named_level(part).is_some();
-    if !text.split(',').all(|part| known(part.trim())) {
-        return Err(expected());
-    }
-    EnvFilter::builder().parse(text).map_err(|_| expected())
+
+    let is_allowed = |character: char| character.is_alphanumeric() || "_-:.".contains(character);
+    let level = match level {
+        "" => LevelFilter::TRACE,
+        level => level.parse().ok()?,
+    };
+    let is_target = !target.is_empty() && target.chars().all(is_allowed);
+    is_target.then(|| filter.with_target(target, level))
 }
 
 /// Waits until all lines are written, but at most for [`LAST_LINES`]. Call it before the process ends.

@@ -54,7 +54,12 @@ pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
 
 /// The form that asks for the token and then leads to `page`.
 pub(crate) fn form(core: &Core, page: &Uri, problem: &str) -> Response {
-    let page = page.path_and_query().map_or(PAGES, |page| page.as_str());
+    // The cookie is not sent to aliases such as `/debug/threads`, so these lead to the page for people.
+    let own = page
+        .path_and_query()
+        .map(|page| page.as_str())
+        .filter(|page| own_page(page).is_some());
+    let page = own.unwrap_or("/mgmt/v1/ui/");
     let text = PAGE
         .replace("{style}", BASE_STYLE)
         .replace("{image}", core.image.name)

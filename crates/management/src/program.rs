@@ -39,7 +39,7 @@ pub fn main<A>(
                 // A subcommand may never install signal handlers, so its signals must not stay blocked.
                 signals::release();
             }
-            let code = run_checked(*loaded, run).unwrap_or_else(|error| {
+            let code = run_checked(image, *loaded, run).unwrap_or_else(|error| {
                 crate::logging::last_words(image.name, &error);
                 ExitCode::from(if misconfigured(&error) { 2 } else { 1 })
             });
@@ -50,12 +50,18 @@ pub fn main<A>(
     }
 }
 
-/// Calls `run`. For `check`, first opens the admin token files, which otherwise are only read when management starts.
+/// Calls `run`. For `check`, first prints the warnings and opens the admin token files, which otherwise happens only
+/// when management starts.
 fn run_checked<A>(
+    image: &Image,
     loaded: Loaded<A>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
 ) -> anyhow::Result<ExitCode> {
     if matches!(loaded.subcommand, Subcommand::Check(_)) {
+        for warning in &loaded.shared.warnings {
+            // A closed stream does not change the result of the check.
+            let _ = writeln!(std::io::stderr(), "{}: warning: {warning}", image.name);
+        }
         loaded.shared.check_tokens(&loaded.effective)?;
     }
     run(loaded)

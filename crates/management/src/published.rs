@@ -91,8 +91,8 @@ fn read(process: &Path, prefix: &str) -> Option<Process> {
 }
 
 fn read_admin(process: &Path, file: &Path) -> Option<Admin> {
-    // A process of another user could name any file and any host, and get its content as a token. The addresses and paths of a
-    // process in another container mean something else here.
+    // Paths and hosts from another user's process are ignored: that process could make `ctl` send any file to any host
+    // as a token. The addresses and paths of a process in another container mean something else here.
     let is_own = process.metadata().ok()?.uid() == rustix::process::geteuid().as_raw();
     let is_shared = |namespace: &str| {
         let own = fs::read_link(Path::new("/proc/self").join(namespace));

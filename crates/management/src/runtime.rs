@@ -329,6 +329,7 @@ impl Builder {
             ready: AtomicBool::new(false),
             ever_ready: AtomicBool::new(false),
             in_the_way: Mutex::default(),
+            not_ready_reason: Mutex::default(),
             in_kubernetes: shared.kubernetes,
             network_lost: AtomicBool::new(false),
             liveness: Mutex::default(),

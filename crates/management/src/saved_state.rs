@@ -116,6 +116,13 @@ impl Keeper {
         self.state.get().is_some()
     }
 
+    /// Whether reading the state has effects outside this process.
+    pub(crate) fn saves_by_itself(&self) -> bool {
+        self.state
+            .get()
+            .is_some_and(|state| state.saves_by_itself())
+    }
+
     /// The answer of `GET /mgmt/v1/state`.
     pub(crate) fn report(&self) -> Result<Value, Problem> {
         let version = self.state()?.version();
@@ -295,7 +302,7 @@ impl Keeper {
             Err(error) => {
                 let error = format!("{error:#}");
                 // The next save would overwrite the file, which a person or a newer version may still be able to use.
-                let aside = path.with_extension("state.refused");
+                let aside = name_for_refused(path);
                 let moved_to = fs::rename(path, &aside)
                     .ok()
                     .map(|()| aside.display().to_string());
@@ -304,6 +311,17 @@ impl Keeper {
             }
         }
     }
+}
+
+/// A free name for a refused file. A file that was refused earlier may be the last good one, and must stay.
+fn name_for_refused(path: &Path) -> PathBuf {
+    let mut name = path.with_extension("state.refused");
+    let mut number = 1;
+    while name.exists() {
+        number += 1;
+        name = path.with_extension(format!("state.refused.{number}"));
+    }
+    name
 }
 
 /// Opens a file for reading, without waiting if it is a named pipe.

@@ -142,7 +142,8 @@ pub fn redact_text(text: &str) -> String {
 }
 
 /// Like [`redact_text`], for a text that is a single value. Spaces and quotes do not end a URL there.
-pub(crate) fn redact_one(text: &str) -> String {
+#[must_use]
+pub fn redact_one(text: &str) -> String {
     redact(text, &[])
 }
 

@@ -109,7 +109,7 @@ fn check_intent(request: &Request) -> Result<(), Problem> {
     if path == "/quitquitquit" {
         return match request.extensions().get() {
             Some(Peer::Unix) => Ok(()),
-            Some(Peer::Tcp(peer)) if peer.ip().is_loopback() => Ok(()),
+            Some(Peer::Tcp(peer)) if peer.ip().to_canonical().is_loopback() => Ok(()),
             _ => Err(Problem::new(
                 StatusCode::FORBIDDEN,
                 "this endpoint accepts requests from its own machine only",

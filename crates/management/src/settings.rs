@@ -142,8 +142,7 @@ pub fn load<A: Args>(
     file: impl FnOnce(&Path) -> Result<FileSettings, ConfigError>,
 ) -> Result<Invocation<A>, LoadError> {
     let argv: Vec<OsString> = argv.into_iter().collect();
-    let command = read_home_in_paths(command, env);
-    let mut command = describe_variables(command, image);
+    let mut command = adapt_flags(command, image, &argv, env);
     command.build();
     if let Some((typed, matches)) = find_ctl(image, &command, &argv)? {
         let config = config_path(image, &command, &typed, env);
@@ -157,7 +156,12 @@ pub fn load<A: Args>(
             ctl::Request::new(image, &matches, |name| typed_value(&typed, name), setting)?;
         return Ok(Invocation::Ctl(Box::new(request)));
     }
-    let typed = lenient(&command).try_get_matches_from(argv.clone())?;
+    let has_required_flags = command.get_arguments().any(Arg::is_required_set);
+    let typed = if has_required_flags {
+        lenient(&command).try_get_matches_from(&argv)?
+    } else {
+        command.try_get_matches_from_mut(&argv)?
+    };
     let config = config_path(image, &command, &typed, env);
     if let Some(("check", matches)) = typed.subcommand()
         && matches.get_flag("keys")
@@ -174,7 +178,11 @@ pub fn load<A: Args>(
         None => FileSettings::default(),
     };
     let layered = layers::read(image, &command, &typed, env, &settings)?;
-    let matches = command.clone().try_get_matches_from(layered.argv(argv))?;
+    let matches = if has_required_flags || !layered.locations.is_empty() {
+        command.try_get_matches_from_mut(layered.argv(argv))?
+    } else {
+        typed
+    };
     let args = A::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     let mut effective = Effective::collect(&command, &matches, &layered, config);
     let mut shared = SharedArgs::collect(image, &matches, &effective, env)?;
@@ -227,6 +235,36 @@ fn find_ctl(
         }
     }
     Ok(None)
+}
+
+/// Prepares the flags for one command line. Work that this command line does not need is left out, because
+/// container-init must start its program within a millisecond.
+fn adapt_flags(
+    command: Command,
+    image: &Image,
+    argv: &[OsString],
+    env: &dyn Environment,
+) -> Command {
+    let command = read_home_in_paths(command, env);
+    let words = || argv.iter().skip(1).take_while(|word| *word != "--");
+    let names_subcommand =
+        words().any(|word| word == "help" || command.find_subcommand(word).is_some());
+    let may_ask_for_help = words().any(|word| match word.as_encoded_bytes() {
+        [b'-', b'-', long @ ..] => long == b"help",
+        [b'-', ..] => true,
+        _ => false,
+    });
+
+    if names_subcommand {
+        return describe_variables(command, image);
+    }
+    // clap would copy each global flag into each subcommand.
+    let command = command.mut_args(|arg| arg.global(false));
+    if may_ask_for_help {
+        describe_variables(command, image)
+    } else {
+        command
+    }
 }
 
 /// Adds `[env: NAME]` to the help of every flag.

@@ -243,7 +243,7 @@ async fn drive(core: &Arc<Core>) -> ExitReason {
                 drain.iter().for_each(|drain| drain.close());
             }
             Step::Finish(reason) => {
-                tracing::info!(target: "management", ?reason, "the process ends");
+                tracing::info!(target: "management", %reason, "the process ends");
                 return reason;
             }
         }

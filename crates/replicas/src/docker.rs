@@ -39,6 +39,8 @@ pub struct Copies {
     running: BTreeMap<u64, String>,
     /// Ids of the copies that were asked to stop and are finishing their work, by their numbers.
     stopping: BTreeMap<u64, String>,
+    /// Ids of the copies whose start has failed, or was interrupted.
+    unstarted: Vec<String>,
 }
 
 // === impl CopyRules ===
@@ -71,6 +73,7 @@ impl Copies {
             original: Value::Null,
             running: BTreeMap::new(),
             stopping: BTreeMap::new(),
+            unstarted: Vec::new(),
         })
     }
 
@@ -98,6 +101,7 @@ impl Copies {
 
         let was_stopping = std::mem::take(&mut self.stopping);
         self.running.clear();
+        self.unstarted.clear();
         for copy in listed.as_array().into_iter().flatten() {
             let id = copy["Id"].as_str().unwrap_or_default().to_owned();
             let number = copy["Labels"][self.rules.number_label()].as_str();
@@ -105,9 +109,7 @@ impl Copies {
                 continue;
             };
             if copy["State"] == "created" {
-                // The start of this copy has failed, or was interrupted.
-                let path = format!("containers/{id}");
-                call(self.request(Method::DELETE, &path, &[("v", "true")])?).await?;
+                self.unstarted.push(id);
             } else if copy["State"] == "running" && was_stopping.get(&number) != Some(&id) {
                 self.running.insert(number, id);
             } else {
@@ -122,6 +124,10 @@ impl Copies {
     /// # Errors
     /// The engine does not answer, or a copy cannot be started.
     pub async fn set_count(&mut self, count: u64) -> Result<u64> {
+        for id in std::mem::take(&mut self.unstarted) {
+            let path = format!("containers/{id}");
+            call(self.request(Method::DELETE, &path, &[("v", "true")])?).await?;
+        }
         while self.containers() < count {
             let used: BTreeSet<&u64> = self.running.keys().chain(self.stopping.keys()).collect();
             let number = (1..).find(|number| !used.contains(number)).unwrap_or(0);
@@ -216,6 +222,7 @@ fn describe_copy(original: &Value, name: &str, number: u64, rules: &CopyRules) -
     host["AutoRemove"] = true.into();
     host["RestartPolicy"] = json!({"Name": "no"});
     host["PortBindings"] = Value::Null;
+    host["PublishAllPorts"] = false.into();
     if !rules.shares_volumes {
         host["Binds"] = Value::Null;
         host["VolumesFrom"] = Value::Null;
@@ -322,6 +329,7 @@ mod tests {
                 "Binds": ["data:/data"],
                 "RestartPolicy": {"Name": "always"},
                 "PortBindings": {"9651/tcp": [{"HostPort": "9651"}]},
+                "PublishAllPorts": true,
             },
             "NetworkSettings": {"Networks": {network: {}, "storage": {}}},
         })
@@ -342,6 +350,7 @@ mod tests {
                 "AutoRemove": true,
                 "RestartPolicy": {"Name": "no"},
                 "PortBindings": null,
+                "PublishAllPorts": false,
             },
         });
         assert_eq!(

@@ -164,8 +164,9 @@ impl Workload {
                 status: status.code,
                 message: status.message,
             }),
-            // The outer errors of the library only repeat that a request has failed.
-            Err(error) => Err(anyhow!("{}", anyhow!(error).root_cause())),
+            Err(kube::Error::Service(error)) => Err(anyhow!("{}", anyhow!(error).root_cause())),
+            // Printing all errors of the library would add its parsers of YAML and of times to each image.
+            Err(_) => bail!("the answer is not text, or was cut off"),
         }
     }
 }
@@ -185,9 +186,9 @@ async fn send(
 ) -> Result<http::Response<reqwest::Body>, BoxError> {
     let (head, body) = request.into_parts();
     let request = http.request(head.method, format!("{base}{}", head.uri));
-    let request = request
-        .headers(head.headers)
-        .body(body.collect_bytes().await?);
+    // The body is in memory, so reading it cannot fail.
+    let body = body.collect_bytes().await.unwrap_or_default();
+    let request = request.headers(head.headers).body(body);
     let answer = request.send().await.map_err(http_client::Error::from)?;
     Ok(answer.into())
 }

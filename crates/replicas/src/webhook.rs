@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
+use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
 use ring::hmac;
 use serde_json::Value;
@@ -39,8 +40,25 @@ impl Webhook {
             request = request.header(SIGNATURE, signature(secret, &body));
         }
         let request = request.header(CONTENT_TYPE, "application/json").body(body);
-        let result = crate::send(request).await;
+        let result = crate::send(request)
+            .await
+            .map_err(|error| self.without_path(&error));
         result.map(drop).context("calling the webhook failed")
+    }
+
+    /// Servers repeat the path in refusals such as "Cannot POST /hooks/…", and the path of a webhook is a secret.
+    fn without_path(&self, error: &anyhow::Error) -> anyhow::Error {
+        let mut message = format!("{error:#}");
+        if let Ok(url) = Url::parse(&self.url) {
+            let parts = [
+                url.path().trim_matches('/'),
+                url.query().unwrap_or_default(),
+            ];
+            for secret in parts.into_iter().filter(|part| !part.is_empty()) {
+                message = message.replace(secret, "***");
+            }
+        }
+        anyhow!(message)
     }
 }
 

@@ -23,7 +23,7 @@ pub struct ThreadDump {
 /// Reads all threads of a process with their stacks.
 ///
 /// A running thread must be stopped for a moment, which no process can do to itself. So if `pid` is the caller, or if
-/// `may_stop` is false, only the waiting threads get stacks.
+/// `may_stop` is false, only the waiting threads get stacks, and only on x86-64.
 ///
 /// # Errors
 /// The process has ended, or `/proc` is not mounted.
@@ -63,7 +63,7 @@ fn trace(process: &mut Process, tid: u32, may_stop: bool) -> Result<Trace, Strin
         return Ok(trace);
     }
     if !may_stop {
-        return Err("the thread is running, and cannot be stopped now".to_owned());
+        return Err("reading this stack needs to stop the thread, which is not possible during a profile or without ptrace".to_owned());
     }
     match process.trace_running(tid) {
         Ok(Some(trace)) => Ok(trace),

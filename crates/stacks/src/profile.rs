@@ -114,7 +114,7 @@ fn has_ended(pid: u32) -> bool {
 impl Recorded {
     fn open(pid: u32) -> Result<Self, Error> {
         let mut process = Process::open(pid)?;
-        // Without this test, an idle process would give an empty profile where no profile is possible.
+        // One thread is stopped now to see whether ptrace is allowed. An idle process would hide that error.
         process.trace_running(pid)?;
         let mut threads = BTreeMap::new();
         list_threads(pid, &mut threads)?;

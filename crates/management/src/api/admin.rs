@@ -132,7 +132,8 @@ pub(super) async fn set_level(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<Value>, Problem> {
-    let change = if is_json(&headers) {
+    // `curl -d` calls every body a form.
+    let change = if is_json(&headers) || body.trim_ascii_start().starts_with(b"{") {
         serde_json::from_slice(&body).map_err(|error| {
             let expected = r#"{"filter":"debug","for":"10m"}"#;
             Problem::bad_request(format!("expected a body such as {expected}: {error}"))

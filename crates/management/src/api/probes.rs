@@ -47,6 +47,9 @@ pub(super) fn readiness(core: &Core) -> (bool, Value) {
     let status = core.readiness();
     let mut errors = core.stalled(Instant::now());
     errors.extend(lock(&core.in_the_way).clone());
+    if !core.is_ready() {
+        errors.extend(lock(&core.not_ready_reason).clone());
+    }
     let body = json!({
         "status": status.as_str(),
         "state": core.state().as_str(),

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use serde::Deserialize;
@@ -39,6 +39,15 @@ pub(super) async fn save(State(core): ApiState) -> Result<Json<Value>, Problem> 
     task.await
         .map_err(|error| Problem::internal(error.to_string()))??;
     core.saved_state.report().map(Json)
+}
+
+/// Answers `GET`, which must not change anything.
+pub(super) async fn download_unchanged(State(core): ApiState) -> Result<Response, Problem> {
+    if core.saved_state.saves_by_itself() {
+        let detail = "reading this state runs the hook --save, which GET must not do; use POST";
+        return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, detail).header(ALLOW, "POST, PUT"));
+    }
+    download(State(core)).await
 }
 
 pub(super) async fn download(State(core): ApiState) -> Result<Response, Problem> {

@@ -11,7 +11,7 @@ use crate::{AdminCall, login};
 
 type Call = AdminCall<Arc<Core>>;
 
-/// Calls that may take longer than the usual time limit. Each has a limit of its own.
+/// Calls that may take longer than the usual time limit. Profiles and requests for replicas have their own limits; saves and restores have none.
 pub(super) const SLOW_PATHS: [&str; 5] = [
     "/mgmt/v1/profile",
     "/debug/pprof/profile",
@@ -193,7 +193,13 @@ pub(super) const CALLS: &[Call] = &[
     Call::get(
         "/mgmt/v1/state/snapshot",
         Admin,
-        "Download the present state as a file",
+        "Download the present state as a file. Refused by container-init, which must run a hook for that",
+        |method| on(method, state::download_unchanged),
+    ),
+    Call::post(
+        "/mgmt/v1/state/snapshot",
+        Admin,
+        "Download the present state as a file, even if a hook must run for that",
         |method| on(method, state::download),
     ),
     Call::put(

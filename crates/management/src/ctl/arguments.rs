@@ -22,6 +22,8 @@ pub struct Request {
     /// The admin address from the variable, the configuration file or the default. It is used if no single running
     /// process is found.
     pub(super) configured_address: String,
+    /// Whether the command line names a configuration file, and so the process with `configured_address`.
+    pub(super) names_process: bool,
     /// The token file from the variable or the configuration file.
     pub(super) configured_token_file: Option<PathBuf>,
 }
@@ -187,12 +189,17 @@ impl Request {
         }
         let token_flags = ["admin-token-file", "operate-token-file", "read-token-file"];
         if args.token_file.is_none() {
-            args.token_file = token_flags.into_iter().find_map(typed).map(PathBuf::from);
+            args.token_file = token_flags.into_iter().find_map(&typed).map(PathBuf::from);
         }
         let default_address = || format!("127.0.0.1:{}", image.admin_port);
+        let address = configured("admin-addr");
+        let has_fixed_port = address
+            .as_ref()
+            .is_some_and(|address| !address.ends_with(":0"));
         Ok(Self {
             args,
-            configured_address: configured("admin-addr").unwrap_or_else(default_address),
+            names_process: typed("config").is_some() && has_fixed_port,
+            configured_address: address.unwrap_or_else(default_address),
             configured_token_file: token_flags
                 .into_iter()
                 .find_map(configured)

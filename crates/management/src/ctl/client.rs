@@ -175,7 +175,7 @@ fn find(image: &Image, request: &Request) -> Result<(Target, Option<PathBuf>), F
                 "--url and --socket exclude each other; leave one out".to_owned(),
             ));
         }
-        // A token that was not named here is not sent to an address that was.
+        // With --url, only the token of --token-file is sent, so that the local token never goes to another host.
         (Some(url), None) => return Ok((Target::Url(url.clone()), typed_token)),
         (None, Some(socket)) => return Ok((Target::Socket(socket.clone()), None)),
         (None, None) => {}
@@ -184,9 +184,12 @@ fn find(image: &Image, request: &Request) -> Result<(Target, Option<PathBuf>), F
     let processes = published::find_all(image).into_iter();
     let mut running: Vec<published::Admin> =
         processes.filter_map(|process| process.admin).collect();
-    if running.len() > 1 {
-        let is_configured =
-            |admin: &published::Admin| request.configured_address.parse() == Ok(admin.address);
+    let is_configured =
+        |admin: &published::Admin| request.configured_address.parse() == Ok(admin.address);
+    if request.names_process {
+        // If that process has ended, the command must not act on another one.
+        running.retain(is_configured);
+    } else if running.len() > 1 {
         let addresses: Vec<String> = running.iter().map(|it| it.address.to_string()).collect();
         running.retain(is_configured);
         if running.is_empty() {

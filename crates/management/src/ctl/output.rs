@@ -18,8 +18,10 @@ pub(super) struct Output {
 
 /// Prints a line to the standard output.
 pub(super) fn print(line: &str) -> Result<(), Failure> {
-    writeln!(io::stdout(), "{line}")
-        .map_err(|error| failed(Path::new("the standard output"), &error))
+    writeln!(io::stdout(), "{line}").map_err(|error| match error.kind() {
+        io::ErrorKind::BrokenPipe => Failure::OutputClosed,
+        _ => failed(Path::new("-"), &error),
+    })
 }
 
 /// Opens a file for reading.
@@ -111,8 +113,8 @@ impl Drop for Output {
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
-    if error.kind() == io::ErrorKind::BrokenPipe {
-        return Failure::OutputClosed;
+    if path == "-" {
+        return Failure::Refused(format!("writing to the standard output failed: {error}"));
     }
     Failure::Refused(format!("writing {} failed: {error}", path.display()))
 }

@@ -41,10 +41,7 @@ pub(super) fn status(status: &Value) -> String {
         let result = match (check["status"].as_str(), check["critical"].as_bool()) {
             (Some("pass"), _) => "passes".to_owned(),
             (Some("fail"), Some(true)) => format!("fails: {}", text(&check["error"])),
-            (Some("fail"), _) => format!(
-                "fails, but is not needed for readiness: {}",
-                text(&check["error"])
-            ),
+            (Some("fail"), _) => format!("fails (not critical): {}", text(&check["error"])),
             _ => "has no result yet".to_owned(),
         };
         rows.push(row([&format!("check {name}"), &result]));
@@ -60,7 +57,9 @@ pub(super) fn status(status: &Value) -> String {
 
 fn health(probe: &Value) -> String {
     let errors: Vec<String> = items(&probe["errors"]).map(text).collect();
-    if probe["status"] != "fail" {
+    if probe["status"].is_null() {
+        "unknown".to_owned()
+    } else if probe["status"] != "fail" {
         "yes".to_owned()
     } else if errors.is_empty() {
         "no".to_owned()

@@ -407,13 +407,19 @@ impl Machine {
     }
 
     fn shutdown(&mut self, now: Duration) -> Applied {
+        let by_grace = self.plan.deadlines(now);
+        if let Some(deadlines) = self.deadlines.filter(|it| it.end > by_grace.end) {
+            // The engine kills the process after the grace, even if a preemption has allowed more time.
+            self.deadlines = Some(deadlines.earliest(by_grace));
+            return Applied::Now;
+        }
         if self.ending() {
             return Applied::Already;
         }
         if self.state != State::Draining {
             self.drain(now);
         }
-        self.deadlines = Some(self.plan.deadlines(now));
+        self.deadlines = Some(by_grace);
         if self.save_time == Some(SaveTime::BeforeDrain) {
             self.save = Save::Wanted;
         }

@@ -367,6 +367,18 @@ fn a_preemption_saves_first_and_last_and_keeps_its_deadline() {
 }
 
 #[test]
+fn a_stop_signal_shortens_a_long_preemption_to_the_grace() {
+    let mut machine = running(10_000, false);
+    machine.save_at(SaveTime::AfterDrain);
+    machine.apply(ms(0), Request::Preempt(ms(120_000))).unwrap();
+    machine.apply(ms(0), Request::StopSignal).unwrap();
+
+    assert_eq!(machine.preempted_until(), Some(ms(10_000)));
+    let steps = steps_with_saves(&mut machine, ms(100));
+    assert_eq!(steps.last(), Some(&(7000, Step::Save)));
+}
+
+#[test]
 fn a_state_that_the_drain_would_destroy_is_saved_only_before_it() {
     let mut machine = running(10_000, false);
     machine.save_at(SaveTime::BeforeDrain);

@@ -319,6 +319,9 @@ impl Handle {
     /// Panics if it is called inside an async context.
     pub fn run(&self, drain: Arc<dyn Drain>) -> ExitReason {
         self.core.set_drain(drain);
+        let heartbeats = &self.core.heartbeats;
+        let _heartbeat = heartbeats.register_waiting("main", Instant::now());
+
         let gone = |_| ExitReason::Failed("the management thread ended unexpectedly".to_owned());
         self.core.wait().blocking_recv().unwrap_or_else(gone)
     }

@@ -50,6 +50,11 @@ impl Handle {
         self.core.ever_ready.store(true, Ordering::Relaxed);
     }
 
+    /// Lets `/readyz` say why the process is not ready, until [`Handle::set_ready`] says that it is.
+    pub fn explain_not_ready(&self, reason: String) {
+        *crate::lock(&self.core.not_ready_reason) = Some(reason);
+    }
+
     /// Whether a shutdown has begun.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {

@@ -70,6 +70,19 @@ fn a_newer_program_reads_an_older_state_and_an_older_program_refuses_a_newer_one
 }
 
 #[test]
+fn a_second_refusal_keeps_the_first_refused_file() {
+    let folder = tempfile::tempdir().unwrap();
+    for content in ["first", "second"] {
+        fs::write(folder.path().join("example.state"), content).unwrap();
+        start(folder.path(), 1);
+    }
+
+    let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
+    assert_eq!(read("example.state.refused"), "first");
+    assert_eq!(read("example.state.refused.2"), "second");
+}
+
+#[test]
 fn every_changed_byte_and_every_cut_is_noticed() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("example.state");

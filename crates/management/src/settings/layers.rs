@@ -97,14 +97,19 @@ pub(crate) fn unknown_variables(
     command: &Command,
     env: &dyn Environment,
 ) -> Vec<String> {
+    let prefix = image.prefix();
+    let mut names = env.names();
+    names.retain(|name| name.starts_with(&prefix));
+    if names.is_empty() {
+        return Vec::new();
+    }
+    names.sort();
+
     let known: Vec<String> = settable(command)
         .filter_map(|arg| Some(image.variable(arg.get_long()?)))
         .collect();
-    let mut names = env.names();
-    names.sort();
     names
         .into_iter()
-        .filter(|name| name.starts_with(&image.prefix()))
         .filter_map(|name| {
             let value = env.get(&name).unwrap_or_default();
             let is_unknown = !known.contains(&name) && !injected(&name, &value);

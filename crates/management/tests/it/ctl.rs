@@ -116,3 +116,58 @@ fn forms_browsers_and_pprof_get_answers_that_they_can_use() {
         Some("pprof/")
     );
 }
+
+#[test]
+fn a_backup_into_a_closed_pipe_is_a_failure() {
+    let (_image, admin) = start();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+
+    let mut save = ctl(&admin, &["state", "save", "-"]);
+    let output = save.stdout(writer).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+}
+
+#[test]
+fn the_configuration_of_an_ended_process_does_not_reach_another_one() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("admin-addr: {}", free_address())).unwrap();
+    let flags = [
+        "--probe-addr=127.0.0.1:0",
+        "--admin-addr=127.0.0.1:0",
+        "--log-format=json",
+    ];
+    let Some(other) = Child::start_contained(&child::command(program(), &flags)) else {
+        return;
+    };
+    other.logged("the management interface is listening");
+    let exit_code = |words: &[&str]| {
+        let command = child::command(program(), words);
+        other.beside(&command).output().unwrap().status.code()
+    };
+    until("ctl finds the process", || {
+        exit_code(&["ctl", "status"]) == Some(0)
+    });
+
+    let path = file.path().to_str().unwrap();
+    assert_eq!(exit_code(&["--config", path, "ctl", "drain"]), Some(69));
+}
+
+#[test]
+fn a_log_level_in_json_needs_no_content_type() {
+    let (_image, admin) = start();
+    let headers = [
+        ("X-Mgmt", "1"),
+        ("Content-Type", "application/x-www-form-urlencoded"),
+    ];
+    let body = r#"{"filter":"debug","for":"10m"}"#;
+
+    let answer = http::call(
+        admin.parse().unwrap(),
+        "PUT",
+        "/mgmt/v1/log-level",
+        &headers,
+        body,
+    );
+    assert_eq!(answer.unwrap().json()["filter"], "debug");
+}

@@ -105,6 +105,18 @@ fn a_wrong_configuration_ends_with_2_and_one_message() {
 }
 
 #[test]
+fn check_warns_of_a_misspelled_variable() {
+    check(
+        &["check"],
+        &[("EXAMPLE_IMAGE_GRASE", "1s")],
+        0,
+        &expect![[r#"
+        example-image: warning: EXAMPLE_IMAGE_GRASE is ignored, because example-image has no flag of this name; did you mean EXAMPLE_IMAGE_GRACE?
+    "#]],
+    );
+}
+
+#[test]
 fn a_good_configuration_is_checked_in_silence() {
     // A Kubernetes secret that was made with `echo` ends with a line break.
     let env = [

@@ -94,6 +94,14 @@ fn a_token_is_needed_for_all_but_the_probes_and_read_anew() {
     assert_eq!(get(addr, "/livez").status, 200);
     assert_eq!(get(addr, "/metrics").status, 200);
     assert_eq!(ask(addr, "POST", "/quitquitquit", &[], "").status, 401);
+    let form = ask(
+        addr,
+        "GET",
+        "/debug/threads",
+        &[("Accept", "text/html")],
+        "",
+    );
+    assert!(form.text().contains(r#"value="/mgmt/v1/ui/""#), "{form:?}");
     assert_eq!(with(("Authorization", "Bearer first")), 200);
     for wrong in [
         "Bearer firs",

@@ -1,7 +1,9 @@
 //! Tests of the health checks.
 
+use std::time::{Duration, Instant};
+
 use super::Subject;
-use crate::freeze::{Frozen, Thread, threads};
+use crate::freeze::{Frozen, Thread, main_thread, threads};
 use crate::{Child, child, http, wait};
 
 /// Threads of every image that may be blocked without making the process unhealthy. `management` checks
@@ -9,6 +11,10 @@ use crate::{Child, child, http, wait};
 /// `tokio-rt-worker` is also the name of tokio's threads for blocking calls, which start and end all the
 /// time.
 const RESTING: [&str; 3] = ["management", "log", "tokio-rt-worker"];
+/// How long a thread may be blocked until `/livez` fails.
+const NOTICED_WITHIN: Duration = Duration::from_secs(11);
+/// The name by which these tests know the first thread of a process.
+const MAIN: &str = "main";
 
 /// The command `healthcheck` finds the running process without any flag, whatever port the health checks
 /// use. The `HEALTHCHECK` of a Dockerfile cannot know the flags with which a container is started.
@@ -51,9 +57,8 @@ pub fn health_check_of_haproxy(subject: &Subject) {
     assert_eq!(statuses("GET"), [200, 200, 503, 200]);
 }
 
-/// If any thread is blocked, `/livez`, `/readyz` and `healthcheck` fail, and `/livez` names the thread. The
-/// thread dump names its functions.
-/// When the thread continues, they succeed again.
+/// If any thread is blocked, `/livez`, `/readyz` and `healthcheck` fail within 11 seconds, and `/livez` names
+/// the thread. The thread dump names its functions. When the thread continues, they succeed again.
 ///
 /// # Panics
 /// A health check gives another result for one of the threads.
@@ -61,11 +66,12 @@ pub fn thread_that_stands_still(subject: &Subject) {
     let child = subject.instance().start();
     // A new thread has the name of the process until it sets its own name.
     let process = std::fs::read_to_string(format!("/proc/{}/comm", child.pid())).unwrap();
-    let names = wait::until_some("every thread has a name", || {
+    let mut names = wait::until_some("every thread has a name", || {
         let names: Vec<String> = threads(&child).into_iter().map(|it| it.name).collect();
         (!names.iter().any(|name| name == process.trim_end())).then_some(names)
     });
     drop(child);
+    names.push(MAIN.to_owned());
     let rests = |name: &str| {
         RESTING.contains(&name) || subject.resting.iter().any(|(resting, _)| *resting == name)
     };
@@ -101,9 +107,30 @@ pub fn log_that_stands_still(subject: &Subject) {
 fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
     let instance = subject.instance();
     let child = instance.start();
-    let frozen = Frozen::new(&find(&child, name));
-    if !wait::came(|| instance.status("/livez") == Some(503)) {
-        return Err(format!("/livez did not notice that {name} is blocked"));
+    let thread = match name {
+        MAIN => {
+            wait::until("the main thread has finished its start", || {
+                let series = r#"mgmt_heartbeat_age_seconds{name="main"}"#;
+                instance.metric(series).is_some()
+            });
+            main_thread(&child)
+        }
+        _ => find(&child, name),
+    };
+    let frozen = Frozen::new(&thread);
+    // The time counts from an answer to the start of a request, so a slow machine cannot make the test fail.
+    instance.status("/livez");
+    let deadline = Instant::now() + NOTICED_WITHIN;
+    let mut is_noticed = false;
+    wait::until("/livez fails, or its time is over", || {
+        let is_late = Instant::now() > deadline;
+        is_noticed = instance.status("/livez") == Some(503);
+        is_noticed || is_late
+    });
+    if !is_noticed {
+        return Err(format!(
+            "/livez did not notice in time that {name} is blocked"
+        ));
     }
 
     let livez = http::get(instance.probe, "/livez").unwrap().text();

@@ -20,7 +20,10 @@ pub fn replicas_from_a_webhook(subject: &Subject) {
     let webhook = Server::start(move |request| {
         requests.lock().unwrap().push(request.clone());
         if request.text().contains(r#""replicas":4"#) {
-            return (409, r#"{"message":"no room"}"#.to_owned());
+            return (
+                409,
+                r#"{"message":"no room at /hooks/hidden-path"}"#.to_owned(),
+            );
         }
         (200, "thank you".to_owned())
     });
@@ -56,7 +59,11 @@ pub fn replicas_from_a_webhook(subject: &Subject) {
             .unwrap()
             .starts_with("sha256=")
     );
-    assert_failure(&instance.ctl("replicate 4"), 1, "status 409: no room");
+    assert_failure(
+        &instance.ctl("replicate 4"),
+        1,
+        "status 409: no room at /***",
+    );
 
     let config = http::get(instance.admin, "/mgmt/v1/config").unwrap().text();
     assert!(!(config + &child.log().concat()).contains("hidden-path"));

@@ -71,7 +71,7 @@ function updateCheck(row, [, check]) {
   if (check.status === 'pass') showResult(result, 'passes', 'good');
   else if (check.status !== 'fail') showResult(result, 'has no result yet', 'caution');
   else if (check.critical) showResult(result, `fails: ${check.error}`, 'bad');
-  else showResult(result, `fails, but is not needed for readiness: ${check.error}`, 'caution');
+  else showResult(result, `fails (not critical): ${check.error}`, 'caution');
 }
 
 function showResult(target, text, tone) {
