@@ -105,7 +105,8 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
         let state = interface
             .as_ref()
             .and_then(Interface::state_to_restore_first);
-        prepare::start(&args, &supervisor, state)?;
+        let handle = interface.as_ref().map(Interface::handle).cloned();
+        prepare::start(&args, &supervisor, state, handle)?;
     }
 
     let program = Arc::clone(supervisor.program());
@@ -146,6 +147,7 @@ fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
     found.extend(
         args.wait_for
             .iter()
+            .flatten()
             .map(|probe| format!("waits for: {probe}")),
     );
     found.push(format!(

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Command, value_parser};
-use management::secret::{REDACTED, redact_text, secret_name};
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
 use management::{ConfigError, Invocation, LoadError, Loaded, Location, docs};
 use rustix::process::{Pid, getppid};
@@ -61,8 +60,7 @@ pub(crate) struct Config {
     pub(crate) ignores_resize: bool,
     /// Whether Ctrl-C must come to this process, because a stop has hooks or steps, or a restart must not follow.
     pub(crate) handles_interrupt: bool,
-    /// Whether this process stops itself after it has passed on SIGTSTP, SIGTTIN or SIGTTOU.
-    pub(crate) follows_job_control: bool,
+    pub(crate) job_control: JobControl,
     /// Whether the program gets the default effect of signals that were ignored when this process started.
     pub(crate) resets_ignored_signals: bool,
     /// The time for a stop. `None` means that SIGTERM and SIGINT are only passed on, as other init programs do.
@@ -89,6 +87,17 @@ pub(crate) enum Target {
     Foreign(Pid),
     /// No program: orphans are reaped until SIGTERM or SIGINT arrives.
     Nothing,
+}
+
+/// How this process takes part in the job control of a shell, as after Ctrl-Z.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JobControl {
+    /// Only the program is suspended.
+    None,
+    /// This process suspends itself after it has passed on SIGTSTP, SIGTTIN or SIGTTOU.
+    FollowsSignals,
+    /// This process suspends itself when the program on its terminal is suspended.
+    FollowsProgram,
 }
 
 /// Which ordinary events are reported.
@@ -153,6 +162,7 @@ pub(crate) fn without_interface() -> Option<Config> {
         std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(prefix.as_bytes()));
     (is_off && !has_variables && !program.is_empty()).then(|| Config {
         grace: Some(management::SharedArgs::defaults(&IMAGE).grace),
+        job_control: JobControl::FollowsProgram,
         ..Config::plain(Target::Command(program))
     })
 }
@@ -167,7 +177,7 @@ impl Config {
             signals_group: false,
             rewrites: Vec::new(),
             handles_interrupt: false,
-            follows_job_control: false,
+            job_control: JobControl::None,
             resets_ignored_signals: false,
             grace: None,
             stop: Vec::new(),
@@ -250,6 +260,7 @@ impl Config {
         let plain = Self::plain(target);
         Ok(Self {
             signals_group: args.group,
+            job_control: JobControl::FollowsProgram,
             handles_interrupt: args.save.is_some()
                 || args.drain.is_some()
                 || args.stop.is_some()
@@ -307,30 +318,6 @@ fn is_stopped_by_resize(target: &Target) -> bool {
         .any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
 }
 
-/// A command line without what looks like a secret: passwords in URLs, and values of flags such as `--password`.
-pub(crate) fn without_secrets<'w>(words: impl IntoIterator<Item = &'w str>) -> String {
-    let is_secret = |name: &str| {
-        secret_name(name) || name.to_ascii_lowercase().contains("pass") || name == "-a"
-    };
-    let mut shown = Vec::new();
-    let mut follows_secret_name = false;
-    for word in words {
-        shown.push(match word.split_once('=') {
-            _ if follows_secret_name => REDACTED.to_owned(),
-            Some((name, _)) if is_secret(name) && !name.contains(' ') => {
-                format!("{name}={REDACTED}")
-            }
-            // A script for `sh -c` has words of its own.
-            _ if word.contains(char::is_whitespace) => {
-                without_secrets(redact_text(word).split_whitespace())
-            }
-            _ => redact_text(word),
-        });
-        follows_secret_name = word.starts_with('-') && !word.contains('=') && is_secret(word);
-    }
-    shown.join(" ")
-}
-
 /// Whether systemd's socket activation has given sockets to this process.
 pub(crate) fn has_sockets(pid: Pid) -> bool {
     std::env::var_os(SOCKET_OWNER).is_some_and(|owner| owner == pid.to_string().as_str())
@@ -356,25 +343,4 @@ pub(crate) fn environment_of_program() -> Vec<OsString> {
 pub(crate) fn search_path() -> OsString {
     let default = || "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into();
     std::env::var_os("PATH").unwrap_or_else(default)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_in_a_command_line_are_hidden() {
-        let words = [
-            "app",
-            "--requirepass",
-            "a b",
-            "-Ddb.password=c",
-            "--port=1",
-            "db://u:d@h",
-            "redis-cli -a e ping",
-        ];
-        let expected =
-            "app --requirepass *** -Ddb.password=*** --port=1 db://***@h redis-cli -a *** ping";
-        assert_eq!(without_secrets(words), expected);
-    }
 }

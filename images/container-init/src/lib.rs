@@ -12,6 +12,7 @@ mod output;
 mod probe;
 mod processes;
 mod program;
+mod secrets;
 mod signal;
 mod spawn;
 mod step;

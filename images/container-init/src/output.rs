@@ -127,7 +127,8 @@ impl Tee {
             match write_all(output, &buffer[..length]) {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) if !has_failed => {
-                    has_failed = true;
+                    // The program starts before the log does, and a later failure must be reported then.
+                    has_failed = tracing::dispatcher::has_been_set();
                     tracing::error!(stream = STREAMS[stream], %error, "output of the program cannot be written, and is lost");
                 }
                 Err(_) => {}

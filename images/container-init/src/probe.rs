@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::duration;
-use management::secret::redact_value;
+use management::secret::redact_one;
 
 use crate::config::values::http_url;
-use crate::config::without_secrets;
 use crate::program::Program;
+use crate::secrets;
 
 const EXPECTED: &str =
     "expected http://HOST:PORT/PATH, tcp://HOST:PORT, exec:COMMAND, or file:PATH:AGE";
+/// The beginnings of checks.
+const KINDS: [&str; 5] = ["http://", "https://", "tcp://", "exec:", "file:"];
 
 /// A way to ask whether something works.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +44,9 @@ impl Probe {
             "tcp" => {
                 let address = rest.trim_start_matches("//").trim_end_matches('/');
                 match address.rsplit_once(':') {
-                    Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('@') => {
+                    Some((host, port))
+                        if port.parse::<u16>().is_ok() && !host.contains(['@', ',', '/', ' ']) =>
+                    {
                         let host = if host.is_empty() { "localhost" } else { host };
                         Ok(Self::Tcp(format!("{host}:{port}")))
                     }
@@ -61,20 +65,30 @@ impl Probe {
             _ => Err(EXPECTED.to_owned()),
         }
     }
+
+    /// Reads checks that are separated by commas. A comma that is not followed by a check is part of a command.
+    pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
+        let mut checks = Vec::new();
+        let mut start = 0;
+        for (comma, _) in text.match_indices(',') {
+            let next = text[comma + 1..].trim_start().to_ascii_lowercase();
+            if KINDS.iter().any(|kind| next.starts_with(kind)) {
+                checks.push(Self::parse(text[start..comma].trim())?);
+                start = comma + 1;
+            }
+        }
+        checks.push(Self::parse(text[start..].trim())?);
+        Ok(checks)
+    }
 }
 
 /// The probe as it is written, without secrets.
 impl fmt::Display for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // Unlike `redact_text`, this does not take a quote in the password for the end of the URL.
-            Self::Http(url) => f.write_str(
-                redact_value(url.as_str().into())
-                    .as_str()
-                    .unwrap_or_default(),
-            ),
+            Self::Http(url) => f.write_str(&secrets::hide_in_words([redact_one(url).as_str()])),
             Self::Tcp(address) => write!(f, "tcp://{address}"),
-            Self::Command(line) => write!(f, "exec:{}", without_secrets([line.as_str()])),
+            Self::Command(line) => write!(f, "exec:{}", secrets::hide_in_line(line)),
             Self::File(path, None) => write!(f, "file:{}", path.display()),
             Self::File(path, Some(age)) => {
                 write!(f, "file:{}:{}", path.display(), duration::format(*age))

@@ -1,6 +1,7 @@
 //! The loop of the main thread: starts the program, passes on signals, reaps children, restarts and stops.
 
 mod events;
+mod job_control;
 mod start;
 mod stop;
 
@@ -37,8 +38,10 @@ const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(crate) trait Observer {
     /// The program has started or ended.
     fn set_running(&self, is_running: bool);
+    /// The program is about to be restarted. Returns true if that must wait for [`Event::Start`].
+    fn prepare_restart(&self) -> bool;
     /// A signal has asked for a stop. The interface saves and drains, and then sends [`Event::Stop`].
-    fn request_stop(&self);
+    fn request_stop(&self, signal: Signal);
     /// Whether a shutdown has begun.
     fn is_shutting_down(&self) -> bool;
     /// Shows that the loop works. Returns the longest time until the next call.
@@ -53,6 +56,8 @@ pub(crate) struct Supervisor {
     program: Arc<Program>,
     observer: Option<Box<dyn Observer>>,
     terminal: Option<Terminal>,
+    /// Whether a shell has continued this process without the terminal.
+    is_in_background: bool,
     /// The pipes for the program's standard output and error, with `--logs tee`.
     output: Option<[PipeWriter; 2]>,
     /// Becomes readable when the process of [`Target::Foreign`] ends.
@@ -119,6 +124,7 @@ impl Supervisor {
             program: Arc::new(Program::new(foreign_pid)),
             observer: None,
             terminal: None,
+            is_in_background: false,
             output: None,
             foreign,
             phase,
@@ -211,15 +217,22 @@ impl Supervisor {
     /// Collects the exit codes of all children that have ended. Returns whether children are left.
     fn reap(&mut self) -> bool {
         loop {
+            let mut options = WaitOptions::NOHANG;
+            options.set(WaitOptions::UNTRACED, self.follows_suspension());
             let ended = self
                 .program
                 .commands
-                .while_none_starts(|| process::wait(WaitOptions::NOHANG));
+                .while_none_starts(|| process::wait(options));
             let (pid, status) = match ended {
                 Ok(Some(ended)) => ended,
                 Ok(None) => return true,
                 Err(_) => return false,
             };
+            if let Some(number) = status.stopping_signal() {
+                self.on_suspension(pid, number);
+                continue;
+            }
+
             let by_signal = status.terminating_signal().map(|number| 128 + number);
             let exit_code = status
                 .exit_status()
@@ -233,6 +246,7 @@ impl Supervisor {
                     since,
                 } if program == pid => self.on_end(pid, exit_code, since),
                 _ if self.program.commands.ended(pid, exit_code) => {}
+                _ if management::was_helper(pid) => {}
                 _ => {
                     self.program.orphans_reaped.fetch_add(1, Ordering::Relaxed);
                     if self.config.verbosity >= Verbosity::Orphans {
@@ -249,7 +263,10 @@ impl Supervisor {
     fn on_end(&mut self, pid: Pid, exit_code: u8, since: Instant) {
         self.report(&format!("the program has ended with exit code {exit_code}"));
         self.set_pid(None);
-        if let Some(terminal) = self.terminal.take() {
+        // After `bg`, the terminal belongs to the shell.
+        if let Some(terminal) = self.terminal.take()
+            && !self.is_in_background
+        {
             terminal.give_to(nix::unistd::getpgrp());
         }
         if since.elapsed() > RESTART_PAUSE_MAX {
@@ -261,7 +278,14 @@ impl Supervisor {
             self.phase = Phase::Finished(exit_code);
             return;
         }
-        self.ask_leftovers_to_end(pid);
+        let has_leftovers = self.ask_leftovers_to_end(pid);
+        let has_own_name = self.config.grace.is_some();
+        if has_leftovers && has_own_name && exit_code == 0 && !self.is_stopping() {
+            warn(
+                "the program has ended and left processes behind, which are stopped now; if it is a server that \
+                 goes to the background, make it stay in the foreground",
+            );
+        }
         // A shell that dies of a stop signal leaves its children behind, which need their time to finish.
         let time_of_stop = self.stop.as_ref().map(Stop::deadline);
         let until = match (time_of_stop, self.stop_signal) {
@@ -307,7 +331,15 @@ impl Supervisor {
             }
             Phase::Restarting { at, .. } if now >= at => {
                 self.program.restarts.fetch_add(1, Ordering::Relaxed);
-                self.start();
+                if self
+                    .observer
+                    .as_ref()
+                    .is_some_and(|it| it.prepare_restart())
+                {
+                    self.phase = Phase::Waiting;
+                } else {
+                    self.start();
+                }
             }
             Phase::Restarting { .. } | Phase::Waiting | Phase::Finished(_) => {}
         }
@@ -317,7 +349,13 @@ impl Supervisor {
     fn after_end(&mut self, exit_code: u8) -> Phase {
         let restarts = self.program.restarts.load(Ordering::Relaxed);
         let may_restart = matches!(self.config.restart, Restart::OnFailure(max) if restarts < max);
-        if exit_code == 0 || !may_restart || self.is_stopping() {
+        if exit_code == 0 || self.config.restart == Restart::Never || self.is_stopping() {
+            return Phase::Finished(exit_code);
+        }
+        if !may_restart {
+            warn(&format!(
+                "the program has failed with exit code {exit_code}, and --restart allows no further start"
+            ));
             return Phase::Finished(exit_code);
         }
         let pause = self.restart_pause;
@@ -352,12 +390,7 @@ impl Supervisor {
         if !self.program.is_foreign() {
             self.send(passed_on);
         }
-        if self.config.follows_job_control
-            && [Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal)
-        {
-            // The shell that has started this process must see it stop. For process 1, this has no effect.
-            let _ = process::kill_process(process::getpid(), Signal::STOP);
-        }
+        self.follow_signal(signal);
     }
 
     fn on_event(&mut self, event: Event) {

@@ -11,9 +11,17 @@ pub(crate) struct Terminal(OwnedFd);
 impl Terminal {
     /// The terminal, if this process is in its foreground. A process in the background must not take it from its shell.
     pub(crate) fn in_foreground() -> Option<Self> {
-        let terminal = Self::open()?;
-        let is_ours = unistd::tcgetpgrp(&terminal.0) == Ok(unistd::getpgrp());
-        is_ours.then_some(terminal)
+        Self::open().filter(Self::is_ours)
+    }
+
+    /// Whether the process group of this process is in the foreground.
+    pub(crate) fn is_ours(&self) -> bool {
+        self.is_with(unistd::getpgrp())
+    }
+
+    /// Whether this process group is in the foreground.
+    pub(crate) fn is_with(&self, group: Pid) -> bool {
+        unistd::tcgetpgrp(&self.0) == Ok(group)
     }
 
     pub(crate) fn open() -> Option<Self> {

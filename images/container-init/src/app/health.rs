@@ -39,7 +39,7 @@ pub(super) struct Health {
 }
 
 impl Health {
-    /// Starts the checks. `running` tells of each start and end of the program. `state` is restored after the first
+    /// Starts the checks. `running` tells of each start and end of the program. `state` is restored after each
     /// start.
     pub(super) fn start(
         handle: &Handle,
@@ -88,7 +88,7 @@ impl Health {
         self: Arc<Self>,
         startup: Option<Probe>,
         mut running: watch::Receiver<bool>,
-        mut state: Option<Arc<State>>,
+        state: Option<Arc<State>>,
     ) {
         loop {
             if *running.borrow_and_update() {
@@ -96,7 +96,7 @@ impl Health {
                     () = self.until_passed(startup.as_ref()) => {}
                     Ok(()) = running.changed() => continue,
                 }
-                if let Some(state) = state.take() {
+                if let Some(state) = state.clone() {
                     // The result is logged.
                     let _ = tokio::task::spawn_blocking(move || state.restore_at_start()).await;
                 }
@@ -110,6 +110,12 @@ impl Health {
                 std::future::pending::<()>().await;
             }
             self.set_started(false);
+            let reason = if *running.borrow() {
+                NOT_STARTED
+            } else {
+                "the program has ended"
+            };
+            self.handle.explain_not_ready(reason.to_owned());
         }
     }
 
@@ -129,6 +135,8 @@ impl Health {
         while let Err(reason) = self.caller.check(probe, self.timeout).await {
             if logged.is_new(&reason) {
                 tracing::info!(reason, "waiting for the program to start");
+                self.handle
+                    .explain_not_ready(format!("--startup has not passed yet: {reason}"));
             }
             tokio::time::sleep(self.every.min(STARTUP_PAUSE_MAX)).await;
         }
@@ -175,7 +183,8 @@ impl Health {
 
     async fn live(self: Arc<Self>, probe: Probe) -> Result<(), String> {
         let has_passed = self.live_failures.load(Ordering::Relaxed) == 0;
-        let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
+        // A program that is still starting counts as live, as in Kubernetes.
+        let result = self.check(&probe, has_passed).await.unwrap_or(Ok(()));
         match &result {
             Ok(()) => self.live_failures.store(0, Ordering::Relaxed),
             Err(error) => {

@@ -1,7 +1,7 @@
 //! Starts the management interface, and lets it stand for the program.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -15,12 +15,14 @@ use super::health::Health;
 use super::state::State;
 use super::work::Work;
 use crate::IMAGE;
-use crate::config::{Args, without_secrets};
+use crate::config::Args;
 use crate::hook::Hook;
 use crate::metrics::{self, Metrics};
 use crate::output::Tee;
-use crate::probe::Caller;
+use crate::probe::{Caller, Probe};
 use crate::program::Program;
+use crate::secrets;
+use crate::signal;
 use crate::supervisor::{Event, Observer, Sender, Supervisor};
 
 const NO_STATE: &str =
@@ -40,6 +42,10 @@ struct Link {
     heartbeat: Heartbeat,
     running: watch::Sender<bool>,
     stop_requests: mpsc::UnboundedSender<Signal>,
+    state: Option<Arc<State>>,
+    /// Whether a command restores the state before the program starts.
+    is_restored_first: bool,
+    events: Sender,
 }
 
 impl Interface {
@@ -98,30 +104,38 @@ impl Interface {
                 restore: args.restore.clone(),
                 timeout: args.hook_timeout,
                 has_folder: shared.save_dir.is_some(),
+                is_restored: AtomicBool::new(false),
             })
         });
         let is_restored_first =
             matches!(args.restore, Some(Hook::Command(_))) && !caller.program.is_foreign();
         let (restored_first, restored_later) = if is_restored_first {
-            (state, None)
+            (state.clone(), None)
         } else {
-            (None, state)
+            (None, state.clone())
         };
 
         let (running, starts) = watch::channel(false);
         Health::start(&handle, caller, &args, starts, restored_later);
-        let heartbeat = handle.heartbeat(IMAGE.name);
+        let heartbeat = handle.heartbeat("main");
         supervisor.set_observer(Box::new(Link {
             handle: handle.clone(),
             heartbeat,
             running,
             stop_requests,
+            state,
+            is_restored_first,
+            events: supervisor.sender(),
         }));
         Ok(Self {
             handle,
             work,
             restored_first,
         })
+    }
+
+    pub(super) fn handle(&self) -> &Handle {
+        &self.handle
     }
 
     pub(super) fn state_to_restore_first(&self) -> Option<Arc<State>> {
@@ -167,7 +181,12 @@ fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
 
 /// Replaces commands in the configuration by copies without their secrets, and adds the program.
 fn hide_secrets(effective: &mut Effective, args: &Args) {
-    let text = |text: &str| json!(without_secrets([text]));
+    // A URL may have quotes in its password, so a value is not always a command line.
+    let text = |text: &str| {
+        let checks = Probe::parse_list(text).unwrap_or_default();
+        let shown: Vec<String> = checks.iter().map(Probe::to_string).collect();
+        json!(shown.join(","))
+    };
     for flag in [
         "wait-for", "startup", "live", "ready", "drain", "undrain", "save", "restore",
     ] {
@@ -186,7 +205,7 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
         .iter()
         .map(|word| word.to_string_lossy())
         .collect();
-    let program = without_secrets(words.iter().map(AsRef::as_ref));
+    let program = secrets::hide_in_words(words.iter().map(AsRef::as_ref));
     effective.insert(
         "program",
         EffectiveValue::new(program.into(), management::settings::Source::Flag),
@@ -195,12 +214,31 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
 
 impl Observer for Link {
     fn set_running(&self, is_running: bool) {
+        if !is_running && let Some(state) = &self.state {
+            state.is_restored.store(false, Ordering::Relaxed);
+        }
         self.running.send_replace(is_running);
     }
 
-    fn request_stop(&self) {
+    fn prepare_restart(&self) -> bool {
+        let Some(state) = self.state.clone().filter(|_| self.is_restored_first) else {
+            return false;
+        };
+        let events = self.events.clone();
+        self.handle.runtime().spawn_blocking(move || {
+            state.restore_at_start();
+            events.send(Event::Start);
+        });
+        true
+    }
+
+    fn request_stop(&self, signal: signal::Signal) {
+        let request = match signal {
+            signal::Signal::INT => Signal::Int,
+            _ => Signal::Term,
+        };
         // The management thread ends only with the process.
-        let _ = self.stop_requests.send(Signal::Term);
+        let _ = self.stop_requests.send(request);
     }
 
     fn is_shutting_down(&self) -> bool {

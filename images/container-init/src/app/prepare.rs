@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use management::{LoggedReasons, SharedArgs, duration};
+use management::{Handle, LoggedReasons, SharedArgs, duration};
 
 use super::state::State;
 use crate::config::Args;
@@ -27,6 +27,7 @@ pub(super) fn start(
     args: &Args,
     supervisor: &Supervisor,
     state: Option<Arc<State>>,
+    handle: Option<Handle>,
 ) -> io::Result<()> {
     let args = args.clone();
     let events = supervisor.sender();
@@ -39,9 +40,10 @@ pub(super) fn start(
     let thread = std::thread::Builder::new().name("prepare".to_owned());
     thread.spawn(move || {
         let deadline = Instant::now() + args.wait_timeout;
-        let mut waits = args.wait_for.iter();
-        let result =
-            waits.try_for_each(|probe| runtime.block_on(wait_for(&caller, probe, &args, deadline)));
+        let mut waits = args.wait_for.iter().flatten();
+        let result = waits.try_for_each(|probe| {
+            runtime.block_on(wait_for(&caller, probe, &args, deadline, handle.as_ref()))
+        });
         // A name server that does not answer must not hold up the start.
         runtime.shutdown_background();
         match result {
@@ -60,6 +62,7 @@ async fn wait_for(
     probe: &Probe,
     args: &Args,
     deadline: Instant,
+    handle: Option<&Handle>,
 ) -> Result<(), String> {
     let mut logged = LoggedReasons::default();
     loop {
@@ -74,6 +77,9 @@ async fn wait_for(
         }
         if logged.is_new(&reason) {
             crate::warn(&format!("waiting before the program is started: {reason}"));
+            if let Some(handle) = handle {
+                handle.explain_not_ready(format!("--wait-for has not passed yet: {reason}"));
+            }
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -24,11 +25,16 @@ pub(super) struct State {
     pub(super) timeout: Duration,
     /// Whether `--save-dir` is set.
     pub(super) has_folder: bool,
+    /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
+    /// by that of an empty program.
+    pub(super) is_restored: AtomicBool,
 }
 
 impl State {
-    /// Restores the state, and from then on lets a shutdown save it. Blocks until the hook has ended.
+    /// Restores the state for a start or a restart of the program, and from then on lets a shutdown save it. Blocks
+    /// until the hook has ended.
     pub(super) fn restore_at_start(self: &Arc<Self>) {
+        self.is_restored.store(false, Ordering::Relaxed);
         // Without a folder, the hook knows by itself where the state is.
         if !self.has_folder && self.restore.is_some() {
             match self.restore(1, &mut io::empty()) {
@@ -42,6 +48,7 @@ impl State {
         if self.save.is_some() {
             self.handle.keep_state(Arc::<Self>::clone(self));
         }
+        self.is_restored.store(true, Ordering::Relaxed);
     }
 }
 
@@ -55,12 +62,22 @@ impl SavedState for State {
         let program = &self.caller.program;
         // A hook that finds no program may print nothing, and that would replace a good state.
         ensure!(program.pid().is_some(), "the program is not running");
+        let lacks_state = self.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
+        ensure!(
+            !lacks_state,
+            "the program has just started, and has not got its saved state yet"
+        );
 
         let mut saved = memory_file()?;
         let call = self.caller.call(hook, None, Some(&saved), self.timeout);
         program.while_running(|| self.handle.runtime().block_on(call))?;
         saved.rewind()?;
-        io::copy(&mut saved, output)?;
+        let bytes = io::copy(&mut saved, output)?;
+        if bytes == 0 && self.has_folder {
+            tracing::warn!(
+                "the saved state is empty, because the hook --save has printed or answered nothing"
+            );
+        }
         Ok(())
     }
 

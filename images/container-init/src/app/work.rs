@@ -1,10 +1,10 @@
 //! Pauses, drains and stops the program when the management interface asks for that.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use management::{Drain, Handle, Load};
+use management::{Critical, Drain, Handle, Load, lock};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::config::Args;
@@ -33,12 +33,27 @@ impl Work {
     pub(super) fn new(handle: &Handle, caller: Caller, args: &Args, events: Sender) -> Self {
         let (hooks, tasks) = mpsc::unbounded_channel();
         let program = Arc::clone(&caller.program);
+        let last_result = Arc::new(Mutex::new(Ok(())));
+        if args.drain.is_some() || args.undrain.is_some() {
+            // After a failed undrain, the program takes no work, and so is not ready.
+            let result = Arc::clone(&last_result);
+            let ask = move || std::future::ready(lock(&result).clone());
+            handle.check(
+                "hooks",
+                Critical::Yes,
+                args.check_every,
+                args.check_timeout,
+                ask,
+            );
+        }
+
         let _entered = handle.runtime().enter();
         let running = run_hooks(
             caller,
             [args.undrain.clone(), args.drain.clone()],
             args.hook_timeout,
             tasks,
+            last_result,
         );
         handle.spawn("hooks", running);
         Self {
@@ -60,6 +75,7 @@ async fn run_hooks(
     [undrain, drain]: [Option<Hook>; 2],
     timeout: Duration,
     mut tasks: mpsc::UnboundedReceiver<Task>,
+    last_result: Arc<Mutex<Result<(), String>>>,
 ) {
     let mut is_drained = false;
     while let Some(task) = tasks.recv().await {
@@ -68,6 +84,7 @@ async fn run_hooks(
             Task::SetDrained(wanted) if wanted == is_drained => {}
             Task::SetDrained(wanted) => {
                 is_drained = wanted;
+                *lock(&last_result) = Ok(());
                 let (flag, hook) = if wanted {
                     ("--drain", &drain)
                 } else {
@@ -79,7 +96,8 @@ async fn run_hooks(
                 match caller.call(hook, None, None, timeout).await {
                     Ok(()) => tracing::info!("the hook {flag} has succeeded"),
                     Err(error) => {
-                        tracing::error!(%error, "the hook {flag} has failed, and is not tried again")
+                        tracing::error!(%error, "the hook {flag} has failed, and is not tried again");
+                        *lock(&last_result) = Err(format!("the hook {flag} has failed: {error}"));
                     }
                 }
             }

@@ -11,6 +11,9 @@ use crate::hook::Hook;
 use crate::probe::Probe;
 use crate::signal::{self, Signal};
 
+/// One value of `--wait-for`. Without this name, clap would take the inner list for the values of one flag.
+type Checks = Vec<Probe>;
+
 /// Flags that only this image has.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
@@ -33,9 +36,11 @@ pub(crate) struct Args {
     /// Whether a program that fails is started again: never, on-failure, or on-failure:N for at most N times
     #[arg(long, value_name = "POLICY", default_value = "never", value_parser = values::restart)]
     pub(crate) restart: Restart,
-    /// Start the program only when this check passes, such as `tcp://db:5432`. Can be repeated
-    #[arg(long, value_name = "CHECK", value_parser = Probe::parse)]
-    pub(crate) wait_for: Vec<Probe>,
+    /// Start the program only when this check passes, such as `tcp://db:5432`. Can be repeated, or have several checks
+    /// with commas between them
+    // No value has this delimiter. It keeps the variable from being split at a comma inside a command.
+    #[arg(long, value_name = "CHECK", value_delimiter = '\0', value_parser = Probe::parse_list)]
+    pub(crate) wait_for: Vec<Checks>,
     /// Exit with code 125 if a check of --wait-for has not passed after this time
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub(crate) wait_timeout: Duration,

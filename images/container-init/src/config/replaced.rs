@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::path::Path;
 
-use super::{Config, Target, Verbosity, values};
+use super::{Config, JobControl, Target, Verbosity, values};
 use crate::signal::{self, Signal};
 use crate::spawn::Isolation;
 
@@ -140,7 +140,7 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
     };
     let mut config = Config::plain(Target::Nothing);
     config.not_started_code = Some(2);
-    config.follows_job_control = true;
+    config.job_control = JobControl::FollowsSignals;
     config.resets_ignored_signals = true;
     let mut has_session = variable("DUMB_INIT_SETSID").as_deref() != Some("0");
     if variable("DUMB_INIT_DEBUG").as_deref() == Some("1") {

@@ -22,6 +22,8 @@ pub(super) struct Stop {
     next_step: Option<Instant>,
     /// When everything is killed.
     deadline: Instant,
+    /// Whether the program has got a signal of this stop.
+    has_asked: bool,
     has_killed: bool,
 }
 
@@ -57,7 +59,7 @@ impl Supervisor {
             return false;
         }
         match &self.observer {
-            Some(observer) => observer.request_stop(),
+            Some(observer) => observer.request_stop(signal),
             None => {
                 self.begin_stop(grace);
                 // The first signal of the stop is sent at once, so that later signals do not overtake it.
@@ -101,6 +103,7 @@ impl Supervisor {
             steps,
             next_step: Some(now),
             deadline: now + within,
+            has_asked: false,
             has_killed: false,
         });
     }
@@ -128,9 +131,14 @@ impl Supervisor {
             stop.has_killed = true;
             stop.next_step = None;
             stop.deadline = now;
-            warn("the program has not ended in time; killing all its processes");
+            warn(if stop.has_asked {
+                "the program has not ended in time; killing all its processes"
+            } else {
+                "killing all processes of the program, without another signal first"
+            });
             self.kill_all();
         } else if let Some(step) = step {
+            stop.has_asked = true;
             stop.next_step = step.wait.map(|wait| now + wait);
             self.report(&format!(
                 "stopping the program with {}",
@@ -157,21 +165,23 @@ impl Supervisor {
         self.phase = Phase::Finished(exit_code);
     }
 
-    /// Sends SIGTERM to all processes that are left after the end of the first one, whose id was `group`.
-    pub(super) fn ask_leftovers_to_end(&self, group: Pid) {
+    /// Sends SIGTERM to all processes that are left after the end of the first one, whose id was `group`. Returns
+    /// whether any were seen.
+    pub(super) fn ask_leftovers_to_end(&self, group: Pid) -> bool {
         if !processes::are_visible() {
             signal_blindly(Some(group), by_number::Signal::SIGTERM);
-            return;
+            return false;
         }
         // Most programs leave nothing behind, and `/proc` need not be read then.
         let no_hang = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         if waitid(WaitId::All, no_hang).is_err() {
-            return;
+            return false;
         }
         // A process of the group has just got the stop signal, and a second one may make it give up its work.
         let group_was_told =
             self.config.signals_group && (self.stop_signal.is_some() || self.stop.is_some());
-        for process in self.program.processes() {
+        let leftovers = self.program.processes();
+        for process in &leftovers {
             if !group_was_told || process.group != Some(group) {
                 process.signal(Signal::TERM);
             }
@@ -179,6 +189,7 @@ impl Supervisor {
                 process.signal(Signal::CONT);
             }
         }
+        leftovers.iter().any(|process| !process.is_zombie())
     }
 
     pub(super) fn has_no_leftovers(&self) -> bool {

@@ -167,3 +167,12 @@ fn a_check_that_hangs_delays_no_other_check_and_no_stop() {
         matches!(state_of(hanging), None | Some('Z'))
     });
 }
+
+#[test]
+fn readyz_names_the_check_that_the_start_waits_for() {
+    for flag in ["--wait-for", "--startup"] {
+        let folder = tempdir().unwrap();
+        let wrapped = Wrapped::start(folder.path(), &[flag, "file:missing", "--", "sleep", "600"]);
+        wrapped.until_failure("/readyz", &format!("{flag} has not passed yet"));
+    }
+}

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use tempfile::tempdir;
 use testing::server::Server;
-use testing::{child, free_port, wait};
+use testing::{child, free_port, http, wait};
 
 use crate::wrapped::{Wrapped, is_installed, pid_in, read, state_of};
 
@@ -214,6 +214,77 @@ fn a_save_that_fails_or_hangs_keeps_the_old_state() {
 }
 
 #[test]
+fn a_program_that_is_restarted_gets_its_state_again() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let flags = [
+        "--restart=on-failure",
+        "--save-dir=state",
+        "--save=exec:cat memory",
+        "--restore=exec:cat > restored",
+    ];
+    // The file `memory` stands for the memory of the program, which a crash loses.
+    let script = "touch restored; mv restored memory; echo $$ > pid; read line; rm pid; exit 1";
+    let mut first = start_script(folder, &flags, script);
+    fs::write(folder.join("memory"), "42 orders").unwrap();
+    first.stop();
+
+    let mut second = start_script(folder, &flags, script);
+    let crashed = read(folder, "pid");
+    second.child.tell("");
+    wait::until("the program is restarted", || {
+        ![crashed.as_str(), ""].contains(&read(folder, "pid").as_str())
+    });
+    assert_eq!(read(folder, "memory"), "42 orders");
+}
+
+#[test]
+fn a_restore_by_url_is_repeated_after_a_restart() {
+    let folder = tempdir().unwrap();
+    let (url, requests) = hook_server();
+    let restore = format!("--restore={url}/restore");
+    let script = "echo $$ > pid; read line; exit 1";
+    let mut wrapped = start_script(folder.path(), &["--restart=on-failure", &restore], script);
+
+    wrapped.child.tell("");
+    wait::until("the state is restored twice", || {
+        *requests.lock().unwrap() == ["POST /restore"; 2]
+    });
+}
+
+#[test]
+fn a_program_whose_undrain_has_failed_is_not_ready() {
+    let folder = tempdir().unwrap();
+    let flags = ["--undrain=exec:test -e mended", "--check-every=30ms"];
+    let wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    let drain_and_undrain = || {
+        wrapped.ctl("drain");
+        wrapped.ctl("undrain");
+    };
+
+    drain_and_undrain();
+    wrapped.until_failure("/readyz", "the hook --undrain has failed");
+    fs::write(folder.path().join("mended"), "").unwrap();
+    drain_and_undrain();
+    wrapped.until_status("/readyz", 200);
+}
+
+#[test]
+fn a_get_request_does_not_run_the_save_hook() {
+    let folder = tempdir().unwrap();
+    let wrapped = start_script(folder.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
+
+    let answer = http::get(wrapped.admin, "/mgmt/v1/state/snapshot").unwrap();
+    assert_eq!(answer.status, 405);
+    assert_eq!(read(folder.path(), "events"), "");
+    wrapped.ctl(&format!(
+        "state save {}",
+        folder.path().join("copy").display()
+    ));
+    assert_eq!(read(folder.path(), "events"), "save\n");
+}
+
+#[test]
 fn a_forced_shutdown_leaves_no_process() {
     let folder = tempdir().unwrap();
     let script =
@@ -225,6 +296,7 @@ fn a_forced_shutdown_leaves_no_process() {
     assert!(wrapped.force_shutdown());
 
     assert_eq!(wrapped.child.end().code(), Some(1));
+    assert!(!wrapped.child.log().concat().contains("in time"));
     for pid in pids {
         wait::until(&format!("one of {pids:?}, {pid}, has ended"), || {
             matches!(state_of(pid), None | Some('Z'))

@@ -193,6 +193,15 @@ def sleep() -> None:
     time.sleep(600)
 
 
+def read_after_suspension() -> None:
+    """Waits until it is continued after Ctrl-Z, and then prints a line from the terminal."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCONT})
+    say("ready")
+    signal.sigwait({signal.SIGCONT})
+    say("continued")
+    say("=" + os.read(0, 100).decode().strip())
+
+
 def resize() -> None:
     """Prints whether SIGWINCH arrives before a line is typed."""
     block_signals()

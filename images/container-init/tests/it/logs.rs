@@ -77,6 +77,32 @@ fn a_follower_sees_old_and_new_lines_of_both_streams() {
 }
 
 #[test]
+fn output_that_cannot_be_written_is_reported_and_the_program_goes_on() {
+    let folder = tempdir().unwrap();
+    let args = [
+        "--logs=tee",
+        "--",
+        "sh",
+        "-c",
+        "echo lost; read line; echo lost; read line; exit 5",
+    ];
+    let onto_full_disk = |command| {
+        let shell = ["sh", "-c", "exec \"$@\" > /dev/full", "sh"];
+        Some(Child::start(child::through(&shell, &command)))
+    };
+    let mut wrapped = Wrapped::start_by(folder.path(), &args, onto_full_disk).unwrap();
+
+    // The log begins with the interface, which may be after the first line of the program.
+    wrapped.child.tell("");
+    let line = wrapped
+        .child
+        .logged("output of the program cannot be written, and is lost");
+    assert_eq!(line["stream"], "stdout");
+    wrapped.child.tell("");
+    assert_eq!(wrapped.child.end().code(), Some(5));
+}
+
+#[test]
 fn a_follower_that_never_reads_does_not_block_the_program() {
     const ROUNDS: u64 = 30;
     const ROUND_BYTES: u64 = 1_000_000;

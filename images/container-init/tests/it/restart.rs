@@ -43,6 +43,31 @@ fn leftovers_end_before_the_restart() {
     });
 }
 
+#[test]
+fn a_server_that_goes_to_the_background_gets_a_hint() {
+    if inits::can_run() {
+        let messages = Init::Own.script(&[], "sleep 600 &").messages;
+        assert!(
+            messages.contains("make it stay in the foreground"),
+            "{messages}"
+        );
+    }
+}
+
+#[test]
+fn commas_separate_checks_but_not_the_parts_of_a_command() {
+    let checks = "exec:test a,b = a,b, file:/";
+    same(&OWN, "ran, exit 0", |init| {
+        init.script(&["--wait-for", checks], "echo ran")
+    });
+    same(&OWN, "ran, exit 0", |init| {
+        as_process_1(
+            init.command(&[], &["echo", "ran"])
+                .env("CONTAINER_INIT_WAIT_FOR", checks),
+        )
+    });
+}
+
 /// Starts a container that waits for a check, and returns when the check has failed once.
 fn waiting_container(init: Init, check: &str) -> Child {
     let container =

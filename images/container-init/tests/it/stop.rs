@@ -10,6 +10,15 @@ fn the_steps_are_sent_in_order_until_the_program_ends() {
     });
 }
 
+/// The engine sends the STOPSIGNAL of the image, which is QUIT for nginx.
+#[test]
+fn the_first_signal_of_the_steps_begins_a_stop() {
+    let script = "trap '' QUIT; trap 'exit 5' HUP; kill -QUIT $PPID; while :; do sleep 0.01; done";
+    same(&OWN, "exit 5", |init| {
+        init.script(&["--stop", "QUIT:20ms,HUP"], script)
+    });
+}
+
 #[test]
 fn a_rewritten_stop_signal_is_used_for_the_stop() {
     same(&OWN, "SIGQUIT, exit 0", |init| {

@@ -5,7 +5,7 @@ use std::process::Command;
 use testing::child;
 
 use crate::differences::{APACHE_RESIZE, DUMB_INIT_TERMINAL};
-use crate::inits::Init::{Catatonit, DumbInit};
+use crate::inits::Init::{Catatonit, DumbInit, OwnWithInterface};
 use crate::inits::{ALL, CONTAINER, DUMB_INIT, ORIGINALS, OWN, Outcome, PROGRAMS};
 use crate::inits::{compare, link_to, run, same};
 
@@ -92,6 +92,53 @@ fn dumb_init_can_be_suspended_as_the_job_of_a_shell() {
         on_terminal(
             &steps,
             &child::through(&["bash", "--norc", "+o", "history", "-is"], &job),
+        )
+    });
+}
+
+#[test]
+fn ctrl_z_and_fg_work_for_the_job_of_a_shell() {
+    let steps = [
+        "type:\"$@\"\n",
+        "wait:ready",
+        CTRL_Z,
+        "wait:Stopped",
+        "type:fg; exit\n",
+        "wait:continued",
+        "type:hello\n",
+    ];
+    same(&OWN, "hello, exit 0", |init| {
+        let job = init.command(&[], &[PROGRAMS, "read_after_suspension"]);
+        on_terminal(
+            &steps,
+            &child::through(&["bash", "--norc", "+o", "history", "-is"], &job),
+        )
+    });
+}
+
+#[test]
+fn the_program_goes_on_after_ctrl_z_if_no_shell_could_continue_it() {
+    let steps = ["wait:ready", CTRL_Z, "wait:continued", "type:hello\n"];
+    let program = [PROGRAMS, "read_after_suspension"];
+    same(&OWN, "hello, exit 0", |init| {
+        on_terminal(&steps, &init.command(&[], &program))
+    });
+    let script = ["sh", "-c", r#""$@"; exit $?"#, "sh"];
+    same(&OWN, "hello, exit 0", |init| {
+        on_terminal(
+            &steps,
+            &child::through(&script, &init.command(&[], &program)),
+        )
+    });
+}
+
+#[test]
+fn ctrl_c_begins_a_stop_with_its_hooks() {
+    let hooks = ["--drain=exec:echo =drained > /proc/1/fd/1"];
+    same(&[OwnWithInterface], "drained, exit 130", |init| {
+        on_terminal(
+            &["wait:ready", CTRL_C],
+            &init.command(&hooks, &[PROGRAMS, "sleep"]),
         )
     });
 }

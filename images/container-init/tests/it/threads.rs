@@ -1,7 +1,7 @@
 //! Tests threads, stack dumps and profiles of real programs, and that the interface hides their secrets.
 
 use tempfile::tempdir;
-use testing::{free_port, wait};
+use testing::{free_address, free_port, wait};
 
 use crate::wrapped::{self, PYTHON_SERVICE, Wrapped, is_installed};
 
@@ -55,6 +55,11 @@ fn native_stacks_of_redis_name_its_functions() {
     });
     assert!(has_event_loop, "{stack}");
     assert_eq!(wrapped.program_threads("")[0]["frames"].to_string(), "[]");
+    // The processes that have read the stacks are children of container-init too.
+    assert_eq!(
+        wrapped.metric("container_init_orphans_reaped_total"),
+        Some(0.0)
+    );
 }
 
 /// Asks a program twice for its dump, which must name `function`. The program must live on.
@@ -94,6 +99,29 @@ fn dump_of_python() {
     }
 }
 
+/// Prometheus is a Go program that the tests have anyway.
+#[test]
+fn metrics_and_dump_of_a_go_program() {
+    if !is_installed("prometheus") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    std::fs::write(folder.path().join("empty.yml"), "").unwrap();
+    let address = free_address();
+    let line = format!(
+        "--ready=http://{address}/-/ready --metrics-from=http://{address}/metrics --dump-signal=QUIT -- \
+         prometheus --config.file=empty.yml --storage.tsdb.path=data --web.listen-address={address}"
+    );
+    let mut wrapped = Wrapped::ready(folder.path(), &line.split(' ').collect::<Vec<_>>());
+
+    assert!(wrapped.metric("go_goroutines").is_some());
+    assert!(wrapped.program_threads("").len() > 1);
+    let dump = wrapped.ctl("threads --dump");
+    assert!(dump.contains("main.main()"), "{dump}");
+    // Go ends a program after SIGQUIT.
+    assert_eq!(wrapped.child.end().code(), Some(2));
+}
+
 #[test]
 fn a_profile_shows_a_busy_program() {
     if !is_installed("python3") {
@@ -114,8 +142,9 @@ fn a_profile_shows_a_busy_program() {
 fn secrets_in_arguments_and_hooks_are_hidden() {
     let folder = tempdir().unwrap();
     let flags = [
-        "--ready=exec:false --password hush1",
+        "--ready=exec:false --password 'hush1 hush6'",
         "--drain=exec:DB_PASSWORD=hush2 false",
+        "--undrain=http://user:it's-hush7@127.0.0.1:1/",
         "--check-every=30ms",
     ];
     let program = [
