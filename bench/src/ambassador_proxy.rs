@@ -2,12 +2,11 @@
 //!
 //! In reading order: `servers` starts the servers and the proxies in front of them, and `workload`
 //! has the requests with their exact replies. The groups of measurements are `rates` (CPU per
-//! request, throughput, scaling over workers), `latency` (at equal load), `memory` and `management`.
-//! `soak` runs
-//! on its own.
+//! request, throughput, scaling over workers), `latency` (at equal load) and `memory`. `soak` and
+//! `management` run on their own.
 
 mod latency;
-mod management;
+pub(crate) mod management;
 mod memory;
 mod rates;
 mod servers;
@@ -23,6 +22,7 @@ const ROUNDS: usize = 3;
 
 pub(crate) const IMAGE: Image = Image {
     name: "ambassador-proxy",
+    binary: "ambassador-proxy",
     peers: "nutcracker",
     peer: "nutcracker",
     programs: &[
@@ -39,7 +39,6 @@ pub(crate) const IMAGE: Image = Image {
         ("throughput", rates::throughput),
         ("latency", latency::run),
         ("memory", memory::run),
-        ("management", management::run),
         // Last, because on a machine with few cores it undoes the assignment of cores.
         ("scaling", rates::scaling),
     ],

@@ -24,6 +24,7 @@ const FREE_PORTS: &str = "--probe-addr=127.0.0.1:0 --admin-addr=127.0.0.1:0";
 
 pub(crate) const IMAGE: Image = Image {
     name: "container-init",
+    binary: "container-init",
     peers: "tini",
     peer: "tini",
     programs: &[("tini", "--version")],
@@ -173,8 +174,6 @@ fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
             );
         }
     }
-    let size = megabytes(bench.programs[0].path.metadata()?.len());
-    section.note(format!("The binary of container-init has {size:.1} MB."));
     report.add(section);
     Ok(())
 }

@@ -15,6 +15,7 @@ use crate::Image;
 
 pub(crate) const IMAGE: Image = Image {
     name: "leader-elector",
+    binary: "leader-elector",
     peers: "etcd",
     peer: "etcd",
     programs: &[("etcd", "--version")],

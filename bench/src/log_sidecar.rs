@@ -15,6 +15,7 @@ use crate::Image;
 
 pub(crate) const IMAGE: Image = Image {
     name: "log-sidecar",
+    binary: "log-sidecar",
     peers: "rsyslog and syslog-ng",
     peer: "rsyslogd",
     programs: &[("rsyslogd", "-v"), ("docker", "--version")],

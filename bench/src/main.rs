@@ -28,6 +28,7 @@ mod machine;
 mod metrics_adapter;
 mod report;
 mod scatter_gather;
+mod sizes;
 mod usage;
 mod workqueue_worker;
 
@@ -45,8 +46,8 @@ use report::Report;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// All images that have a benchmark.
-const IMAGES: [&Image; 7] = [
+/// The benchmarks of all images, and that of their management interface.
+const IMAGES: [&Image; 8] = [
     &ambassador_proxy::IMAGE,
     &container_init::IMAGE,
     &leader_elector::IMAGE,
@@ -54,6 +55,7 @@ const IMAGES: [&Image; 7] = [
     &metrics_adapter::IMAGE,
     &scatter_gather::IMAGE,
     &workqueue_worker::IMAGE,
+    &ambassador_proxy::management::INTERFACE,
 ];
 /// Limit of open files: enough for 10,000 clients and the files that the programs open.
 const OPEN_FILES: u64 = 32_768;
@@ -64,7 +66,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 #[derive(Parser)]
 #[command(name = "cargo xtask bench")]
 struct Args {
-    /// Image to measure [default: every image that has a benchmark].
+    /// Image to measure, or `management` for the interface that all images share [default: all].
     image: Option<String>,
     #[command(flatten)]
     options: Options,
@@ -95,12 +97,13 @@ struct Options {
 
 /// The benchmark of one image.
 struct Image {
-    /// Name of the image. It is also the name of the binary in `dist/` and the marker of the
-    /// image's part of the document.
+    /// Name on the command line, and marker of the benchmark's part of the document.
     name: &'static str,
+    /// Name of the binary in `dist/`.
+    binary: &'static str,
     /// Names of all programs that the image is compared with, for the title.
     peers: &'static str,
-    /// The program that is compared in most groups, by the name of its executable.
+    /// The program that is compared in most groups, by the name of its executable. Empty if there is none.
     peer: &'static str,
     /// Programs that must be installed, each with the flag that prints its version. An empty flag
     /// leaves the version out of the report.
@@ -231,12 +234,12 @@ impl Image {
         let binary = options
             .binary
             .clone()
-            .unwrap_or_else(|| root().join("dist").join(self.name));
+            .unwrap_or_else(|| root().join("dist").join(self.binary));
         ensure!(
             binary.is_file(),
             "{} does not exist; run: cargo xtask dist {}",
             binary.display(),
-            self.name
+            self.binary
         );
 
         let peer = match &options.against {
@@ -247,7 +250,10 @@ impl Image {
             },
             None => Program {
                 name: self.peer,
-                path: machine::find(self.peer)?,
+                path: match self.peer {
+                    "" => PathBuf::new(),
+                    peer => machine::find(peer)?,
+                },
                 is_image: false,
             },
         };
@@ -257,7 +263,7 @@ impl Image {
             layout: Layout::new()?,
             programs: [
                 Program {
-                    name: self.name,
+                    name: self.binary,
                     path: binary.canonicalize()?,
                     is_image: true,
                 },
@@ -289,10 +295,10 @@ impl Image {
         head.extend(machine::describe());
         let programs = self.programs.iter().filter(|(_, flag)| !flag.is_empty());
         let versions = programs.map(|(name, flag)| machine::version_of(name, flag));
-        head.push(format!(
-            "Programs: {}",
-            versions.collect::<Vec<_>>().join("; ")
-        ));
+        let versions: Vec<String> = versions.collect();
+        if !versions.is_empty() {
+            head.push(format!("Programs: {}", versions.join("; ")));
+        }
         let binary = &bench.programs[0].path;
         let shown = binary
             .strip_prefix(root())

@@ -19,6 +19,7 @@ use crate::Image;
 
 pub(crate) const IMAGE: Image = Image {
     name: "metrics-adapter",
+    binary: "metrics-adapter",
     peers: "collectd and the JDK's client",
     peer: "collectd",
     programs: &[("collectd", "-h"), ("java", "-version"), ("javac", "")],

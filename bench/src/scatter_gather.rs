@@ -18,6 +18,7 @@ use crate::Image;
 
 pub(crate) const IMAGE: Image = Image {
     name: "scatter-gather",
+    binary: "scatter-gather",
     peers: "nginx with njs, and aiohttp",
     peer: "nginx",
     programs: &[("nginx", "-v")],

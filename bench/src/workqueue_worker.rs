@@ -18,6 +18,7 @@ use crate::Image;
 
 pub(crate) const IMAGE: Image = Image {
     name: "workqueue-worker",
+    binary: "workqueue-worker",
     peers: "beanstalkd, GNU parallel, Celery, RQ and BullMQ",
     peer: "beanstalkd",
     programs: &[

@@ -13,7 +13,7 @@ use super::servers::{Proxy, Servers};
 use super::workload::GET_16;
 use crate::figures::{Figures, measure_in_turn};
 use crate::report::{Report, Section};
-use crate::{Bench, child, load, machine};
+use crate::{Bench, Image, child, load, machine, sizes, usage};
 
 /// Differences of a percent need many short rounds, because the speed of a machine drifts.
 const ROUNDS: usize = 40;
@@ -33,6 +33,22 @@ const PAGE_REQUESTS: [&str; 5] = [
     "/mgmt/v1/network",
 ];
 
+/// How long the wake-ups of an idle process are counted.
+const REST: Duration = Duration::from_secs(30);
+
+pub(crate) const INTERFACE: Image = Image {
+    name: "management",
+    binary: "ambassador-proxy",
+    peers: "an unused interface",
+    peer: "",
+    programs: &[],
+    pinned: true,
+    method: "one thread runs 50 clients on loopback and compares every reply byte by byte; figures are medians, with \
+             the spread in parentheses (highest minus lowest, in % of the median)",
+    groups: &[("sizes", sizes::run), ("rest", rest), ("cost", cost)],
+    soak: None,
+};
+
 /// The activity of an operator while the proxy is under load.
 #[derive(Clone, Copy)]
 enum Activity {
@@ -41,7 +57,27 @@ enum Activity {
     Profile,
 }
 
-pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
+fn rest(bench: &Bench, report: &mut Report) -> Result<()> {
+    let servers = Servers::canned(2)?;
+    let mut section = Section::new("At rest", &["program", "wake-ups a second"]);
+    section.note(format!(
+        "The proxy has one worker and no clients. The wake-ups of all its threads are counted for {} s.",
+        REST.as_secs()
+    ));
+    for program in bench.programs.iter().filter(|it| it.is_image) {
+        let proxy = Proxy::start(bench, program, &servers, 1, &bench.layout.tested)?;
+        machine::pause(Duration::from_secs(2));
+        let at_start = usage::wake_ups(proxy.child.pid())?;
+        machine::pause(REST);
+        let wake_ups = usage::wake_ups(proxy.child.pid())?.saturating_sub(at_start);
+        let rate = wake_ups as f64 / REST.as_secs_f64();
+        section.row([program.name.to_owned(), format!("{rate:.1}")]);
+    }
+    report.add(section);
+    Ok(())
+}
+
+fn cost(bench: &Bench, report: &mut Report) -> Result<()> {
     let servers = Servers::canned(2)?;
     let mut proxy = Proxy::start(bench, &bench.programs[0], &servers, 1, &bench.layout.tested)?;
     let admin = admin_address(&proxy)?;

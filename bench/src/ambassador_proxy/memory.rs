@@ -1,5 +1,5 @@
 //! Measures the memory of a proxy: idle, with many idle clients, and while a large value passes
-//! through. Also reports the size of the binary.
+//! through.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
@@ -40,8 +40,6 @@ const KEY: &str = "large:000000";
 const IDLE_MAX: f64 = 8.0;
 /// Limit of memory with idle clients in megabytes.
 const IDLE_CLIENTS_MAX: f64 = 100.0;
-/// Limit of the binary's size in megabytes.
-const BINARY_MAX: f64 = 8.0;
 /// Limit of peak memory in megabytes while a large value passes. This is a third of the value, so a
 /// proxy that buffers the whole value cannot meet it.
 const LARGE_MAX: f64 = 32.0;
@@ -62,9 +60,6 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let mut section = Section::new("Memory, one worker", &columns);
     section
         .note("One MB is 1,000,000 bytes. The receiver of a large value compares it byte by byte.");
-    section.note(
-        "The binary of ambassador-proxy is static; nutcracker also needs the system's libraries.",
-    );
     let servers = Servers::real(bench, true, 2)?;
     let count = IDLE_CLIENTS.min(bench.open_files.saturating_sub(OTHER_FILES));
 
@@ -92,11 +87,6 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         report.limited(&mut section, what, &figures, Some(LARGE_MAX), " MB");
     }
 
-    let sizes = [
-        megabytes(std::fs::metadata(&image.path)?.len()),
-        megabytes(std::fs::metadata(&peer.path)?.len()),
-    ];
-    report.limited(&mut section, "binary", &sizes, Some(BINARY_MAX), " MB");
     report.add(section);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Measures what a member needs: memory idle and under load, the size of the binary, and the time
+//! Measures what a member needs: memory idle and under load, and the time
 //! from its start until it is ready in a running group.
 
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use super::group::{Group, MEMBERS};
 use super::renewals;
 use crate::figures::Figures;
 use crate::machine::pause;
-use crate::report::{Report, Section, megabytes};
+use crate::report::{Report, Section};
 use crate::{Bench, Program, until};
 
 /// Time for a group to become idle before its memory is read.
@@ -25,8 +25,6 @@ struct Footprint {
     idle: f64,
     /// Memory under load in megabytes.
     loaded: f64,
-    /// Size of the binary in megabytes.
-    binary: f64,
     /// Median time in seconds from the start of a member until it is ready.
     start: f64,
 }
@@ -60,7 +58,6 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             15.0,
             " MB",
         ),
-        ("binary, MB", [image.binary, peer.binary], 8.0, " MB"),
         (
             "start to ready, median, s",
             [image.start, peer.start],
@@ -99,7 +96,6 @@ fn measure(bench: &Bench, program: &Program) -> Result<Footprint> {
     Ok(Footprint {
         idle,
         loaded,
-        binary: megabytes(std::fs::metadata(&program.path)?.len()),
         start: figures.median("start"),
     })
 }

@@ -1,4 +1,4 @@
-//! Measures the size of the binary, memory with many files, idle CPU, and the delay until a line is
+//! Measures memory with many files, idle CPU, and the delay until a line is
 //! saved.
 
 use std::fs::{self, File};
@@ -50,12 +50,10 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         IDLE + ACTIVE
     ));
 
-    let binary = megabytes(fs::metadata(&bench.programs[0].path)?.len());
     let memory = memory(bench)?;
     let idle_cpu = idle_cpu(bench)?;
     let delay = delay(bench)?;
     for (label, figure, limit, unit) in [
-        ("binary, MB", binary, 12.0, " MB"),
         ("memory with many files, MB", memory, 24.0, " MB"),
         (
             "CPU with 1000 quiet files, % of a core",

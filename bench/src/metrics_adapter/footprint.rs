@@ -1,4 +1,4 @@
-//! Measures the size of the binary, and the time from its start to its first page.
+//! Measures the time from the start of the process to its first page.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use super::programs::Adapter;
 use super::socket;
 use crate::figures::measure_in_turn;
 use crate::machine::pause;
-use crate::report::{Report, Section, megabytes};
+use crate::report::{Report, Section};
 use crate::{Bench, Program};
 
 /// How many times the program is started.
@@ -25,17 +25,11 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let mut columns = vec![""];
     columns.extend(programs.iter().map(|program| program.name));
     columns.push("limit");
-    let mut section = Section::new("Size and start", &columns);
+    let mut section = Section::new("Start", &columns);
     section.note(
         "The start is measured from starting the process (through `setpriv` and `taskset`) to the \
          end of the first page.",
     );
-
-    let mut sizes = Vec::new();
-    for program in &programs {
-        sizes.push(megabytes(std::fs::metadata(&program.path)?.len()));
-    }
-    report.limited(&mut section, "binary, MB", &sizes, Some(10.0), " MB");
 
     let rounds = bench.scaled(STARTS);
     let results = measure_in_turn(rounds, &mut programs, |program, _, figures| {

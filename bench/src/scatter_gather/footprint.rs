@@ -1,4 +1,4 @@
-//! Measures idle memory and the size of the binary.
+//! Measures idle memory.
 
 use std::time::Duration;
 
@@ -21,9 +21,6 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     pause(Duration::from_secs(2));
     let idle = megabytes(usage::anonymous(running.child.pid())?);
     report.limited(&mut section, "idle memory, MB", &[idle], Some(6.0), " MB");
-
-    let binary = megabytes(std::fs::metadata(&program.path)?.len());
-    report.limited(&mut section, "binary, MB", &[binary], Some(8.0), " MB");
 
     report.add(section);
     Ok(())

@@ -1,7 +1,6 @@
-//! Measures the size of the binary, idle memory, the latency from submitting an item to a waiting
+//! Measures idle memory, the latency from submitting an item to a waiting
 //! worker, and a queue with a million items.
 
-use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -40,12 +39,10 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let mut section = Section::new("Footprint", &["", program.name, "limit"]);
     section.note("Memory is anonymous resident memory (`RssAnon`).");
 
-    let binary = megabytes(fs::metadata(&program.path)?.len());
     let idle = idle_memory(bench)?;
     let latency = latency_to_waiting_worker(bench)?;
     let full = measure_full_queue(bench)?;
     for (label, figure, limit, unit) in [
-        ("binary, MB", binary, 12.0, " MB"),
         ("idle memory, MB", idle, 10.0, " MB"),
         (
             "from submission to a waiting worker, p99, ms",
