@@ -108,7 +108,7 @@ fn cost(bench: &Bench, report: &mut Report) -> Result<()> {
     section.note(format!(
         "The workload is {} with canned servers, in {ROUNDS} rounds of 1 s for each row. The loss compares each round \
          with the round without an operator just before it. The management thread and the profiler share the one core \
-         of the proxy.",
+         of the proxy. If the middle half is much wider than a limit, the machine is too noisy to prove that limit.",
         GET_16.label
     ));
     let labels = ["does nothing", "has the page open", "records a profile"];
