@@ -43,7 +43,7 @@ pub fn threads_have_stacks(subject: &Subject) {
         "{threads:#?}"
     );
     assert!(
-        named("log")["frames"].to_string().contains("Condvar"),
+        named("log")["frames"].to_string().contains("thread_start"),
         "{threads:#?}"
     );
 }

@@ -5,6 +5,11 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
+use netlink_packet_sock_diag::SockDiagMessage;
+use netlink_packet_sock_diag::constants::{AF_INET, IPPROTO_TCP, TCP_LISTEN};
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
+use nix::libc::{AF_NETLINK, NETLINK_SOCK_DIAG};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::instance::Visit;
@@ -285,13 +290,12 @@ impl SlowReader {
 // === impl Buffered ===
 
 impl Buffered {
-    /// Reads the buffers of both ends of a connection from `/proc/net/tcp`. Both are on this machine.
+    /// Reads the buffers of both ends of a connection. Both are on this machine.
     fn of(client: &TcpStream) -> Self {
-        let client_end = hex(client.local_addr().unwrap());
-        let server_end = hex(client.peer_addr().unwrap());
-        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
-        let (client_sends, client_has) = queues(&sockets, &client_end, &server_end);
-        let (server_sends, server_has) = queues(&sockets, &server_end, &client_end);
+        let client_end = client.local_addr().unwrap();
+        let server_end = client.peer_addr().unwrap();
+        let (client_sends, client_has) = queues(client_end, server_end);
+        let (server_sends, server_has) = queues(server_end, client_end);
         Self {
             answers: server_sends + client_has,
             requests: client_sends + server_has,
@@ -301,23 +305,51 @@ impl Buffered {
 
 /// Returns how many bytes a socket has sent without confirmation, and how many it has received that its
 /// process has not read.
-fn queues(sockets: &str, local: &str, remote: &str) -> (u64, u64) {
-    let ends = format!(" {local} {remote} ");
-    let queues = sockets
-        .lines()
-        .find_map(|line| line.split_once(&ends)?.1.split_whitespace().nth(1));
-    let (sends, has) = queues
-        .and_then(|queues| queues.split_once(':'))
-        .unwrap_or(("0", "0"));
-    let bytes = |text| u64::from_str_radix(text, 16).unwrap();
-    (bytes(sends), bytes(has))
-}
-
-/// Formats an address as in `/proc/net/tcp`.
-fn hex(address: SocketAddr) -> String {
-    let SocketAddr::V4(address) = address else {
-        panic!("{address} is not an IPv4 address");
+///
+/// The kernel is asked for this one socket. `/proc/net/tcp` has the sockets of all tests, and reading it can take so
+/// long that the server closes the connection before its buffers are full.
+fn queues(local: SocketAddr, remote: SocketAddr) -> (u64, u64) {
+    let request = InetRequest {
+        family: AF_INET,
+        protocol: IPPROTO_TCP,
+        extensions: ExtensionFlags::empty(),
+        states: StateFlags::all(),
+        socket_id: SocketId {
+            source_address: local.ip(),
+            source_port: local.port(),
+            destination_address: remote.ip(),
+            destination_port: remote.port(),
+            interface_id: 0,
+            // This value matches the cookie of any socket.
+            cookie: [0xff; 8],
+        },
     };
-    let ip = u32::from_ne_bytes(address.ip().octets());
-    format!("{ip:08X}:{:04X}", address.port())
+    let mut header = NetlinkHeader::default();
+    header.flags = NLM_F_REQUEST;
+    let mut message = NetlinkMessage::new(header, SockDiagMessage::InetRequest(request).into());
+    message.finalize();
+    let mut bytes = vec![0; message.buffer_len()];
+    message.serialize(&mut bytes);
+
+    let protocol = Some(NETLINK_SOCK_DIAG.into());
+    let mut kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM, protocol).unwrap();
+    kernel.write_all(&bytes).unwrap();
+    let mut answer = [0; 4096];
+    let length = kernel.read(&mut answer).unwrap();
+
+    match NetlinkMessage::deserialize(&answer[..length])
+        .unwrap()
+        .payload
+    {
+        // If the connection has ended, the kernel answers with an error or with the listener.
+        NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket))
+            if socket.header.state != TCP_LISTEN =>
+        {
+            (
+                socket.header.send_queue.into(),
+                socket.header.recv_queue.into(),
+            )
+        }
+        _ => (0, 0),
+    }
 }
