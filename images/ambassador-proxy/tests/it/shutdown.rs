@@ -138,7 +138,7 @@ fn the_grace_ends_requests_that_nobody_answers() {
     assert!(start.elapsed() < EARLY);
     assert!(client.is_closed());
     assert!(
-        setting.proxy.log().contains("in_flight: 1"),
+        setting.proxy.log().contains("given up in_flight=1"),
         "{}",
         setting.proxy.log()
     );
