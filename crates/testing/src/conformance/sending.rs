@@ -22,6 +22,9 @@ const TIME_TO_END: Duration = Duration::from_millis(500);
 /// Number of other clients that are served before a response counts as stuck. By then, the server would also have
 /// answered the slow client if the buffers had room.
 const OTHERS: usize = 3;
+/// Least time for which the buffers are watched before a response counts as stuck. The kernel may hold back the small
+/// segments of a request until an acknowledgement arrives, which it delays for up to 200 ms.
+const STUCK_AFTER: Duration = Duration::from_millis(500);
 /// Size of the client's segments, from which the kernel computes how much it buffers.
 const SEGMENT_BYTES: u32 = 88;
 /// Number of requests that a client sends together. The server reads them together, too. When it is asked
@@ -262,16 +265,20 @@ impl SlowReader {
 
     /// Whether the kernel's buffers hold this many bytes of answers while the client does not read.
     fn is_buffered(&self, port: &Port, bytes: u64) -> bool {
+        let is_closed = || self.stream.peer_addr().is_err();
+        let has_bytes = || !is_closed() && Buffered::of(&self.stream).answers >= bytes;
+
+        let start = Instant::now();
+        wait::until("the answers are buffered, or their time is over", || {
+            has_bytes() || is_closed() || start.elapsed() >= STUCK_AFTER
+        });
         for _ in 0..OTHERS {
-            if self.stream.peer_addr().is_err() {
-                return false;
-            }
-            if Buffered::of(&self.stream).answers >= bytes {
-                return true;
+            if has_bytes() || is_closed() {
+                break;
             }
             assert_eq!(port.visit(), Visit::Served, "{}", port.name);
         }
-        self.stream.peer_addr().is_ok() && Buffered::of(&self.stream).answers >= bytes
+        has_bytes()
     }
 
     /// Reads until the server closes the connection.
