@@ -64,7 +64,9 @@ impl SavedState for SavedQueue {
         let broker = self.broker.get().context("the queue is not open yet")?;
         let is_last = self.handle.state() == State::Saving;
         if is_last && let Some(worker) = self.worker.get() {
-            // An item that is saved as running would count as a crash after the restore.
+            // An item that is saved as running would count as a crash after the restore. The pause keeps the queue
+            // from giving the returned items to a worker that waits.
+            broker.pause(true);
             worker.end(super::LAST_PATIENCE);
         }
         broker.export(output, is_last)
