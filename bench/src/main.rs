@@ -103,7 +103,8 @@ struct Image {
     binary: &'static str,
     /// Names of all programs that the image is compared with, for the title.
     peers: &'static str,
-    /// The program that is compared in most groups, by the name of its executable. Empty if there is none.
+    /// Executable of the tool that the image is measured against, such as `tini`. Empty if the benchmark measures only
+    /// our own binary.
     peer: &'static str,
     /// Programs that must be installed, each with the flag that prints its version. An empty flag
     /// leaves the version out of the report.
