@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::prefix::Prefix;
+pub(crate) use archive_format::has_packed_ending;
 
 /// Maximum number of bytes in a [`Window`].
 pub const WINDOW_BYTES: u64 = 1024;

@@ -18,17 +18,36 @@ pub(super) enum Format {
     Zip,
 }
 
+/// The bytes with which the files of each format begin.
+const SIGNATURES: [(Format, &[u8]); 5] = [
+    (Format::Gzip, b"\x1f\x8b\x08"),
+    (Format::Zstd, b"\x28\xb5\x2f\xfd"),
+    (Format::Xz, b"\xfd7zX"),
+    (Format::Bzip2, b"BZh"),
+    (Format::Zip, b"PK\x03\x04"),
+];
+
+/// Endings of the names of compressed files.
+const PACKED_ENDINGS: [&[u8]; 7] = [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
+
+/// Whether a name is that of a packed file.
+pub(crate) fn has_packed_ending(name: &[u8]) -> bool {
+    PACKED_ENDINGS.iter().any(|ending| name.ends_with(ending))
+}
+
 impl Format {
     /// The format of a file with these first bytes. `None` if it is not packed.
     pub(super) fn of(magic: [u8; 4]) -> Option<Self> {
-        match magic {
-            [0x1f, 0x8b, 8, ..] => Some(Self::Gzip),
-            [0x28, 0xb5, 0x2f, 0xfd] => Some(Self::Zstd),
-            [0xfd, b'7', b'z', b'X'] => Some(Self::Xz),
-            [b'B', b'Z', b'h', b'1'..=b'9'] => Some(Self::Bzip2),
-            [b'P', b'K', 3, 4] => Some(Self::Zip),
-            _ => None,
-        }
+        let has_block_size = (b'1'..=b'9').contains(&magic[3]);
+        Self::beginning_with(&magic).filter(|format| *format != Self::Bzip2 || has_block_size)
+    }
+
+    /// The format whose signature agrees with these first bytes, even if they are only a part of it.
+    pub(super) fn beginning_with(bytes: &[u8]) -> Option<Self> {
+        let agrees =
+            |signature: &[u8]| signature.starts_with(bytes) || bytes.starts_with(signature);
+        let (format, _) = SIGNATURES.iter().find(|(_, signature)| agrees(signature))?;
+        (!bytes.is_empty()).then_some(*format)
     }
 
     /// Returns a reader of the uncompressed content, even if the file was compressed several times.

@@ -13,8 +13,9 @@ use management::listener::is_spare;
 use management::lock;
 use rustix::fs::{AtFlags, CWD, OFlags, Statx, StatxFlags, StatxTimestamp, statx};
 
+use super::archive_format::{Format, has_packed_ending};
 use super::compare::{Comparisons, Task};
-use super::packed::{At, Contents, Packed};
+use super::packed::{At, Contents, Packed, may_be_incomplete};
 use super::text_end::TextEnd;
 use super::{Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, beginning_now};
 use crate::config::Logs;
@@ -45,6 +46,8 @@ pub struct LocalFile {
     file: Arc<fs::File>,
     /// The decompressor if the file is compressed. Set once the file is long enough to show its format.
     packed: OnceLock<Option<Box<Packed>>>,
+    /// Whether the file was opened by a name with an ending such as `.zip`.
+    has_packed_name: bool,
     text_end: Mutex<TextEnd>,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
@@ -220,6 +223,7 @@ impl Disk for Local {
         Ok(LocalFile {
             file,
             packed: OnceLock::new(),
+            has_packed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
             contents,
             comparisons: Arc::clone(&self.comparisons),
@@ -317,6 +321,7 @@ impl LocalFile {
         Ok(Self {
             file,
             packed: OnceLock::new(),
+            has_packed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
             contents: Arc::default(),
             comparisons: Arc::default(),
@@ -345,6 +350,17 @@ impl LocalFile {
             .get_or_init(|| Packed::new(magic, &self.file, &self.contents).map(Box::new))
             .as_deref()
     }
+
+    /// The format of a file that has only the first bytes of a signature so far. Java writes the signature of a zip
+    /// archive one byte at a time, and its `P` must not be saved as a log.
+    fn unfinished_format(&self) -> Option<Format> {
+        if self.packed.get().is_some() {
+            return None;
+        }
+        let mut first_bytes = [0; 4];
+        let length = self.file.read_at(&mut first_bytes, 0).ok()?;
+        Format::beginning_with(&first_bytes[..length])
+    }
 }
 
 impl File for LocalFile {
@@ -353,6 +369,21 @@ impl File for LocalFile {
         if let Some(packed) = self.packed() {
             return packed.stat(raw_stat);
         }
+        match self.unfinished_format() {
+            Some(_) if may_be_incomplete(&raw_stat) => {
+                return Ok(Stat {
+                    size: 0,
+                    unclear: true,
+                    ..raw_stat
+                });
+            }
+            Some(format) if self.has_packed_name => {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, format.damage()));
+            }
+            // A log may consist of a single letter.
+            _ => {}
+        }
+
         let mut text_end = lock(&self.text_end);
         let size = text_end.find(self.file.as_ref(), raw_stat.size, raw_stat.modified_ns)?;
         Ok(Stat {

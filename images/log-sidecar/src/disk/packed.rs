@@ -73,6 +73,12 @@ struct Reading {
 /// Reads a file from a position, independently of other readers.
 pub(super) struct At(pub(super) Arc<fs::File>, pub(super) u64);
 
+/// Whether a file was written so recently that the program that compresses it may not have finished.
+pub(super) fn may_be_incomplete(stat: &Stat) -> bool {
+    let modified = UNIX_EPOCH + Duration::from_nanos(stat.modified_ns);
+    modified.elapsed().is_ok_and(|age| age < COMPLETE_AFTER)
+}
+
 // === impl Packed ===
 
 impl Packed {
@@ -111,8 +117,7 @@ impl Packed {
 
     /// Facts about the uncompressed content; `None` until the file was read.
     fn content(&self, packed: &Stat) -> Option<Content> {
-        let modified = UNIX_EPOCH + Duration::from_nanos(packed.modified_ns);
-        if modified.elapsed().is_ok_and(|age| age < COMPLETE_AFTER) {
+        if may_be_incomplete(packed) {
             return None;
         }
         let version = (packed.inode, packed.size, packed.modified_ns);

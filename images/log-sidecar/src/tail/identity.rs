@@ -19,7 +19,7 @@ use std::path::Path;
 use memchr::memrchr;
 
 use super::log::{Log, State};
-use crate::disk::{File, Stat, Window};
+use crate::disk::{File, Stat, Window, has_packed_ending};
 use crate::generation::{Generation, unescaped};
 use crate::prefix::Prefix;
 
@@ -248,9 +248,6 @@ pub(super) fn file_name(path: &Path) -> &[u8] {
     &path[name_start..]
 }
 
-/// File name extensions of compressed files.
-const PACKED_ENDINGS: [&[u8]; 7] = [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
-
 /// Whether rotation may give the name `copy` to a copy of `original`: something is added to it, as in
 /// `app.log.1` or `app-2026-01-31.log`. Names that differ in numbers alone are those of two files.
 pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_packed: bool) -> bool {
@@ -277,11 +274,6 @@ pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_packed: bool) -> boo
 pub(super) fn letters(name: &[u8]) -> Vec<u8> {
     let letters = name.iter().filter(|byte| !byte.is_ascii_digit());
     letters.copied().collect()
-}
-
-/// Whether a name is that of a packed file.
-pub(super) fn has_packed_ending(name: &[u8]) -> bool {
-    PACKED_ENDINGS.iter().any(|ending| name.ends_with(ending))
 }
 
 #[cfg(test)]

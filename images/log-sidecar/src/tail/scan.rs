@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use tracing::debug;
 
-use super::identity::{Answer, file_name, has_packed_ending};
+use super::identity::{Answer, file_name};
 use super::log::{Event, Followed, Log, State};
 use super::{Now, Tail};
-use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window};
+use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_packed_ending};
 use crate::generation::Cause;
 
 /// A file that was written within this time may be a copy whose original is still written to.

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
+use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
@@ -489,4 +490,36 @@ fn a_lost_journal_hides_no_other_content() {
             "night {night}"
         );
     }
+}
+
+/// Java writes the first bytes of a zip archive one at a time, and may be held up after each of them.
+#[test]
+fn an_archive_that_is_seen_at_its_first_bytes_is_not_saved_as_text() {
+    let sources = tempfile::tempdir().unwrap();
+    fs::write(sources.path().join("a.log"), lines(0..3)).unwrap();
+    let mut zip = Command::new("python3");
+    zip.args(["-m", "zipfile", "-c", "a.zip", "a.log"]);
+    assert!(zip.current_dir(&sources).status().unwrap().success());
+    let archive = fs::read(sources.path().join("a.zip")).unwrap();
+
+    for length in 1..4 {
+        let rig = Rig::new("");
+        rig.configure("*.log*");
+        let mut file = File::create(rig.logs().join("a.log.1.zip")).unwrap();
+        file.write_all(&archive[..length]).unwrap();
+        let incomplete = rig.run(&["drain"]);
+        assert_eq!(rig.verify(&[]).bytes, 0, "{incomplete:?}");
+
+        file.write_all(&archive[length..]).unwrap();
+        assert_eq!(rig.run(&["drain"]).status.code(), Some(0));
+        assert_same(&rig.text(), &lines(0..3), "only the lines");
+    }
+}
+
+#[test]
+fn a_log_that_has_only_the_first_letter_of_a_signature_is_saved() {
+    let rig = Rig::new("");
+    rig.write("a.log", "P");
+    assert_eq!(rig.run(&["drain"]).status.code(), Some(0));
+    assert_eq!(rig.text(), "P");
 }
