@@ -23,23 +23,6 @@ pub(crate) fn cpu(pid: impl Display + Copy) -> Result<Duration> {
     Ok(total)
 }
 
-/// How many times the threads of a process have gone to sleep so far.
-pub(crate) fn wake_ups(pid: impl Display + Copy) -> Result<u64> {
-    let folder = format!("/proc/{pid}/task");
-    let mut total = 0;
-    for thread in fs::read_dir(&folder).with_context(|| format!("read {folder}"))? {
-        // A thread may end between the listing and the reading.
-        let status = fs::read_to_string(thread?.path().join("status")).unwrap_or_default();
-        let count = status
-            .lines()
-            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-        total += count
-            .and_then(|count| count.trim().parse().ok())
-            .unwrap_or(0);
-    }
-    Ok(total)
-}
-
 /// CPU time of the calling thread.
 pub(crate) fn cpu_of_this_thread() -> Result<Duration> {
     let path = "/proc/thread-self/schedstat";

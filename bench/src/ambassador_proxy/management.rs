@@ -13,7 +13,7 @@ use super::servers::{Proxy, Servers};
 use super::workload::GET_16;
 use crate::figures::{Figures, measure_in_turn};
 use crate::report::{Report, Section};
-use crate::{Bench, Image, child, load, machine, sizes, usage};
+use crate::{Bench, Image, child, load, machine, sizes};
 
 /// Differences of a percent need many short rounds, because the speed of a machine drifts.
 const ROUNDS: usize = 40;
@@ -67,9 +67,9 @@ fn rest(bench: &Bench, report: &mut Report) -> Result<()> {
     for program in bench.programs.iter().filter(|it| it.is_image) {
         let proxy = Proxy::start(bench, program, &servers, 1, &bench.layout.tested)?;
         machine::pause(Duration::from_secs(2));
-        let at_start = usage::wake_ups(proxy.child.pid())?;
+        let at_start = proxy.child.wake_ups();
         machine::pause(REST);
-        let wake_ups = usage::wake_ups(proxy.child.pid())?.saturating_sub(at_start);
+        let wake_ups = proxy.child.wake_ups().saturating_sub(at_start);
         let rate = wake_ups as f64 / REST.as_secs_f64();
         section.row([program.name.to_owned(), format!("{rate:.1}")]);
     }

@@ -215,6 +215,25 @@ impl Child {
         self.pid
     }
 
+    /// How many times the threads of the process have gone to sleep so far. Interruptions by other processes, as
+    /// on a busy machine, do not count.
+    ///
+    /// # Panics
+    /// The process has ended.
+    #[must_use]
+    pub fn wake_ups(&self) -> u64 {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid)).unwrap();
+        let waits = |task: std::fs::DirEntry| {
+            // A thread that has ended meanwhile has no status.
+            let status = std::fs::read_to_string(task.path().join("status")).ok()?;
+            let count = status
+                .lines()
+                .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+            count?.trim().parse::<u64>().ok()
+        };
+        tasks.flatten().filter_map(waits).sum()
+    }
+
     /// Sends a signal.
     ///
     /// # Panics

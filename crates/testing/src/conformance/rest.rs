@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::Subject;
-use crate::{Child, wait};
+use crate::wait;
 
 /// How long the process is observed.
 const OBSERVED_FOR: Duration = Duration::from_secs(5);
@@ -18,25 +18,10 @@ const WAKE_UPS_MAX: f64 = 30.0;
 pub fn process_at_rest(subject: &Subject) {
     let child = subject.instance().start();
     let start = Instant::now();
-    let wake_ups_before = wake_ups(&child);
+    let wake_ups_before = child.wake_ups();
     wait::until("the time is over", || start.elapsed() >= OBSERVED_FOR);
 
-    let wake_ups = wake_ups(&child).saturating_sub(wake_ups_before);
+    let wake_ups = child.wake_ups().saturating_sub(wake_ups_before);
     let rate = wake_ups as f64 / start.elapsed().as_secs_f64();
     assert!(rate <= WAKE_UPS_MAX, "{rate:.1} wake-ups a second");
-}
-
-/// How many times the threads of a process have gone to sleep so far. Interruptions by other processes, as
-/// on a busy machine, do not count.
-fn wake_ups(child: &Child) -> u64 {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", child.pid())).unwrap();
-    let waits = |task: std::fs::DirEntry| {
-        // A thread that has ended meanwhile has no status.
-        let status = std::fs::read_to_string(task.path().join("status")).ok()?;
-        let line = status
-            .lines()
-            .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"));
-        line?.trim().parse::<u64>().ok()
-    };
-    tasks.flatten().filter_map(waits).sum()
 }
