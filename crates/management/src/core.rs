@@ -95,6 +95,8 @@ pub(crate) struct Core {
     pub(crate) in_the_way: Mutex<Option<String>>,
     /// Why the image has not declared itself ready, if it has said so. `/readyz` shows it.
     pub(crate) not_ready_reason: Mutex<Option<String>>,
+    /// The exit code after a shutdown that was not forced, if the image has chosen one.
+    pub(crate) exit_code: Mutex<Option<u8>>,
     /// Whether the process runs in Kubernetes, judged by a variable that Kubernetes sets in every container.
     pub(crate) in_kubernetes: bool,
     /// Whether [`crate::network_loss`] has found that the process lost its network. `/livez` then fails.

@@ -78,7 +78,7 @@ pub use progress::Progress;
 pub use reasons::LoggedReasons;
 pub use reload::{RELOAD, ReloadOn, Reloaded};
 pub use runtime::{Builder, Handle, StartError, Wrapped};
-pub use saved_state::SavedState;
+pub use saved_state::{RestoreInterrupted, SavedState, verify_saved_state};
 pub use secret::Secret;
 pub use security::{bearer, refuse_browsers};
 pub use server::{serve_connection, serve_requests};

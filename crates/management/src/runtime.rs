@@ -330,6 +330,7 @@ impl Builder {
             ever_ready: AtomicBool::new(false),
             in_the_way: Mutex::default(),
             not_ready_reason: Mutex::default(),
+            exit_code: Mutex::default(),
             in_kubernetes: shared.kubernetes,
             network_lost: AtomicBool::new(false),
             liveness: Mutex::default(),

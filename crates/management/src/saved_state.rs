@@ -56,6 +56,19 @@ pub trait SavedState: Send + Sync {
     }
 }
 
+/// An error of [`SavedState::restore`] that does not mean that the state is bad. The file stays for the next start.
+#[derive(Debug, thiserror::Error)]
+#[error("the restore was interrupted")]
+pub struct RestoreInterrupted;
+
+/// Checks that a file of `ctl state save` is whole, belongs to this image, and has at most the version `version_max`.
+///
+/// # Errors
+/// The file cannot be used. The message calls the file "it".
+pub fn verify_saved_state(file: &mut File, image: &Image, version_max: u32) -> anyhow::Result<()> {
+    file::verify(file, image, version_max).map(drop)
+}
+
 /// Saves and restores the state of this process.
 pub(crate) struct Keeper {
     image: Image,
@@ -299,6 +312,10 @@ impl Keeper {
                 }
                 status.saved = Some(manifest);
             }
+            Err(error) if error.is::<RestoreInterrupted>() => {
+                let error = format!("{error:#}");
+                tracing::warn!(target: "management", file, error, "the state is not restored; its file stays for the next start");
+            }
             Err(error) => {
                 let error = format!("{error:#}");
                 // The next save would overwrite the file, which a person or a newer version may still be able to use.
@@ -353,9 +370,27 @@ fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result
             .open(&new_path)?;
         let manifest = file::write(&mut file, u64::MAX, image, state)?;
         file.sync_all()?;
+        if manifest.is_empty() {
+            keep_before_empty(path, image)?;
+        }
         fs::rename(&new_path, path)?;
         folder.sync_all()?;
         Ok(manifest)
     };
     write().inspect_err(|_| drop(fs::remove_file(&new_path)))
+}
+
+/// Copies a state that an empty one is about to replace. An empty state may be right, but it is also the result of a
+/// hook that fails without saying so.
+fn keep_before_empty(path: &Path, image: &Image) -> anyhow::Result<()> {
+    let previous = open_regular(path).map(|mut opened| file::verify(&mut opened, image, u32::MAX));
+    if !matches!(previous, Ok(Ok(manifest)) if !manifest.is_empty()) {
+        return Ok(());
+    }
+    let copy = path.with_extension("state.before-empty");
+    fs::copy(path, &copy)?;
+    File::open(&copy)?.sync_all()?;
+    let copy = copy.display().to_string();
+    tracing::warn!(target: "management", copy, "the new state is empty, so the previous state is kept as a copy");
+    Ok(())
 }

@@ -13,7 +13,10 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use crate::read_text;
+pub(crate) use command_line::hide_in_refused;
+pub use command_line::{hide_in_line, hide_in_words};
 
+mod command_line;
 #[cfg(test)]
 mod tests;
 

@@ -134,7 +134,8 @@ pub(crate) async fn run(core: Arc<Core>, setup: Setup) {
             "the program did not exit in time after its shutdown; it is ended now"
         );
     }
-    end(&reason);
+    let chosen = lock(&core.exit_code).filter(|_| reason != ExitReason::Aborted);
+    end(chosen.unwrap_or(reason.code()));
 }
 
 fn tcp(
@@ -332,7 +333,7 @@ fn by_default(core: &Core, signal: Signal) {
 
 /// Flushes the log and exits the process without waiting for `main` to return.
 #[expect(clippy::exit, reason = "the grace was promised to the orchestrator")]
-fn end(reason: &ExitReason) -> ! {
+fn end(exit_code: u8) -> ! {
     logging::flush();
-    std::process::exit(i32::from(reason.code()));
+    std::process::exit(i32::from(exit_code));
 }

@@ -1,4 +1,4 @@
-//! Lets an image run another program and stand for it, as container-init does.
+//! Lets an image run another program and report that program's health and metrics, as container-init does.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -53,6 +53,11 @@ impl Handle {
     /// Lets `/readyz` say why the process is not ready, until [`Handle::set_ready`] says that it is.
     pub fn explain_not_ready(&self, reason: String) {
         *crate::lock(&self.core.not_ready_reason) = Some(reason);
+    }
+
+    /// Sets the exit code for the case that `main` does not return in time after a shutdown.
+    pub fn set_exit_code(&self, exit_code: u8) {
+        *crate::lock(&self.core.exit_code) = Some(exit_code);
     }
 
     /// Whether a shutdown has begun.

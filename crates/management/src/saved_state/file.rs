@@ -42,6 +42,14 @@ pub(super) struct Manifest {
     sha256: String,
 }
 
+impl Manifest {
+    /// Whether the file has nothing between its header and its checksum.
+    pub(super) fn is_empty(&self) -> bool {
+        let header = serde_json::to_string(&self.header).unwrap_or_default();
+        self.bytes <= header.len() as u64 + 1 + TRAILER_BYTES
+    }
+}
+
 /// Passes bytes on, and computes their checksum.
 struct Hashing<W> {
     output: W,

@@ -116,3 +116,16 @@ fn a_failed_save_leaves_the_old_file_and_nothing_else() {
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     assert_eq!(start(folder.path(), 1).0, "old from version 1");
 }
+
+#[test]
+fn the_last_state_before_empty_ones_is_kept() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("example.state");
+    for state in ["old", "x", "", ""] {
+        replace(&path, &IMAGE, &*text(1, state)).unwrap();
+    }
+    assert_eq!(start(folder.path(), 1).0, " from version 1");
+
+    fs::rename(folder.path().join("example.state.before-empty"), &path).unwrap();
+    assert_eq!(start(folder.path(), 1).0, "x from version 1");
+}

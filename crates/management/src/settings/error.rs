@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::error::ContextKind;
 
-use crate::secret::{REDACTED, redact_one, secret_name};
+use crate::secret::{REDACTED, hide_in_refused, redact_one, secret_name};
 
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub enum LoadError {
 
 impl ConfigError {
     /// Creates the error "found `found`, expected `expected`". `key` is the key of the value in a file. Passwords in
-    /// URLs are redacted, and long values are shortened.
+    /// URLs and commands are redacted, and long values are shortened.
     #[must_use]
     pub fn new(
         location: Location,
@@ -55,7 +55,7 @@ impl ConfigError {
         found: &str,
         expected: impl Into<String>,
     ) -> Self {
-        let whole = redact_one(found);
+        let whole = hide_in_refused(found);
         // A long value would make the message hard to read.
         let mut shown: String = whole.chars().take(80).collect();
         if shown.len() < whole.len() {
@@ -191,6 +191,8 @@ fn redacted(error: &clap::Error) -> String {
         let value = value.to_string();
         if kind == ContextKind::InvalidValue && secret && !value.is_empty() {
             message = message.replace(&value, REDACTED);
+        } else if kind == ContextKind::InvalidValue {
+            message = message.replace(&value, &hide_in_refused(&value));
         } else if value.contains("://") {
             message = message.replace(&value, &redact_one(&value));
         }

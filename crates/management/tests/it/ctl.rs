@@ -171,3 +171,14 @@ fn a_log_level_in_json_needs_no_content_type() {
     );
     assert_eq!(answer.unwrap().json()["filter"], "debug");
 }
+
+/// A save has no time limit of its own.
+#[test]
+fn a_save_gives_up_on_a_process_that_is_stopped() {
+    let (image, admin) = start();
+    image.freeze();
+
+    let save = ctl(&admin, &["state", "save"]);
+    let output = child::through(&["timeout", "60"], &save).output().unwrap();
+    assert_eq!(output.status.code(), Some(69), "{output:?}");
+}

@@ -120,6 +120,25 @@ fn a_token_is_needed_for_all_but_the_probes_and_read_anew() {
     assert_eq!(handle.state().as_str(), "starting");
 }
 
+/// A listener for both kinds of addresses sees an IPv4 client as `::ffff:127.0.0.1`.
+#[test]
+fn quitquitquit_accepts_a_local_client_with_a_mapped_address() {
+    let mut shared = shared();
+    shared.admin_addr = "[::ffff:127.0.0.1]:0".parse().unwrap();
+    if TcpListener::bind(shared.admin_addr).is_err() {
+        // This kernel has no IPv6.
+        return;
+    }
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, "secret").unwrap();
+    shared.admin_token_file = Some(token.path().to_owned());
+    let (handle, _signals) = start(builder(&shared));
+
+    let addr = SocketAddr::from(([127, 0, 0, 1], handle.admin_addr().port()));
+    let headers = [("Authorization", "Bearer secret")];
+    assert_eq!(ask(addr, "POST", "/quitquitquit", &headers, "").status, 202);
+}
+
 #[test]
 fn an_open_admin_address_needs_a_token() {
     let mut shared = shared();

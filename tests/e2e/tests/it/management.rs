@@ -77,11 +77,18 @@ fn a_container_starts_and_stops_replicas_of_itself() -> Result<()> {
     until_running(&replica)?;
     assert_ne!(volume(&replica)?, volume(name)?);
 
+    // A copy whose start has failed is removed by the next request, but not by a dry run.
+    let label = format!("--label=leader-elector.replica-of={name}");
+    let unstarted =
+        engine.docker(&["create", &label, "--label=leader-elector.replica=9", IMAGE])?;
+
     // A replica knows the number too.
     assert_eq!(
         ctl(&replica, &["replicate", "1", "--dry-run"])?,
         "would ask docker for 1 replica instead of 3"
     );
+    assert_eq!(engine.inspect(&unstarted, "{{.State.Status}}")?, "created");
+
     ctl(name, &["replicate", "1"])?;
     let label = format!("--filter=label=leader-elector.replica-of={name}");
     wait::until("no replica", Duration::from_mins(1), || {
