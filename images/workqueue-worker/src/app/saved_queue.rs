@@ -57,7 +57,7 @@ impl SavedQueue {
 
 impl SavedState for SavedQueue {
     fn version(&self) -> u32 {
-        1
+        export::STATE_VERSION
     }
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {

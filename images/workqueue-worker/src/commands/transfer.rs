@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
 
+use crate::IMAGE;
 use crate::config::Args;
 use crate::queue::IMPORT_UNFINISHED;
 use crate::store::queue_store::QueueStore;
@@ -42,7 +43,8 @@ pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
 pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let path = file(matches)?;
     let name = path.display().to_string();
-    // An incomplete file is refused before anything is written.
+    // A damaged or incomplete file is refused before anything is written.
+    verify_checksum(path)?;
     export::read(&mut open(path)?, &name, |_| Ok(()))?;
 
     let mut store = args.open_store_alone()?;
@@ -55,14 +57,31 @@ pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Verifies the checksum of a file of `ctl state save`. A file of `export` has no checksum.
+fn verify_checksum(path: &Path) -> Result<()> {
+    let (input, is_saved_state) = open_at_start(path)?;
+    if !is_saved_state {
+        return Ok(());
+    }
+    management::verify_saved_state(&mut input.into_inner(), &IMAGE, export::STATE_VERSION)
+        .with_context(|| format!("{} is refused", path.display()))
+}
+
 /// Opens a file of `export` or of `ctl state save`. The latter has a line of JSON before the same content.
 fn open(path: &Path) -> Result<impl Read> {
-    let failed = || format!("reading {} failed", path.display());
-    let mut input = BufReader::new(File::open(path).with_context(failed)?);
-    if input.fill_buf().with_context(failed)?.starts_with(b"{") {
-        input.skip_until(b'\n').with_context(failed)?;
+    let (mut input, is_saved_state) = open_at_start(path)?;
+    if is_saved_state {
+        input.skip_until(b'\n')?;
     }
     Ok(input)
+}
+
+/// Opens a file, and tells whether `ctl state save` has written it.
+fn open_at_start(path: &Path) -> Result<(BufReader<File>, bool)> {
+    let failed = || format!("reading {} failed", path.display());
+    let mut input = BufReader::new(File::open(path).with_context(failed)?);
+    let is_saved_state = input.fill_buf().with_context(failed)?.starts_with(b"{");
+    Ok((input, is_saved_state))
 }
 
 fn file(matches: &ArgMatches) -> Result<&PathBuf> {

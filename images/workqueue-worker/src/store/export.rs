@@ -12,6 +12,9 @@ use super::queue_store::QueueStore;
 use super::{INCOMPLETE, LAST_KEY, Record, key_after};
 use crate::queue::is_item;
 
+/// The version of a saved state that contains this stream.
+pub(crate) const STATE_VERSION: u32 = 1;
+
 const FIRST_LINE: &[u8] = b"workqueue-worker export 1\n";
 /// Marks the end of the records. It is written where the length of the next key would be.
 const END: u32 = u32::MAX;

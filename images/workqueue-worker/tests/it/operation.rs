@@ -220,8 +220,21 @@ fn a_snapshot_is_refused_by_a_running_queue_and_accepted_by_import() {
     assert_eq!(refused.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("import FILE"));
 
-    let imported = program(&["import", file, "--state", state]).output();
-    assert_eq!(told(&imported.unwrap()), ("items=3".to_owned(), Some(0)));
+    let import = || {
+        program(&["import", file, "--state", state])
+            .output()
+            .unwrap()
+    };
+    let whole = std::fs::read(file).unwrap();
+    let mut damaged = whole.clone();
+    let in_a_value = whole.windows(4).rposition(|bytes| bytes == b"copy");
+    damaged[in_a_value.unwrap()] = b'k';
+    std::fs::write(file, damaged).unwrap();
+    let message = String::from_utf8(import().stderr).unwrap();
+    assert!(message.contains("checksum does not match"), "{message}");
+
+    std::fs::write(file, whole).unwrap();
+    assert_eq!(told(&import()), ("items=3".to_owned(), Some(0)));
 }
 
 #[test]
