@@ -12,8 +12,8 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use management::{ConfigError, Loaded, Location, Subcommand, docs};
@@ -27,7 +27,8 @@ use crate::supervisor::{OWN_FAILURE, Supervisor};
 use crate::{IMAGE, metrics, spawn, step, warn};
 use interface::Interface;
 
-/// How long the last output of the program may take to be copied.
+/// How long the last output of the program may take to be copied during a stop, or while another process keeps a pipe
+/// open. Otherwise the output is copied completely, however slowly it is read.
 const LAST_OUTPUT_TIME: Duration = Duration::from_secs(5);
 
 /// Runs the process and returns its exit code.
@@ -80,6 +81,7 @@ fn run_plain(config: Config) -> Result<u8> {
 
 fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     let args = loaded.args.clone();
+    let grace = loaded.shared.grace;
     let mut supervisor = Supervisor::new(config, Signals::block()?)?;
     let mut tee = None;
     if args.logs == Logs::Tee || args.dump_signal.is_some() {
@@ -109,13 +111,33 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
         prepare::start(&args, &supervisor, state, handle)?;
     }
 
-    let program = Arc::clone(supervisor.program());
     let exit_code = supervisor.run();
-    program.commands.kill_all();
-    if let Some(tee) = tee {
-        tee.finish(LAST_OUTPUT_TIME);
+    if let Some(interface) = &interface {
+        interface.handle().set_exit_code(exit_code);
+        // The hook --save may still be uploading, or may itself have ended the program.
+        supervisor.linger(grace, || interface.is_saving());
     }
+    supervisor.program().commands.kill_all();
+    if let Some(tee) = tee {
+        finish_output(&mut supervisor, &tee);
+    }
+
+    let program = supervisor.program();
+    program.is_unfinished.store(false, Ordering::Relaxed);
+    drop(supervisor);
     Ok(interface.map_or(exit_code, |interface| interface.finish(exit_code)))
+}
+
+/// Waits until the last output of the program is copied.
+fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
+    let start = Instant::now();
+    let is_copying =
+        || tee.has_last_output() || (tee.is_open() && start.elapsed() < LAST_OUTPUT_TIME);
+    if !supervisor.linger(LAST_OUTPUT_TIME, is_copying) {
+        warn(
+            "the end of the program's output is lost, because the reader of the output did not take it in time",
+        );
+    }
 }
 
 /// Prints what the configuration says, and looks for the program if one is given.

@@ -79,7 +79,7 @@ impl Commands {
                 "the command ended with exit code {code}{}",
                 tail(&printed)
             )),
-            Err(_) => Err("the command was given up".to_owned()),
+            Err(_) => Err("container-init is exiting and did not wait for the command".to_owned()),
         }
     }
 

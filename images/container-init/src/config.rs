@@ -9,12 +9,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Command, value_parser};
+use management::lifecycle::Plan;
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
-use management::{ConfigError, Invocation, LoadError, Loaded, Location, docs};
+use management::{
+    ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs, docs, duration,
+};
 use rustix::process::{Pid, getppid};
 
 use crate::IMAGE;
-use crate::signal::Signal;
+use crate::signal::{self, Signal};
 use crate::spawn::Isolation;
 pub(crate) use args::{Args, Logs, Switch};
 use values::{Restart, StopStep};
@@ -58,7 +61,8 @@ pub(crate) struct Config {
     pub(crate) rewrites: Vec<(Signal, Option<Signal>)>,
     /// Whether a new size of the terminal is kept from the program.
     pub(crate) ignores_resize: bool,
-    /// Whether Ctrl-C must come to this process, because a stop has hooks or steps, or a restart must not follow.
+    /// Whether this process must receive Ctrl-C itself: to run the hooks and `--stop`, and so that `--restart` does not
+    /// take the end of the program for a crash.
     pub(crate) handles_interrupt: bool,
     pub(crate) job_control: JobControl,
     /// Whether the program gets the default effect of signals that were ignored when this process started.
@@ -161,7 +165,7 @@ pub(crate) fn without_interface() -> Option<Config> {
     let has_variables =
         std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(prefix.as_bytes()));
     (is_off && !has_variables && !program.is_empty()).then(|| Config {
-        grace: Some(management::SharedArgs::defaults(&IMAGE).grace),
+        grace: Some(SharedArgs::defaults(&IMAGE).grace),
         job_control: JobControl::FollowsProgram,
         ..Config::plain(Target::Command(program))
     })
@@ -234,7 +238,7 @@ impl Config {
         if loaded.shared.save_dir.is_some() && args.save.is_none() != args.restore.is_none() {
             return refuse(
                 "save-dir",
-                "a state in this folder needs both --save and --restore",
+                "this folder needs both --save and --restore; add the missing hook",
             );
         }
         let waits: Duration = args
@@ -244,7 +248,7 @@ impl Config {
             .filter_map(|step| step.wait)
             .sum();
         if waits >= loaded.shared.grace {
-            let waits = management::duration::format(waits);
+            let waits = duration::format(waits);
             return refuse(
                 "stop",
                 &format!(
@@ -252,6 +256,7 @@ impl Config {
                 ),
             );
         }
+        warn_of_late_step(args, &loaded.shared);
         if target == Target::Command(Vec::new()) {
             let message = "missing argument PROGRAM: what to run, as in `container-init -- redis-server --port 6379`";
             return Err(ConfigError::message(Location::Start, message));
@@ -301,6 +306,30 @@ impl Config {
             || [Signal::WINCH, Signal::INT, Signal::QUIT]
                 .into_iter()
                 .any(is_rewritten)
+    }
+}
+
+/// Warns if a signal of `--stop` would be due only after all processes were killed. The time depends on where the
+/// container runs, so this is not an error.
+fn warn_of_late_step(args: &Args, shared: &SharedArgs) {
+    let plan = Plan::new(shared.grace, shared.pre_drain, shared.kubernetes);
+    let time_for_steps = match args.interface {
+        Switch::On => Duration::from_secs_f64(plan.drain_s),
+        Switch::Off => shared.grace,
+    };
+    let mut due = Duration::ZERO;
+    for step in args.stop.iter().flat_map(|steps| &steps.0) {
+        if due > time_for_steps && step.signal != Signal::KILL {
+            crate::warn(&format!(
+                "--stop never sends {}: it is due after {}, and --grace and --pre-drain leave {} for all steps; set a \
+                 longer --grace",
+                signal::name(step.signal),
+                duration::format(due),
+                duration::format(time_for_steps)
+            ));
+            return;
+        }
+        due += step.wait.unwrap_or_default();
     }
 }
 

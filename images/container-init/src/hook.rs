@@ -1,14 +1,16 @@
 //! Hooks: commands and URLs with which the program is drained, and its state is saved and restored.
 
-use std::fmt;
 use std::fs::File;
 use std::io::{Seek, Write};
 use std::os::fd::AsFd;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use management::duration;
 
 use crate::probe::{self, Caller, Probe};
+
+/// Time between two tries to reach a program that is still starting.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A command to run, or a URL that gets a `POST` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +24,8 @@ pub(crate) enum Hook {
 #[error("{reason}")]
 pub(crate) struct Failure {
     reason: String,
-    /// Whether no server was listening, so that the request can be sent again.
-    pub(crate) is_unsent: bool,
+    /// Whether no server was listening or the status was 503, so that the request can be sent again.
+    is_too_early: bool,
 }
 
 impl Hook {
@@ -36,14 +38,12 @@ impl Hook {
             }
         }
     }
-}
 
-/// The hook as it is written, without secrets.
-impl fmt::Display for Hook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// The hook as messages name it, without secrets.
+    fn short_name(&self) -> String {
         match self.clone() {
-            Self::Http(url) => Probe::Http(url).fmt(f),
-            Self::Command(line) => Probe::Command(line).fmt(f),
+            Self::Http(url) => Probe::Http(url).short_name(),
+            Self::Command(line) => Probe::Command(line).short_name(),
         }
     }
 }
@@ -52,12 +52,33 @@ impl From<String> for Failure {
     fn from(reason: String) -> Self {
         Self {
             reason,
-            is_unsent: false,
+            is_too_early: false,
         }
     }
 }
 
 impl Caller {
+    /// Runs a hook for a program that has just started. A request is repeated until the program takes it.
+    pub(crate) async fn call_after_start(
+        &self,
+        hook: &Hook,
+        input: Option<&File>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            match self.call(hook, input, None, time_left).await {
+                Err(failure)
+                    if failure.is_too_early && Instant::now() + 2 * RETRY_PAUSE < deadline =>
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Runs a hook once. `input` is the standard input of a command or the body of a request, and `output` gets the
     /// standard output or the body of the answer.
     pub(crate) async fn call(
@@ -86,7 +107,7 @@ impl Caller {
             Err(format!("not finished within {}", duration::format(timeout)).into())
         });
         result.map_err(|failure| Failure {
-            reason: format!("{hook}: {failure}"),
+            reason: format!("{}: {failure}", hook.short_name()),
             ..failure
         })
     }
@@ -104,12 +125,15 @@ async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Res
     let mut answer = request.body(body).send().await.map_err(|error| {
         let error = http_client::Error::from(error);
         Failure {
-            is_unsent: matches!(error, http_client::Error::NotSent(_)),
+            is_too_early: matches!(error, http_client::Error::NotSent(_)),
             reason: error.to_string(),
         }
     })?;
     if !answer.status().is_success() {
-        return Err(format!("status {}", answer.status()).into());
+        return Err(Failure {
+            reason: format!("status {}", answer.status()),
+            is_too_early: answer.status() == reqwest::StatusCode::SERVICE_UNAVAILABLE,
+        });
     }
 
     let broken = |error| http_client::Error::from(error).to_string();

@@ -12,7 +12,6 @@ mod output;
 mod probe;
 mod processes;
 mod program;
-mod secrets;
 mod signal;
 mod spawn;
 mod step;

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::AsFd;
-use std::sync::{Arc, Condvar, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use management::{Handle, NamedMutex};
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// Bytes that are read at once, which is all that a pipe holds.
@@ -42,8 +42,8 @@ struct State {
     dropped: [u64; 2],
     /// Everything that the program has printed since [`Tee::begin_capture`].
     capture: Option<Vec<u8>>,
-    /// Streams that have not ended yet.
-    open_streams: usize,
+    /// The pipes of the streams. A pipe is closed when its thread has copied it to its end.
+    pipes: Vec<Weak<PipeReader>>,
 }
 
 struct Chunk {
@@ -55,12 +55,8 @@ struct Chunk {
 impl Tee {
     /// Starts the threads that copy. Returns the ends of the pipes for the program's standard output and error.
     pub(crate) fn start() -> io::Result<(Arc<Self>, [PipeWriter; 2])> {
-        let state = State {
-            open_streams: STREAMS.len(),
-            ..State::default()
-        };
         let tee = Arc::new(Self {
-            state: NamedMutex::new("output", state),
+            state: NamedMutex::new("output", State::default()),
             changed: Condvar::new(),
         });
         let stdout = tee.start_stream(0, io::stdout())?;
@@ -73,9 +69,12 @@ impl Tee {
         let (reader, writer) = io::pipe()?;
         // Programs that change their user open /dev/stdout again, which needs the permission of the pipe.
         let _ = rustix::fs::fchmod(&writer, rustix::fs::Mode::from_raw_mode(0o622));
+        let reader = Arc::new(reader);
+        self.state.lock().pipes.push(Arc::downgrade(&reader));
+
         let tee = Arc::clone(self);
         let thread = std::thread::Builder::new().name(STREAMS[stream].to_owned());
-        thread.spawn(move || tee.copy(stream, reader, &output))?;
+        thread.spawn(move || tee.copy(stream, &reader, &output))?;
         Ok(writer)
     }
 
@@ -86,13 +85,20 @@ impl Tee {
         thread.spawn(move || tee.publish(&handle)).map(drop)
     }
 
-    /// Waits until all output was copied. The ends of the pipes must have been closed.
-    pub(crate) fn finish(&self, timeout: Duration) {
-        let is_open = |state: &mut State| state.open_streams > 0;
-        drop(
-            self.changed
-                .wait_timeout_while(self.state.lock(), timeout, is_open),
-        );
+    /// Whether a stream has not been copied to its end.
+    pub(crate) fn is_open(&self) -> bool {
+        let state = self.state.lock();
+        state.pipes.iter().any(|pipe| pipe.strong_count() > 0)
+    }
+
+    /// Whether a stream is still being copied although all its writers have closed it.
+    pub(crate) fn has_last_output(&self) -> bool {
+        let state = self.state.lock();
+        state.pipes.iter().filter_map(Weak::upgrade).any(|pipe| {
+            let mut sources = [PollFd::new(&*pipe, PollFlags::empty())];
+            let has_answered = poll(&mut sources, Some(&Timespec::default())).is_ok();
+            has_answered && sources[0].revents().contains(PollFlags::HUP)
+        })
     }
 
     /// Begins to collect all output. Returns false if a capture is running already.
@@ -111,7 +117,7 @@ impl Tee {
         self.state.lock().capture.take().unwrap_or_default()
     }
 
-    fn copy(&self, stream: usize, mut pipe: PipeReader, output: &File) {
+    fn copy(&self, stream: usize, mut pipe: &PipeReader, output: &File) {
         let mut buffer = vec![0; CHUNK_BYTES];
         let mut has_failed = false;
         loop {
@@ -135,8 +141,6 @@ impl Tee {
                 Ok(()) => has_failed = false,
             }
         }
-        self.state.lock().open_streams -= 1;
-        self.changed.notify_all();
     }
 
     fn keep(&self, stream: usize, bytes: &[u8]) {

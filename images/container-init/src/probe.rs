@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::duration;
-use management::secret::redact_one;
+use management::secret::{hide_in_line, hide_in_words, redact_one};
 
 use crate::config::values::http_url;
 use crate::program::Program;
-use crate::secrets;
 
 const EXPECTED: &str =
     "expected http://HOST:PORT/PATH, tcp://HOST:PORT, exec:COMMAND, or file:PATH:AGE";
@@ -66,19 +65,40 @@ impl Probe {
         }
     }
 
-    /// Reads checks that are separated by commas. A comma that is not followed by a check is part of a command.
+    /// Reads checks that are separated by commas. A comma that is not followed by a check is part of a command, and so is
+    /// one between two URLs of the same scheme in a command.
     pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         let mut checks = Vec::new();
         let mut start = 0;
         for (comma, _) in text.match_indices(',') {
             let next = text[comma + 1..].trim_start().to_ascii_lowercase();
-            if KINDS.iter().any(|kind| next.starts_with(kind)) {
-                checks.push(Self::parse(text[start..comma].trim())?);
-                start = comma + 1;
+            if !KINDS.iter().any(|kind| next.starts_with(kind)) {
+                continue;
             }
+            let check = Self::parse(text[start..comma].trim())?;
+            let last_word = text[start..comma].rsplit(' ').next().unwrap_or_default();
+            let next_scheme = text[comma + 1..]
+                .split_inclusive("://")
+                .next()
+                .unwrap_or_default();
+            let is_between_urls = next_scheme.ends_with("://") && last_word.contains(next_scheme);
+            if is_between_urls && matches!(check, Self::Command(_)) {
+                continue;
+            }
+            checks.push(check);
+            start = comma + 1;
         }
         checks.push(Self::parse(text[start..].trim())?);
         Ok(checks)
+    }
+
+    /// The probe as messages name it. The open probe port shows these messages, so a command has only its first word.
+    pub(crate) fn short_name(&self) -> String {
+        let whole = self.to_string();
+        match (self, whole.split_once(' ')) {
+            (Self::Command(_), Some((first_word, _))) => format!("{first_word} …"),
+            _ => whole,
+        }
     }
 }
 
@@ -86,9 +106,9 @@ impl Probe {
 impl fmt::Display for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Http(url) => f.write_str(&secrets::hide_in_words([redact_one(url).as_str()])),
+            Self::Http(url) => f.write_str(&hide_in_words([redact_one(url).as_str()])),
             Self::Tcp(address) => write!(f, "tcp://{address}"),
-            Self::Command(line) => write!(f, "exec:{}", secrets::hide_in_line(line)),
+            Self::Command(line) => write!(f, "exec:{}", hide_in_line(line)),
             Self::File(path, None) => write!(f, "file:{}", path.display()),
             Self::File(path, Some(age)) => {
                 write!(f, "file:{}:{}", path.display(), duration::format(*age))
@@ -103,7 +123,7 @@ impl Caller {
         let result = tokio::time::timeout(timeout, self.ask(probe)).await;
         let result = result
             .unwrap_or_else(|_| Err(format!("no answer within {}", duration::format(timeout))));
-        result.map_err(|error| format!("{probe}: {error}"))
+        result.map_err(|error| format!("{}: {error}", probe.short_name()))
     }
 
     async fn ask(&self, probe: &Probe) -> Result<(), String> {
@@ -131,10 +151,10 @@ impl Caller {
                     .map_err(|error| error.to_string())?;
                 // A time in the future counts as fresh.
                 let age = changed.elapsed().unwrap_or_default();
-                if age_max.is_some_and(|max| age > max) {
-                    return Err("the file has not been changed for longer than that".to_owned());
+                match age_max.filter(|max| age > *max).map(duration::format) {
+                    Some(max) => Err(format!("the file has not been changed for more than {max}")),
+                    None => Ok(()),
                 }
-                Ok(())
             }
         }
     }
@@ -156,6 +176,22 @@ pub(crate) async fn send(request: reqwest::RequestBuilder) -> Result<reqwest::Re
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_urls_in_a_command_is_not_split() {
+        let command = "exec:etcdctl --endpoints=http://a:2379,http://b:2379 endpoint health";
+        let checks =
+            Probe::parse_list(&format!("tcp://a:1,tcp://b:2,{command},tcp://c:3")).unwrap();
+        let shown: Vec<String> = checks.iter().map(Probe::to_string).collect();
+        assert_eq!(shown, ["tcp://a:1", "tcp://b:2", command, "tcp://c:3"]);
+
+        for two in [
+            "exec:curl http://a/,tcp://b:1",
+            "exec:curl http://a/, http://b/",
+        ] {
+            assert_eq!(Probe::parse_list(two).unwrap().len(), 2, "{two}");
+        }
+    }
 
     #[test]
     fn each_kind_of_probe_is_read_and_shown() {

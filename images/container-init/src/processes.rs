@@ -5,6 +5,8 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 
+const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "zsh", "busybox"];
+
 /// A process at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -19,6 +21,8 @@ pub(crate) struct Process {
     /// CPU time of the children that the process has reaped, in clock ticks.
     pub(crate) reaped_ticks: u64,
     pub(crate) threads: u64,
+    /// When the process started, in clock ticks since the boot.
+    pub(crate) start_ticks: u64,
     pub(crate) resident_pages: u64,
 }
 
@@ -43,6 +47,7 @@ impl Process {
             own_ticks: number(14)? + number(15)?,
             reaped_ticks: number(16)? + number(17)?,
             threads: number(20)?,
+            start_ticks: number(22)?,
             resident_pages: number(24)?,
         })
     }
@@ -56,6 +61,31 @@ impl Process {
     /// Whether a signal has stopped the process.
     pub(crate) fn is_stopped(&self) -> bool {
         self.state == 'T'
+    }
+
+    /// Whether the process ignores a signal.
+    pub(crate) fn ignores(&self, signal: Signal) -> bool {
+        self.has_in_set("SigIgn:", signal)
+    }
+
+    /// Whether the process has a handler for a signal, or has blocked the signal in order to read it.
+    pub(crate) fn handles(&self, signal: Signal) -> bool {
+        self.has_in_set("SigCgt:", signal) || self.has_in_set("SigBlk:", signal)
+    }
+
+    /// Whether the process runs one of the common shells.
+    pub(crate) fn is_shell(&self) -> bool {
+        let program = fs::read_link(format!("/proc/{}/exe", self.pid)).unwrap_or_default();
+        SHELLS.iter().any(|shell| program.ends_with(shell))
+    }
+
+    /// Whether a signal is in one of the sets of proc_pid_status(5).
+    fn has_in_set(&self, name: &str, signal: Signal) -> bool {
+        let status = fs::read(format!("/proc/{}/status", self.pid)).unwrap_or_default();
+        let status = String::from_utf8_lossy(&status);
+        let digits = status.lines().find_map(|line| line.strip_prefix(name));
+        let set = digits.and_then(|digits| u128::from_str_radix(digits.trim(), 16).ok());
+        set.is_some_and(|set| (set >> (signal.as_raw() - 1)) & 1 == 1)
     }
 
     /// Sends a signal. A process that has ended, or that this user may not signal, is skipped.

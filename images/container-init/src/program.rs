@@ -1,8 +1,10 @@
 //! The program as all threads see it: its processes, its counters, and the way to pause it.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use std::time::Duration;
 
 use management::{HELPER_ARGUMENT, NamedMutex};
+use rustix::param::clock_ticks_per_second;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 
 use crate::commands::Commands;
@@ -17,7 +19,7 @@ pub(crate) struct Program {
     pid: AtomicI32,
     /// Whether another process has started the program, as with `sidecar`.
     is_foreign: bool,
-    /// Whether the program runs or will be started, or processes of it are left.
+    /// Whether the program runs or will be started, or its processes, its save or its output are not finished.
     pub(crate) is_unfinished: AtomicBool,
     pub(crate) commands: Commands,
     pub(crate) restarts: AtomicU64,
@@ -60,6 +62,16 @@ impl Program {
 
     pub(crate) fn is_foreign(&self) -> bool {
         self.is_foreign
+    }
+
+    /// How long before this process the program was started. Only the program of a sidecar can be older.
+    pub(crate) fn head_start(&self) -> Duration {
+        let start_ticks = |pid| Process::read(pid).map(|process| process.start_ticks);
+        let Some((own, program)) = start_ticks(getpid()).zip(self.pid().and_then(start_ticks))
+        else {
+            return Duration::ZERO;
+        };
+        Duration::from_millis(own.saturating_sub(program) * 1000 / clock_ticks_per_second())
     }
 
     /// All processes of the program, each parent before its children. Orphans belong to it. Commands of health checks

@@ -33,6 +33,8 @@ const KILL_TIME: Duration = Duration::from_secs(1);
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause. A program that has run for this time gets the shortest pause again.
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The longest pause between two checks in [`Supervisor::linger`].
+const LINGER_PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The management interface, as the supervisor sees it.
 pub(crate) trait Observer {
@@ -66,6 +68,8 @@ pub(crate) struct Supervisor {
     /// The first signal that has asked for a stop.
     stop_signal: Option<Signal>,
     stop: Option<Stop>,
+    /// The last stop signal that was sent to the whole process group of the program.
+    group_stop_signal: Option<Signal>,
     restart_pause: Duration,
 }
 
@@ -130,6 +134,7 @@ impl Supervisor {
             phase,
             stop_signal: None,
             stop: None,
+            group_stop_signal: None,
             restart_pause: RESTART_PAUSE,
         })
     }
@@ -163,18 +168,19 @@ impl Supervisor {
     }
 
     /// Runs until the program has ended for good, and returns the exit code of this process.
-    pub(crate) fn run(mut self) -> u8 {
+    pub(crate) fn run(&mut self) -> u8 {
         loop {
             // Ends come first, so that no signal goes to a program that has ended already.
             let has_children = self.reap();
             self.advance(has_children);
             if let Phase::Finished(exit_code) = self.phase {
                 self.program.set_paused(false);
-                self.program.is_unfinished.store(false, Ordering::Relaxed);
+                self.output = None;
+                self.foreign = None;
                 return exit_code;
             }
 
-            self.wait();
+            self.wait(self.phase_end());
             while let Some(received) = self.signals.next() {
                 self.on_signal(received);
             }
@@ -184,17 +190,44 @@ impl Supervisor {
         }
     }
 
-    /// Sleeps until a signal or an event arrives, or a time is over.
-    fn wait(&mut self) {
-        let now = Instant::now();
-        let phase_end = match self.phase {
+    /// After [`Supervisor::run`], goes on reaping the commands of hooks while `is_busy` is true. During a stop, waits
+    /// at most for `time_in_stop`, and returns false if that was not enough.
+    pub(crate) fn linger(&mut self, time_in_stop: Duration, is_busy: impl Fn() -> bool) -> bool {
+        let mut deadline = None;
+        let mut pause = Duration::from_micros(200);
+        while is_busy() {
+            let now = Instant::now();
+            if self.is_stopping() && now >= *deadline.get_or_insert(now + time_in_stop) {
+                return false;
+            }
+            self.wait(Some(now + pause));
+            pause = (pause * 2).min(LINGER_PAUSE_MAX);
+
+            while let Some(received) = self.signals.next() {
+                self.on_signal(received);
+            }
+            // All events are about the program, which has ended.
+            while self.events.next().is_some() {}
+            self.reap();
+        }
+        true
+    }
+
+    /// When the present phase must be looked at again, even without a signal or an event.
+    fn phase_end(&self) -> Option<Instant> {
+        match self.phase {
             Phase::Leftovers { until, .. } => Some(until),
             Phase::Restarting { at, .. } => Some(at),
             Phase::Running { .. } => self.stop.as_ref().map(Stop::next_time),
             Phase::Waiting | Phase::Finished(_) => None,
-        };
+        }
+    }
+
+    /// Sleeps until a signal or an event arrives, at the longest until `until`.
+    fn wait(&mut self, until: Option<Instant>) {
+        let now = Instant::now();
         let next_beat = self.observer.as_ref().map(|observer| now + observer.beat());
-        let wake_up = [phase_end, next_beat].into_iter().flatten().min();
+        let wake_up = [until, next_beat].into_iter().flatten().min();
         let timeout =
             wake_up.and_then(|time| Timespec::try_from(time.saturating_duration_since(now)).ok());
 
@@ -300,7 +333,7 @@ impl Supervisor {
         };
     }
 
-    /// Does what is due.
+    /// Sends the next stop signal, kills leftover processes or restarts the program, when the time for that has come.
     fn advance(&mut self, has_children: bool) {
         let now = Instant::now();
         match self.phase {
@@ -387,8 +420,9 @@ impl Supervisor {
         if self.config.begins_stop(signal) && self.on_stop_signal(signal) {
             return;
         }
-        if !self.program.is_foreign() {
-            self.send(passed_on);
+        let has_reached_group = !self.program.is_foreign() && self.send(passed_on);
+        if has_reached_group && self.config.begins_stop(signal) {
+            self.group_stop_signal = Some(passed_on);
         }
         self.follow_signal(signal);
     }
@@ -421,10 +455,10 @@ impl Supervisor {
         }
     }
 
-    /// Sends a signal to the program, if it runs.
-    fn send(&self, signal: Signal) {
+    /// Sends a signal to the program, if it runs. Returns whether its whole process group has got the signal.
+    fn send(&self, signal: Signal) -> bool {
         let Phase::Running { pid, .. } = self.phase else {
-            return;
+            return false;
         };
         if self.config.verbosity == Verbosity::Everything {
             warn(&format!("sending {} to the program", signal::name(signal)));
@@ -439,6 +473,7 @@ impl Supervisor {
                 "the program has become another user, and cannot be sent {name}; add the capability KILL"
             ));
         }
+        has_reached_group
     }
 
     /// Reports an ordinary event.

@@ -7,9 +7,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::routing::on;
 use management::{AdminCall, Problem, Scope};
+use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
 
 use crate::output::Tee;
+use crate::processes;
 use crate::program::Program;
 use crate::signal::{self, Signal};
 
@@ -46,14 +48,20 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
     };
     let pid = dumper.program.pid().filter(|_| !dumper.program.is_paused());
     let pid = pid.ok_or_else(|| Problem::conflict("the program is paused or not running"))?;
+    let name = signal::name(*signal);
+    let receiver = receiver(&dumper.program, pid, *signal).ok_or_else(|| {
+        Problem::conflict(format!(
+            "{name} was not sent, because no process of the program has a handler for it, and the signal could end \
+             the program; check --dump-signal"
+        ))
+    })?;
     if !tee.begin_capture() {
         return Err(Problem::conflict(
             "another dump is being captured; try again in a few seconds",
         ));
     }
     let capture = Capture(tee);
-    let name = signal::name(*signal);
-    rustix::process::kill_process(pid, *signal)
+    kill_process(receiver, *signal)
         .map_err(|error| Problem::conflict(format!("sending {name} failed: {error}")))?;
 
     let start = Instant::now();
@@ -79,6 +87,18 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
         )));
     }
     Ok(Json(json!({"signal": name, "output": output})))
+}
+
+/// Chooses a process that has a handler for the signal. A shell comes last: it has usually started the real program,
+/// and bash with a trap for `EXIT` has handlers that end the script.
+fn receiver(program: &Program, first: Pid, signal: Signal) -> Option<Pid> {
+    if !processes::are_visible() {
+        return Some(first);
+    }
+    let mut candidates = program.processes();
+    candidates.retain(|process| process.handles(signal));
+    candidates.sort_by_cached_key(|process| (process.is_shell(), process.pid != first));
+    candidates.first().map(|process| process.pid)
 }
 
 impl Drop for Capture<'_> {

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 
 use super::state::State;
+use super::work::Work;
 use crate::config::Args;
 use crate::probe::{Caller, Probe};
 use crate::processes::Process;
@@ -40,13 +41,14 @@ pub(super) struct Health {
 
 impl Health {
     /// Starts the checks. `running` tells of each start and end of the program. `state` is restored after each
-    /// start.
+    /// start. `work` drains a program that starts during a drain.
     pub(super) fn start(
         handle: &Handle,
         caller: Caller,
         args: &Args,
         running: watch::Receiver<bool>,
         state: Option<Arc<State>>,
+        work: Arc<Work>,
     ) {
         let health = Arc::new(Self {
             handle: handle.clone(),
@@ -79,7 +81,7 @@ impl Health {
         let _entered = handle.runtime().enter();
         handle.spawn(
             "startup",
-            health.follow_starts(args.startup.clone(), running, state),
+            health.follow_starts(args.startup.clone(), running, state, work),
         );
     }
 
@@ -89,6 +91,7 @@ impl Health {
         startup: Option<Probe>,
         mut running: watch::Receiver<bool>,
         state: Option<Arc<State>>,
+        work: Arc<Work>,
     ) {
         loop {
             if *running.borrow_and_update() {
@@ -103,7 +106,12 @@ impl Health {
                 if startup.is_some() {
                     self.handle.set_started();
                 }
-                self.set_started(true);
+                work.program_has_started();
+                // A program whose restore was interrupted must get no work.
+                let lacks_state = state
+                    .as_ref()
+                    .is_some_and(|state| !state.is_restored.load(Ordering::Relaxed));
+                self.set_started(!lacks_state);
             }
             if running.changed().await.is_err() {
                 // The supervisor has ended, and the process ends next.

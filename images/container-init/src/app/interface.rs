@@ -1,4 +1,4 @@
-//! Starts the management interface, and lets it stand for the program.
+//! Starts the management interface, which reports the health, the metrics and the state of the program.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,10 +21,11 @@ use crate::metrics::{self, Metrics};
 use crate::output::Tee;
 use crate::probe::{Caller, Probe};
 use crate::program::Program;
-use crate::secrets;
 use crate::signal;
 use crate::supervisor::{Event, Observer, Sender, Supervisor};
 
+/// The exit code of a program that was killed with SIGKILL.
+const KILLED: u8 = 137;
 const NO_STATE: &str =
     "container-init does not know the state of the program; set --save and --restore";
 
@@ -32,8 +33,9 @@ const NO_STATE: &str =
 pub(super) struct Interface {
     handle: Handle,
     work: Arc<Work>,
-    /// The state, if a command must restore it before the program starts.
-    restored_first: Option<Arc<State>>,
+    state: Option<Arc<State>>,
+    /// Whether a command restores the state before the program starts.
+    is_restored_first: bool,
 }
 
 /// Passes on what the supervisor sees.
@@ -77,6 +79,10 @@ impl Interface {
             supervisor.sender(),
         ));
         handle.set_drain(Arc::<Work>::clone(&work));
+        if !program.is_foreign() {
+            // If the time for a shutdown is over before the real code is known, the program is killed.
+            handle.set_exit_code(KILLED);
+        }
         kill_on_abort(&handle, supervisor.sender(), Arc::clone(&program));
 
         let metrics = Arc::new(Metrics::new(
@@ -104,33 +110,41 @@ impl Interface {
                 restore: args.restore.clone(),
                 timeout: args.hook_timeout,
                 has_folder: shared.save_dir.is_some(),
+                has_found_old_program: caller.program.head_start() > args.hook_timeout,
                 is_restored: AtomicBool::new(false),
+                was_interrupted: AtomicBool::new(false),
+                is_saving: AtomicBool::new(false),
+                events: supervisor.sender(),
             })
         });
         let is_restored_first =
             matches!(args.restore, Some(Hook::Command(_))) && !caller.program.is_foreign();
-        let (restored_first, restored_later) = if is_restored_first {
-            (state.clone(), None)
-        } else {
-            (None, state.clone())
-        };
+        let restored_later = state.clone().filter(|_| !is_restored_first);
 
         let (running, starts) = watch::channel(false);
-        Health::start(&handle, caller, &args, starts, restored_later);
+        Health::start(
+            &handle,
+            caller,
+            &args,
+            starts,
+            restored_later,
+            Arc::clone(&work),
+        );
         let heartbeat = handle.heartbeat("main");
         supervisor.set_observer(Box::new(Link {
             handle: handle.clone(),
             heartbeat,
             running,
             stop_requests,
-            state,
+            state: state.clone(),
             is_restored_first,
             events: supervisor.sender(),
         }));
         Ok(Self {
             handle,
             work,
-            restored_first,
+            state,
+            is_restored_first,
         })
     }
 
@@ -139,7 +153,13 @@ impl Interface {
     }
 
     pub(super) fn state_to_restore_first(&self) -> Option<Arc<State>> {
-        self.restored_first.clone()
+        self.state.clone().filter(|_| self.is_restored_first)
+    }
+
+    /// Whether the hook `--save` is running, and a shutdown has not given it up.
+    pub(super) fn is_saving(&self) -> bool {
+        let is_running = |state: &Arc<State>| state.is_saving.load(Ordering::SeqCst);
+        self.state.as_ref().is_some_and(is_running) && !has_ended(self.handle.state())
     }
 
     /// Lets the interface finish its answers, after the program has ended with `exit_code`. Returns the exit code of
@@ -154,17 +174,18 @@ impl Interface {
     }
 }
 
+fn has_ended(state: management::State) -> bool {
+    matches!(
+        state,
+        management::State::Stopped | management::State::Failed
+    )
+}
+
 /// A forced shutdown ends this process at once, and must not leave the program behind.
 fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
     let mut states = handle.states();
     handle.runtime().spawn(async move {
-        let has_ended = |state: &management::State| {
-            matches!(
-                state,
-                management::State::Stopped | management::State::Failed
-            )
-        };
-        if states.wait_for(has_ended).await.is_err() {
+        if states.wait_for(|state| has_ended(*state)).await.is_err() {
             return;
         }
         events.send(Event::Kill);
@@ -188,7 +209,15 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
         json!(shown.join(","))
     };
     for flag in [
-        "wait-for", "startup", "live", "ready", "drain", "undrain", "save", "restore",
+        "wait-for",
+        "startup",
+        "live",
+        "ready",
+        "drain",
+        "undrain",
+        "save",
+        "restore",
+        "metrics-from",
     ] {
         let Some(mut entry) = effective.get(flag).cloned() else {
             continue;
@@ -205,7 +234,7 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
         .iter()
         .map(|word| word.to_string_lossy())
         .collect();
-    let program = secrets::hide_in_words(words.iter().map(AsRef::as_ref));
+    let program = management::secret::hide_in_words(words.iter().map(AsRef::as_ref));
     effective.insert(
         "program",
         EffectiveValue::new(program.into(), management::settings::Source::Flag),

@@ -4,17 +4,18 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use management::{Handle, SaveTime, SavedState};
+use management::{Handle, RestoreInterrupted, SaveTime, SavedState};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::hook::Hook;
 use crate::probe::Caller;
+use crate::supervisor::{Event, Sender};
 
-/// Time between two tries to reach a program that does not listen yet.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Time within which the supervisor notices the end of a program whose connection has just broken.
+const END_NOTICED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The state of the program.
 pub(super) struct State {
@@ -25,9 +26,16 @@ pub(super) struct State {
     pub(super) timeout: Duration,
     /// Whether `--save-dir` is set.
     pub(super) has_folder: bool,
+    /// Whether this is a sidecar that was started or restarted long after its program.
+    pub(super) has_found_old_program: bool,
     /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
     /// by that of an empty program.
     pub(super) is_restored: AtomicBool,
+    /// Whether the last run of `--restore` has failed because the program has ended or a shutdown has begun.
+    pub(super) was_interrupted: AtomicBool,
+    /// Whether the hook `--save` is running.
+    pub(super) is_saving: AtomicBool,
+    pub(super) events: Sender,
 }
 
 impl State {
@@ -35,20 +43,53 @@ impl State {
     /// until the hook has ended.
     pub(super) fn restore_at_start(self: &Arc<Self>) {
         self.is_restored.store(false, Ordering::Relaxed);
-        // Without a folder, the hook knows by itself where the state is.
-        if !self.has_folder && self.restore.is_some() {
-            match self.restore(1, &mut io::empty()) {
-                Ok(()) => tracing::info!("the state is restored"),
-                Err(error) => tracing::error!(
-                    error = format!("{error:#}"),
-                    "restoring the state failed; starting without it"
-                ),
-            }
+        self.was_interrupted.store(false, Ordering::Relaxed);
+        if self.restore.is_some() && !self.is_restored_at_start() {
+            tracing::warn!(
+                "the state is not restored, because the program started long before this sidecar and may have newer \
+                 data; if it needs the saved state, run `ctl state restore` before a stop overwrites that"
+            );
+        } else if self.restore.is_some() && !self.has_folder && !self.restore_without_folder() {
+            return;
         }
+
         if self.save.is_some() {
             self.handle.keep_state(Arc::<Self>::clone(self));
         }
-        self.is_restored.store(true, Ordering::Relaxed);
+        let is_restored = !self.was_interrupted.load(Ordering::Relaxed);
+        self.is_restored.store(is_restored, Ordering::Relaxed);
+    }
+
+    /// Runs a hook that knows by itself where the state is. Returns whether it has succeeded.
+    fn restore_without_folder(&self) -> bool {
+        let Err(error) = self.restore(1, &mut io::empty()) else {
+            tracing::info!("the state is restored");
+            return true;
+        };
+        if error.is::<RestoreInterrupted>() {
+            tracing::warn!(error = format!("{error:#}"), "the state is not restored");
+        } else {
+            // There is no file that could be moved aside, so the next save would overwrite the only copy.
+            self.events.send(Event::Fail(format!(
+                "the hook --restore has failed: {error:#}; exiting, so that no save overwrites the state. If there is \
+                 no saved state yet, the hook must succeed"
+            )));
+        }
+        false
+    }
+
+    fn run_save_hook(&self, hook: &Hook, saved: &File) -> Result<()> {
+        let program = &self.caller.program;
+        // A hook that finds no program may print nothing, and that would replace a good state.
+        ensure!(program.pid().is_some(), "the program is not running");
+        let lacks_state = self.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
+        ensure!(
+            !lacks_state,
+            "the hook --restore has not succeeded since the program started"
+        );
+
+        let call = self.caller.call(hook, None, Some(saved), self.timeout);
+        Ok(program.while_running(|| self.handle.runtime().block_on(call))?)
     }
 }
 
@@ -59,18 +100,12 @@ impl SavedState for State {
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
         let hook = self.save.as_ref().context("--save is not set")?;
-        let program = &self.caller.program;
-        // A hook that finds no program may print nothing, and that would replace a good state.
-        ensure!(program.pid().is_some(), "the program is not running");
-        let lacks_state = self.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
-        ensure!(
-            !lacks_state,
-            "the program has just started, and has not got its saved state yet"
-        );
-
         let mut saved = memory_file()?;
-        let call = self.caller.call(hook, None, Some(&saved), self.timeout);
-        program.while_running(|| self.handle.runtime().block_on(call))?;
+        self.is_saving.store(true, Ordering::SeqCst);
+        let result = self.run_save_hook(hook, &saved);
+        self.is_saving.store(false, Ordering::SeqCst);
+        result?;
+
         saved.rewind()?;
         let bytes = io::copy(&mut saved, output)?;
         if bytes == 0 && self.has_folder {
@@ -86,25 +121,27 @@ impl SavedState for State {
         let mut saved = memory_file()?;
         io::copy(input, &mut saved)?;
 
-        let deadline = Instant::now() + self.timeout;
-        let call = async {
-            loop {
-                match self
-                    .caller
-                    .call(hook, Some(&saved), None, self.timeout)
-                    .await
-                {
-                    Err(failure) if failure.is_unsent && Instant::now() < deadline => {
-                        tokio::time::sleep(RETRY_PAUSE).await
-                    }
-                    result => return result,
-                }
-            }
-        };
-        Ok(self
+        let program = &self.caller.program;
+        let pid = program.pid();
+        let call = self
             .caller
-            .program
-            .while_running(|| self.handle.runtime().block_on(call))?)
+            .call_after_start(hook, Some(&saved), self.timeout);
+        let Err(failure) = program.while_running(|| self.handle.runtime().block_on(call)) else {
+            return Ok(());
+        };
+
+        if pid.is_some() {
+            std::thread::park_timeout(END_NOTICED_WITHIN);
+        }
+        if program.pid() == pid && !self.handle.is_shutting_down() {
+            return Err(failure.into());
+        }
+        self.was_interrupted.store(true, Ordering::Relaxed);
+        Err(anyhow::Error::new(failure).context(RestoreInterrupted))
+    }
+
+    fn is_restored_at_start(&self) -> bool {
+        !self.has_found_old_program
     }
 
     fn saves_by_itself(&self) -> bool {

@@ -5,13 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use management::{Critical, Drain, Handle, Load, lock};
+use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::config::Args;
-use crate::hook::Hook;
+use crate::hook::{Failure, Hook};
 use crate::probe::Caller;
 use crate::program::Program;
 use crate::supervisor::{Event, Sender};
+
+/// Time between two tries to drain a program that has just started.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The program as work that must end before this process does.
 pub(super) struct Work {
@@ -25,8 +29,24 @@ pub(super) struct Work {
 enum Task {
     /// Run `--drain` if this is true, and `--undrain` if it is false.
     SetDrained(bool),
-    /// Say that all earlier hooks have ended.
-    Confirm(oneshot::Sender<()>),
+    /// The program has started, and must be drained if a drain was requested before.
+    Started,
+    /// Drain the program if an earlier drain has failed, and then say that all hooks have ended.
+    PrepareStop(oneshot::Sender<()>),
+}
+
+/// Runs `--drain` and `--undrain`, and knows whether the program is drained.
+struct Hooks {
+    handle: Handle,
+    caller: Caller,
+    drain: Option<Hook>,
+    undrain: Option<Hook>,
+    timeout: Duration,
+    /// Whether the program should take no new work.
+    is_drain_wanted: bool,
+    /// Process ID of the program for which `--drain` need not run again.
+    drained: Option<Pid>,
+    last_result: Arc<Mutex<Result<(), String>>>,
 }
 
 impl Work {
@@ -48,14 +68,17 @@ impl Work {
         }
 
         let _entered = handle.runtime().enter();
-        let running = run_hooks(
+        let runner = Hooks {
+            handle: handle.clone(),
             caller,
-            [args.undrain.clone(), args.drain.clone()],
-            args.hook_timeout,
-            tasks,
+            drain: args.drain.clone(),
+            undrain: args.undrain.clone(),
+            timeout: args.hook_timeout,
+            is_drain_wanted: false,
+            drained: None,
             last_result,
-        );
-        handle.spawn("hooks", running);
+        };
+        handle.spawn("hooks", runner.run(tasks));
         Self {
             program,
             events,
@@ -64,44 +87,88 @@ impl Work {
         }
     }
 
+    /// Drains a program that has started or restarted during a drain.
+    pub(super) fn program_has_started(&self) {
+        self.queue(Task::Started);
+    }
+
     fn queue(&self, task: Task) {
         // The task ends only with the process.
         let _ = self.hooks.send(task);
     }
 }
 
-async fn run_hooks(
-    caller: Caller,
-    [undrain, drain]: [Option<Hook>; 2],
-    timeout: Duration,
-    mut tasks: mpsc::UnboundedReceiver<Task>,
-    last_result: Arc<Mutex<Result<(), String>>>,
-) {
-    let mut is_drained = false;
-    while let Some(task) = tasks.recv().await {
-        match task {
-            Task::Confirm(done) => drop(done.send(())),
-            Task::SetDrained(wanted) if wanted == is_drained => {}
-            Task::SetDrained(wanted) => {
-                is_drained = wanted;
-                *lock(&last_result) = Ok(());
-                let (flag, hook) = if wanted {
-                    ("--drain", &drain)
-                } else {
-                    ("--undrain", &undrain)
-                };
-                let Some(hook) = hook.as_ref().filter(|_| caller.program.pid().is_some()) else {
-                    continue;
-                };
-                match caller.call(hook, None, None, timeout).await {
-                    Ok(()) => tracing::info!("the hook {flag} has succeeded"),
-                    Err(error) => {
-                        tracing::error!(%error, "the hook {flag} has failed, and is not tried again");
-                        *lock(&last_result) = Err(format!("the hook {flag} has failed: {error}"));
+impl Hooks {
+    async fn run(mut self, mut tasks: mpsc::UnboundedReceiver<Task>) {
+        while let Some(task) = tasks.recv().await {
+            match task {
+                Task::SetDrained(wanted) if wanted == self.is_drain_wanted => {}
+                Task::SetDrained(wanted) => {
+                    self.is_drain_wanted = wanted;
+                    *lock(&self.last_result) = Ok(());
+                    if wanted {
+                        self.drain().await;
+                    } else {
+                        self.undrain().await;
                     }
+                }
+                Task::Started => self.drain_after_start(&tasks).await,
+                Task::PrepareStop(done) => {
+                    self.drain().await;
+                    // The stop may have gone on without waiting.
+                    let _ = done.send(());
                 }
             }
         }
+    }
+
+    async fn drain(&mut self) {
+        if let Some(result) = self.try_to_drain().await {
+            self.report("--drain", result);
+        }
+    }
+
+    /// Repeats `--drain` while the program may still be starting, unless another task is waiting.
+    async fn drain_after_start(&mut self, tasks: &mpsc::UnboundedReceiver<Task>) {
+        let deadline = Instant::now() + self.timeout;
+        while let Some(result) = self.try_to_drain().await {
+            if result.is_ok() || !tasks.is_empty() || Instant::now() >= deadline {
+                return self.report("--drain", result);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Runs `--drain`. Returns `None` if no drain is wanted, or the program is drained or not running.
+    async fn try_to_drain(&mut self) -> Option<Result<(), Failure>> {
+        let pid = self.caller.program.pid();
+        let is_needed = self.is_drain_wanted && pid.is_some() && pid != self.drained;
+        let hook = self.drain.as_ref().filter(|_| is_needed)?;
+
+        let is_last_try = self.handle.is_shutting_down();
+        let result = self.caller.call(hook, None, None, self.timeout).await;
+        if result.is_ok() || is_last_try {
+            self.drained = pid;
+        }
+        Some(result)
+    }
+
+    async fn undrain(&mut self) {
+        self.drained = None;
+        let is_running = self.caller.program.pid().is_some();
+        if let Some(hook) = self.undrain.as_ref().filter(|_| is_running) {
+            let result = self.caller.call(hook, None, None, self.timeout).await;
+            self.report("--undrain", result);
+        }
+    }
+
+    fn report(&self, flag: &str, result: Result<(), Failure>) {
+        match &result {
+            Ok(()) => tracing::info!("the hook {flag} has succeeded"),
+            Err(error) => tracing::error!(%error, "the hook {flag} has failed"),
+        }
+        *lock(&self.last_result) =
+            result.map_err(|error| format!("the hook {flag} has failed: {error}"));
     }
 }
 
@@ -133,12 +200,12 @@ impl Drain for Work {
     fn begin_stop(&self, within: Duration) {
         let deadline = Instant::now() + within;
         let (done, drained) = oneshot::channel();
-        self.queue(Task::Confirm(done));
+        self.queue(Task::PrepareStop(done));
         let events = self.events.clone();
         self.runtime.spawn(async move {
             // A hook that hangs must leave the program time to stop.
             if tokio::time::timeout(within / 2, drained).await.is_err() {
-                tracing::warn!("the hook --drain has used half of the time that is left; stopping the program anyway");
+                tracing::warn!("the hook --drain has not finished in time; sending the stop signal without waiting for it");
             }
             events.send(Event::Stop(deadline.saturating_duration_since(Instant::now())));
         });

@@ -134,7 +134,7 @@ impl Supervisor {
             warn(if stop.has_asked {
                 "the program has not ended in time; killing all its processes"
             } else {
-                "killing all processes of the program, without another signal first"
+                "killing all processes of the program without a stop signal"
             });
             self.kill_all();
         } else if let Some(step) = step {
@@ -144,7 +144,9 @@ impl Supervisor {
                 "stopping the program with {}",
                 signal::name(signal)
             ));
-            self.send(signal);
+            if self.send(signal) {
+                self.group_stop_signal = Some(signal);
+            }
             // A stopped program would not act on the signal.
             if self
                 .program
@@ -177,12 +179,14 @@ impl Supervisor {
         if waitid(WaitId::All, no_hang).is_err() {
             return false;
         }
-        // A process of the group has just got the stop signal, and a second one may make it give up its work.
-        let group_was_told =
-            self.config.signals_group && (self.stop_signal.is_some() || self.stop.is_some());
         let leftovers = self.program.processes();
         for process in &leftovers {
-            if !group_was_told || process.group != Some(group) {
+            // A second stop signal may make a process give up its work. But the background jobs of a shell ignore
+            // SIGINT and SIGQUIT, and so have not noticed the first one.
+            let sent_signal = self
+                .group_stop_signal
+                .filter(|_| process.group == Some(group));
+            if sent_signal.is_none_or(|signal| process.ignores(signal)) {
                 process.signal(Signal::TERM);
             }
             if process.is_stopped() {

@@ -176,3 +176,20 @@ fn readyz_names_the_check_that_the_start_waits_for() {
         wrapped.until_failure("/readyz", &format!("{flag} has not passed yet"));
     }
 }
+
+#[test]
+fn the_open_port_does_not_show_the_arguments_of_a_check() {
+    let folder = tempdir().unwrap();
+    let args = [
+        "--ready=exec:false hush",
+        "--check-every=30ms",
+        "--",
+        "sleep",
+        "600",
+    ];
+    let wrapped = Wrapped::start(folder.path(), &args);
+    wrapped.until_failure(
+        "/readyz",
+        "exec:false …: the command ended with exit code 1",
+    );
+}

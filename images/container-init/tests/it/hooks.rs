@@ -8,7 +8,7 @@ use tempfile::tempdir;
 use testing::server::Server;
 use testing::{child, free_port, http, wait};
 
-use crate::wrapped::{Wrapped, is_installed, pid_in, read, state_of};
+use crate::wrapped::{BINARY, Wrapped, is_installed, pid_in, read, state_of};
 
 /// A program that adds `stop` to the file `events` when it gets SIGTERM, and then ends.
 const NOTES_ITS_STOP: &str =
@@ -302,4 +302,147 @@ fn a_forced_shutdown_leaves_no_process() {
             matches!(state_of(pid), None | Some('Z'))
         });
     }
+}
+
+#[test]
+fn a_save_that_prints_nothing_leaves_a_copy_of_the_previous_state() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    for save in ["--save=exec:echo 42 orders", "--save=exec:true"] {
+        let flags = ["--save-dir=state", "--restore=exec:cat", save];
+        assert_eq!(start_script(folder, &flags, NOTES_ITS_STOP).stop(), Some(0));
+    }
+
+    let copy = read(folder, "state/container-init.state.before-empty");
+    assert!(copy.contains("42 orders"), "{copy}");
+}
+
+#[test]
+fn a_command_that_lacks_exec_is_refused_without_its_password() {
+    let command = "redis-cli -a hush ping";
+    let by_flag = child::command(BINARY, &["--ready", command, "--", "true"]);
+    let mut by_variable = child::command(BINARY, &["--", "true"]);
+    by_variable.env("CONTAINER_INIT_SAVE", command);
+
+    for mut start in [by_flag, by_variable] {
+        let output = start.output().unwrap();
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2));
+        assert!(message.contains("redis-cli -a *** ping"), "{message}");
+        assert!(!message.contains("hush"), "{message}");
+    }
+}
+
+#[test]
+fn a_save_may_end_the_program_and_go_on() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let save = "--save=exec:kill $(cat pid); while kill -0 $(cat pid); do sleep 0.01; done; sleep 0.5; echo 42 orders";
+    let flags = [
+        "--save-dir=state",
+        "--restore=exec:cat > restored",
+        save,
+        "--grace=1h",
+    ];
+    assert_eq!(start_script(folder, &flags, NOTES_ITS_STOP).stop(), Some(0));
+
+    let _restarted = start_script(folder, &flags, NOTES_ITS_STOP);
+    assert_eq!(read(folder, "restored"), "42 orders\n");
+}
+
+#[test]
+fn without_a_folder_a_failed_restore_keeps_the_program_from_running_and_saving() {
+    let folder = tempdir().unwrap();
+    let args = [
+        "--probe-addr=127.0.0.1:0",
+        "--admin-addr=127.0.0.1:0",
+        "--restore=exec:echo the store is down; false",
+        NOTING_HOOKS[0],
+        "--",
+        "sh",
+        "-c",
+        "echo start >> events",
+    ];
+    let output = child::command(BINARY, &args)
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(125), "{message}");
+    assert!(message.contains("the store is down"), "{message}");
+    assert_eq!(read(folder.path(), "events"), "");
+}
+
+#[test]
+fn a_state_survives_a_crash_and_a_status_503_during_its_restore() {
+    let folder = tempdir().unwrap();
+    let path = folder.path().to_owned();
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let received = Arc::clone(&requests);
+    let server = Server::start(move |request| {
+        let mut received = received.lock().unwrap();
+        received.push(request.text().to_owned());
+        let status = match received.len() {
+            1 => 503,
+            2 => {
+                let pid = pid_in(&path, "pid");
+                child::command("sh", &["-c", &format!("kill -KILL {pid}")])
+                    .status()
+                    .unwrap();
+                wait::until("the program has ended", || state_of(pid).is_none());
+                500
+            }
+            _ => 200,
+        };
+        (status, String::new())
+    });
+    let restore = format!("--restore=http://{}/", server.address);
+    let flags = [
+        "--save-dir=state",
+        "--save=exec:echo 42 orders",
+        &restore,
+        "--restart=on-failure",
+    ];
+    assert_eq!(
+        start_script(folder.path(), &flags, NOTES_ITS_STOP).stop(),
+        Some(0)
+    );
+
+    let _restarted = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    wait::until("the restarted program has got the state", || {
+        *requests.lock().unwrap() == ["42 orders\n"; 3]
+    });
+}
+
+#[test]
+fn a_program_that_is_restarted_during_a_drain_is_drained_again() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let flags = [
+        "--restart=on-failure",
+        "--drain=exec:test -e pid && echo drain >> events",
+    ];
+    let script = "sleep 0.3; echo $$ > pid; read line; rm pid; exit 1";
+    let mut wrapped = start_script(folder, &flags, script);
+    wrapped.ctl("drain");
+    wrapped.child.logged("the hook --drain has succeeded");
+
+    wrapped.child.tell("");
+    wait::until("the hook has run again", || {
+        read(folder, "events") == "drain\ndrain\n"
+    });
+}
+
+#[test]
+fn a_drain_that_has_failed_is_tried_once_more_before_the_stop() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let flags = ["--drain=exec:echo drain >> events; false"];
+    let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
+    wrapped.ctl("drain");
+    wrapped.child.logged("the hook --drain has failed");
+
+    assert_eq!(wrapped.stop(), Some(0));
+    assert_eq!(read(folder, "events"), "drain\ndrain\nstop\n");
 }

@@ -2,12 +2,14 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
+use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 use tempfile::tempdir;
 use testing::{Child, Rng, child, http, wait};
 
-use crate::wrapped::Wrapped;
+use crate::wrapped::{Wrapped, pid_in};
 
 /// Starts a command with its standard output in the file `output` of its working folder.
 fn start_into_file(command: &Command) -> Child {
@@ -133,4 +135,53 @@ fn a_follower_that_never_reads_does_not_block_the_program() {
         wait::until("the log has new lines", || last_lines() != previous);
     }
     assert_eq!(wrapped.status("/readyz"), 200);
+}
+
+/// More than the pipe to the reader holds, and little enough that the program can write it all and end.
+const LAST_OUTPUT: &str = "head -c 100000 /dev/zero";
+
+/// Starts a script whose standard output is the named pipe `output`. The returned file keeps the pipe open.
+fn start_unread(folder: &Path, flags: &[&str], script: &str) -> (Wrapped, File) {
+    let pipe = folder.join("output");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let reader = File::options().read(true).write(true).open(pipe).unwrap();
+    let args = [flags, &["--logs=tee", "--", "sh", "-c", script]].concat();
+    let wrapped = Wrapped::start_by(folder, &args, |it| Some(start_into_file(&it))).unwrap();
+    (wrapped, reader)
+}
+
+#[test]
+fn a_slow_reader_gets_the_end_of_the_output() {
+    let folder = tempdir().unwrap();
+    let script = format!("read line; {LAST_OUTPUT}");
+    let (mut wrapped, pipe) = start_unread(folder.path(), &[], &script);
+    wrapped.child.tell("");
+    wrapped
+        .child
+        .logged("the program has ended with exit code 0");
+
+    // During a stop, the output would be given up after 5 seconds.
+    let end = Instant::now();
+    wait::until("6 seconds are over", || end.elapsed().as_secs() >= 6);
+    assert!(wrapped.child.is_running());
+    let mut output = File::open(folder.path().join("output")).unwrap();
+    drop(pipe);
+    assert_eq!(output.read_to_end(&mut Vec::new()).unwrap(), 100_000);
+    assert_eq!(wrapped.child.end().code(), Some(0));
+}
+
+#[test]
+fn output_that_is_not_read_does_not_change_the_exit_code_of_a_stop() {
+    let folder = tempdir().unwrap();
+    let script = format!("trap 'exit 3' TERM; {LAST_OUTPUT}; echo $$ > pid; sleep 600 & wait");
+    let (mut wrapped, _pipe) = start_unread(folder.path(), &[], &script);
+    pid_in(folder.path(), "pid");
+    assert_eq!(wrapped.stop(), Some(3));
+    wrapped.child.logged("the end of the program's output is lost, because the reader of the output did not take it in time");
 }

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
+use std::time::Instant;
 
 use tempfile::tempdir;
 use testing::{Child, Signal, child, wait};
 
-use crate::wrapped::{BINARY, Wrapped, state_of};
+use crate::wrapped::{BINARY, Wrapped, read, state_of};
 
 /// Starts a program, and a sidecar with these flags for it.
 fn program_with_sidecar(flags: &[&str]) -> (Child, Wrapped) {
@@ -59,6 +60,27 @@ fn a_sidecar_with_stop_signals_stops_the_program() {
 }
 
 #[test]
+fn a_sidecar_restores_only_into_a_program_that_has_just_started() {
+    let folder = tempdir().unwrap();
+    let program = Child::start(child::command("sleep", &["600"]));
+    let start = Instant::now();
+    let pid = program.pid().to_string();
+    let run_sidecar = |timeout: &str| {
+        let hooks = [
+            "--save=exec:echo save >> events",
+            "--restore=exec:echo restore >> events",
+        ];
+        let args = [&hooks[..], &[timeout, "sidecar", "--pid", &pid]].concat();
+        assert_eq!(Wrapped::ready(folder.path(), &args).stop(), Some(0));
+    };
+
+    run_sidecar("--hook-timeout=10m");
+    wait::until("the program is old", || start.elapsed().as_secs() > 5);
+    run_sidecar("--hook-timeout=5s");
+    assert_eq!(read(folder.path(), "events"), "restore\nsave\nsave\n");
+}
+
+#[test]
 fn check_judges_the_flags_and_the_program_and_starts_nothing() {
     let folder = tempdir().unwrap();
     fs::write(folder.path().join("script"), "#!/bin/sh\n").unwrap();
@@ -88,6 +110,11 @@ fn check_judges_the_flags_and_the_program_and_starts_nothing() {
             "needs both --save and --restore",
         ),
         ("--stop=TERM:30s,KILL check", 2, "set a longer --grace"),
+        (
+            "--stop=TERM:20s,INT --pre-drain=5s check",
+            0,
+            "never sends SIGINT",
+        ),
     ] {
         let words: Vec<&str> = words.split(' ').collect();
         let output = child::command(BINARY, &words)

@@ -68,3 +68,11 @@ fn the_child_of_a_shell_can_finish_its_work() {
         });
     }
 }
+
+#[test]
+fn a_background_job_that_ignores_sigint_gets_sigterm() {
+    let script = r#"sh -c "trap 'echo finished; exit' TERM; kill -INT $PPID; while :; do sleep 0.01; done" & wait"#;
+    same(&OWN, "finished, exit 130", |init| {
+        init.script(&["--group"], script)
+    });
+}

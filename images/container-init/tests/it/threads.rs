@@ -99,6 +99,33 @@ fn dump_of_python() {
     }
 }
 
+#[test]
+fn a_dump_reaches_the_program_behind_a_shell_and_never_ends_it() {
+    if !is_installed("python3") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let inner = "import os, signal, time\n\
+                 signal.signal(signal.SIGUSR1, lambda *_: print('stacks', flush=True))\n\
+                 open('pid', 'w').write(str(os.getpid()))\n\
+                 time.sleep(600)";
+    for (signal, has_handler) in [("USR1", true), ("PWR", false)] {
+        let _ = std::fs::remove_file(folder.path().join("pid"));
+        let program = ["bash", "-c", r#"trap : EXIT; python3 -c "$0"; true"#, inner];
+        let flags = ["--dump-signal", signal, "--"];
+        let wrapped = Wrapped::ready(folder.path(), &[&flags[..], &program].concat());
+        wrapped::pid_in(folder.path(), "pid");
+
+        if has_handler {
+            assert!(wrapped.ctl("threads --dump").contains("stacks"));
+        } else {
+            let refusal = wrapped.ctl_refused("threads --dump");
+            assert!(refusal.contains("PWR was not sent"), "{refusal}");
+        }
+        assert_eq!(wrapped.status("/readyz"), 200);
+    }
+}
+
 /// Prometheus is a Go program that the tests have anyway.
 #[test]
 fn metrics_and_dump_of_a_go_program() {
@@ -145,6 +172,7 @@ fn secrets_in_arguments_and_hooks_are_hidden() {
         "--ready=exec:false --password 'hush1 hush6'",
         "--drain=exec:DB_PASSWORD=hush2 false",
         "--undrain=http://user:it's-hush7@127.0.0.1:1/",
+        "--metrics-from=http://127.0.0.1:1/?token=hush8",
         "--check-every=30ms",
     ];
     let program = [
@@ -161,9 +189,7 @@ fn secrets_in_arguments_and_hooks_are_hidden() {
     let wrapped = Wrapped::start(folder.path(), &[&flags[..], &program].concat());
     wrapped.until_failure("/readyz", "exit code 1");
     wrapped.ctl("drain");
-    wrapped
-        .child
-        .logged("the hook --drain has failed, and is not tried again");
+    wrapped.child.logged("the hook --drain has failed");
 
     assert!(wrapped.ctl("config").contains("--port=7"));
     for words in [
