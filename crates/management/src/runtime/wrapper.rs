@@ -60,6 +60,11 @@ impl Handle {
         *crate::lock(&self.core.exit_code) = Some(exit_code);
     }
 
+    /// Saves the state as `ctl state save` does. The result is logged.
+    pub async fn save_state(&self) {
+        let _ = self.core.saved_state.save().await;
+    }
+
     /// Whether a shutdown has begun.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {

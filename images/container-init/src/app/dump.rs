@@ -89,15 +89,15 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
     Ok(Json(json!({"signal": name, "output": output})))
 }
 
-/// Chooses a process that has a handler for the signal. A shell comes last: it has usually started the real program,
+/// Chooses a process that has a handler for the signal. A shell is never chosen: it has no stacks to print,
 /// and bash with a trap for `EXIT` has handlers that end the script.
 fn receiver(program: &Program, first: Pid, signal: Signal) -> Option<Pid> {
     if !processes::are_visible() {
         return Some(first);
     }
     let mut candidates = program.processes();
-    candidates.retain(|process| process.handles(signal));
-    candidates.sort_by_cached_key(|process| (process.is_shell(), process.pid != first));
+    candidates.retain(|process| process.handles(signal) && !process.is_shell());
+    candidates.sort_by_key(|process| process.pid != first);
     candidates.first().map(|process| process.pid)
 }
 

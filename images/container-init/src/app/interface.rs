@@ -1,10 +1,11 @@
 //! Starts the management interface, which reports the health, the metrics and the state of the program.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
+use management::lifecycle::Plan;
 use management::settings::EffectiveValue;
 use management::{Builder, Effective, ExitReason, Handle, Heartbeat, Loaded, Signal, Wrapped};
 use serde_json::{Value, json};
@@ -72,11 +73,33 @@ impl Interface {
         let caller = Caller {
             program: Arc::clone(&program),
         };
+        if args.save.is_none() {
+            handle.without_saved_state(NO_STATE);
+        }
+        let state = (args.save.is_some() || args.restore.is_some()).then(|| {
+            Arc::new(State {
+                handle: handle.clone(),
+                caller: caller.clone(),
+                save: args.save.clone(),
+                restore: args.restore.clone(),
+                timeout: args.hook_timeout,
+                has_folder: shared.save_dir.is_some(),
+                has_found_old_program: caller.program.head_start() > args.hook_timeout,
+                is_restored: AtomicBool::new(false),
+                was_interrupted: AtomicBool::new(false),
+                is_saving: AtomicBool::new(false),
+                save_duration: Mutex::default(),
+                events: supervisor.sender(),
+            })
+        });
+        let plan = Plan::new(shared.grace, shared.pre_drain, shared.kubernetes);
+        let has_drain = args.drain.is_some() || plan.pre_drain_s > 0.0;
         let work = Arc::new(Work::new(
             &handle,
             caller.clone(),
             &args,
             supervisor.sender(),
+            state.clone().filter(|_| has_drain),
         ));
         handle.set_drain(Arc::<Work>::clone(&work));
         if !program.is_foreign() {
@@ -99,24 +122,6 @@ impl Interface {
         let way = args.dump_signal.zip(tee.cloned());
         handle.add_admin_calls(dump::CALLS, Dumper { program, way });
 
-        if args.save.is_none() {
-            handle.without_saved_state(NO_STATE);
-        }
-        let state = (args.save.is_some() || args.restore.is_some()).then(|| {
-            Arc::new(State {
-                handle: handle.clone(),
-                caller: caller.clone(),
-                save: args.save.clone(),
-                restore: args.restore.clone(),
-                timeout: args.hook_timeout,
-                has_folder: shared.save_dir.is_some(),
-                has_found_old_program: caller.program.head_start() > args.hook_timeout,
-                is_restored: AtomicBool::new(false),
-                was_interrupted: AtomicBool::new(false),
-                is_saving: AtomicBool::new(false),
-                events: supervisor.sender(),
-            })
-        });
         let is_restored_first =
             matches!(args.restore, Some(Hook::Command(_))) && !caller.program.is_foreign();
         let restored_later = state.clone().filter(|_| !is_restored_first);

@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use management::{Handle, RestoreInterrupted, SaveTime, SavedState};
+use management::{Handle, RestoreInterrupted, SaveTime, SavedState, lock};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::hook::Hook;
@@ -35,6 +35,8 @@ pub(super) struct State {
     pub(super) was_interrupted: AtomicBool,
     /// Whether the hook `--save` is running.
     pub(super) is_saving: AtomicBool,
+    /// How long the last save took; `None` if it has failed or is still running.
+    pub(super) save_duration: Mutex<Option<Duration>>,
     pub(super) events: Sender,
 }
 
@@ -47,7 +49,7 @@ impl State {
         if self.restore.is_some() && !self.is_restored_at_start() {
             tracing::warn!(
                 "the state is not restored, because the program started long before this sidecar and may have newer \
-                 data; if it needs the saved state, run `ctl state restore` before a stop overwrites that"
+                 data; if it needs the saved state, run `ctl state restore FILE` before a stop overwrites that"
             );
         } else if self.restore.is_some() && !self.has_folder && !self.restore_without_folder() {
             return;
@@ -78,6 +80,31 @@ impl State {
         false
     }
 
+    /// Saves a second time during a stop, because the program has taken work since the first save. Returns within
+    /// `time_max`.
+    pub(super) async fn save_again(&self, time_max: Duration) {
+        let is_running = self.caller.program.pid().is_some();
+        let Some(first_duration) = lock(&self.save_duration).filter(|_| is_running) else {
+            return;
+        };
+        if first_duration > time_max {
+            tracing::warn!(
+                "no time is left for a second save, so changes since the start of the stop are lost; set a longer --grace"
+            );
+            return;
+        }
+        let handle = self.handle.clone();
+        let save = self
+            .handle
+            .runtime()
+            .spawn(async move { handle.save_state().await });
+        if tokio::time::timeout(time_max, save).await.is_err() {
+            tracing::warn!(
+                "the second save has not finished in time; sending the stop signal without waiting for it"
+            );
+        }
+    }
+
     fn run_save_hook(&self, hook: &Hook, saved: &File) -> Result<()> {
         let program = &self.caller.program;
         // A hook that finds no program may print nothing, and that would replace a good state.
@@ -101,10 +128,13 @@ impl SavedState for State {
     fn save(&self, output: &mut dyn Write) -> Result<()> {
         let hook = self.save.as_ref().context("--save is not set")?;
         let mut saved = memory_file()?;
+        let start = Instant::now();
+        *lock(&self.save_duration) = None;
         self.is_saving.store(true, Ordering::SeqCst);
         let result = self.run_save_hook(hook, &saved);
         self.is_saving.store(false, Ordering::SeqCst);
         result?;
+        *lock(&self.save_duration) = Some(start.elapsed());
 
         saved.rewind()?;
         let bytes = io::copy(&mut saved, output)?;

@@ -8,6 +8,7 @@ use management::{Critical, Drain, Handle, Load, lock};
 use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
 
+use super::state::State;
 use crate::config::Args;
 use crate::hook::{Failure, Hook};
 use crate::probe::Caller;
@@ -23,6 +24,8 @@ pub(super) struct Work {
     events: Sender,
     hooks: mpsc::UnboundedSender<Task>,
     runtime: tokio::runtime::Handle,
+    /// The state, if a stop must save it again after the drain.
+    state: Option<Arc<State>>,
 }
 
 /// A request to the task that runs the drain hooks in order.
@@ -50,7 +53,13 @@ struct Hooks {
 }
 
 impl Work {
-    pub(super) fn new(handle: &Handle, caller: Caller, args: &Args, events: Sender) -> Self {
+    pub(super) fn new(
+        handle: &Handle,
+        caller: Caller,
+        args: &Args,
+        events: Sender,
+        state: Option<Arc<State>>,
+    ) -> Self {
         let (hooks, tasks) = mpsc::unbounded_channel();
         let program = Arc::clone(&caller.program);
         let last_result = Arc::new(Mutex::new(Ok(())));
@@ -84,6 +93,7 @@ impl Work {
             events,
             hooks,
             runtime: handle.runtime().clone(),
+            state,
         }
     }
 
@@ -202,12 +212,17 @@ impl Drain for Work {
         let (done, drained) = oneshot::channel();
         self.queue(Task::PrepareStop(done));
         let events = self.events.clone();
+        let state = self.state.clone();
+        let time_left = move || deadline.saturating_duration_since(Instant::now());
         self.runtime.spawn(async move {
             // A hook that hangs must leave the program time to stop.
             if tokio::time::timeout(within / 2, drained).await.is_err() {
                 tracing::warn!("the hook --drain has not finished in time; sending the stop signal without waiting for it");
             }
-            events.send(Event::Stop(deadline.saturating_duration_since(Instant::now())));
+            if let Some(state) = state {
+                state.save_again(time_left() / 2).await;
+            }
+            events.send(Event::Stop(time_left()));
         });
     }
 

@@ -91,13 +91,14 @@ fn all_hooks_by_url() {
         "POST /undrain",
         "POST /save",
         "POST /drain",
+        "POST /save",
         "POST /restore 42 orders",
     ];
     assert_eq!(*requests.lock().unwrap(), expected);
 }
 
 #[test]
-fn a_stop_saves_then_drains_then_signals() {
+fn a_stop_saves_before_and_after_the_drain_and_then_signals() {
     for request in [None, Some("shutdown"), Some("preempt --deadline 50s")] {
         let folder = tempdir().unwrap();
         let mut wrapped = start_script(folder.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
@@ -109,7 +110,7 @@ fn a_stop_saves_then_drains_then_signals() {
         assert_eq!(wrapped.child.end().code(), Some(0), "{request:?}");
         assert_eq!(
             read(folder.path(), "events"),
-            "save\ndrain\nstop\n",
+            "save\ndrain\nsave\nstop\n",
             "{request:?}"
         );
     }
@@ -118,13 +119,13 @@ fn a_stop_saves_then_drains_then_signals() {
 #[test]
 fn a_preemption_kills_a_program_that_ignores_sigterm() {
     let folder = tempdir().unwrap();
-    let flags = [&NOTING_HOOKS[..], &["--grace=1h"]].concat();
+    let flags = [NOTING_HOOKS[0], "--grace=1h"];
     let mut wrapped = start_script(folder.path(), &flags, IGNORES_ITS_STOP);
 
     wrapped.ctl("preempt --deadline 4s");
 
     assert_eq!(wrapped.child.end().code(), Some(137));
-    assert_eq!(read(folder.path(), "events"), "save\ndrain\nstop\n");
+    assert_eq!(read(folder.path(), "events"), "save\nstop\n");
     assert_eq!(state_of(pid_in(folder.path(), "pid")), None);
 }
 
@@ -445,4 +446,27 @@ fn a_drain_that_has_failed_is_tried_once_more_before_the_stop() {
 
     assert_eq!(wrapped.stop(), Some(0));
     assert_eq!(read(folder, "events"), "drain\ndrain\nstop\n");
+}
+
+#[test]
+fn work_that_is_accepted_during_the_pre_drain_is_saved() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let hooks = ["--save=exec:cat memory", "--restore=exec:cat > restored"];
+    let flags = [
+        &hooks[..],
+        &["--save-dir=state", "--pre-drain=10m", "--grace=1h"],
+    ]
+    .concat();
+    fs::write(folder.join("memory"), "41 orders").unwrap();
+    let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
+
+    wrapped.child.signal(testing::Signal::SIGTERM);
+    wrapped.child.logged("the state is saved");
+    fs::write(folder.join("memory"), "42 orders").unwrap();
+    // A second signal ends the pre-drain.
+    assert_eq!(wrapped.stop(), Some(0));
+
+    let _restarted = start_script(folder, &flags, NOTES_ITS_STOP);
+    assert_eq!(read(folder, "restored"), "42 orders");
 }

@@ -109,7 +109,7 @@ fn a_dump_reaches_the_program_behind_a_shell_and_never_ends_it() {
                  signal.signal(signal.SIGUSR1, lambda *_: print('stacks', flush=True))\n\
                  open('pid', 'w').write(str(os.getpid()))\n\
                  time.sleep(600)";
-    for (signal, has_handler) in [("USR1", true), ("PWR", false)] {
+    for (signal, has_handler) in [("USR1", true), ("USR2", false)] {
         let _ = std::fs::remove_file(folder.path().join("pid"));
         let program = ["bash", "-c", r#"trap : EXIT; python3 -c "$0"; true"#, inner];
         let flags = ["--dump-signal", signal, "--"];
@@ -120,7 +120,7 @@ fn a_dump_reaches_the_program_behind_a_shell_and_never_ends_it() {
             assert!(wrapped.ctl("threads --dump").contains("stacks"));
         } else {
             let refusal = wrapped.ctl_refused("threads --dump");
-            assert!(refusal.contains("PWR was not sent"), "{refusal}");
+            assert!(refusal.contains("USR2 was not sent"), "{refusal}");
         }
         assert_eq!(wrapped.status("/readyz"), 200);
     }
