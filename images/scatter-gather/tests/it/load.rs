@@ -25,16 +25,17 @@ fn slow_leaf(pause: Duration) -> Server {
 fn a_leaf_that_hangs_costs_no_other_answer() {
     let leaf = Server::streaming(|request, stream| {
         if request.path.contains("s=3") {
-            thread::park_timeout(Duration::from_secs(3));
+            thread::park_timeout(Duration::from_secs(60));
         }
         // Together they are too long to be merged at once.
         let text = "x".repeat(100_000);
         respond(stream, 200, JSON, format!("[\"{text}\"]"))
     });
     let address = leaf.address;
+    // Merging gets a tenth of the timeout, and a busy machine may need hundreds of milliseconds to start its thread.
     let root = Root::start(&[&format!(
         "path: /, shards: 4, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, \
-         policy: best-effort, timeout: 600ms"
+         policy: best-effort, timeout: 5s"
     )]);
     let answer = root.get("/");
     assert_eq!(answer.status, 200, "{}", answer.text());

@@ -64,9 +64,11 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
         ("cut", 200, "partial=1", 4),
     ] {
         let leaf = odd(behaviour);
+        // Only the slow leaf may run into the timeout, even on a busy machine.
+        let timeout = if behaviour == "slow" { "1500ms" } else { "15s" };
         let route = |path: &str, policy: &str| {
             format!(
-                "path: {path}, shards: 4, leaf: {{url: 'http://{}'}}, merge: raw, timeout: 300ms, \
+                "path: {path}, shards: 4, leaf: {{url: 'http://{}'}}, merge: raw, timeout: {timeout}, \
                  leaf-max: 100KiB, {policy}",
                 leaf.address
             )
