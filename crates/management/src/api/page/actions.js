@@ -6,12 +6,12 @@ import { duration } from './format.js';
 
 const DRAIN_QUESTION = 'Drain this process? It will report that it is not ready, and accept no new work until you undrain it.';
 
-/** The button that undoes each action. It gets the focus if the pressed button is disabled afterwards. */
+/** The button that undoes each action. It gets the focus if the action's button has the focus when it is disabled. */
 const OPPOSITES = { pause: 'resume', resume: 'pause', drain: 'undrain', undrain: 'drain', 'reset-level': 'set-level' };
 
 /** Connects the buttons. `refresh` shows the status after an action. */
 export function startActions(refresh) {
-  const act = async (id, name, sending, success) => {
+  const act = async (name, sending, success) => {
     try {
       await sending;
       say(success);
@@ -19,31 +19,29 @@ export function startActions(refresh) {
       say(explain(name, error), true);
     }
     await refresh();
-    const hasLostFocus = [byId(id), document.body].includes(document.activeElement);
-    if (byId(id).disabled && hasLostFocus) byId(OPPOSITES[id])?.focus();
   };
 
   byId('pause').onclick = () => {
     const sending = change('POST', 'lifecycle/pause', { for: byId('pause-time').value });
-    act('pause', 'Pausing', sending, `The process is paused ${chosenText('pause-time')}.`);
+    act('Pausing', sending, `The process is paused ${chosenText('pause-time')}.`);
   };
   byId('resume').onclick = () => {
-    act('resume', 'Resuming', change('POST', 'lifecycle/resume'), 'The pause has ended.');
+    act('Resuming', change('POST', 'lifecycle/resume'), 'The pause has ended.');
   };
   byId('drain').onclick = async () => {
     if (!(await confirm(DRAIN_QUESTION, 'Drain'))) return;
-    act('drain', 'Draining', change('POST', 'lifecycle/drain'), 'The drain has begun.');
+    act('Draining', change('POST', 'lifecycle/drain'), 'The drain has begun.');
   };
   byId('undrain').onclick = () => {
-    act('undrain', 'Undraining', change('POST', 'lifecycle/undrain'), 'The drain has ended.');
+    act('Undraining', change('POST', 'lifecycle/undrain'), 'The drain has ended.');
   };
   byId('set-level').onclick = () => {
     const filter = byId('level').value;
     const sending = change('PUT', 'log-level', { filter, for: byId('level-time').value });
-    act('set-level', 'Setting the log level', sending, `The log level is ${filter} ${chosenText('level-time')}.`);
+    act('Setting the log level', sending, `The log level is ${filter} ${chosenText('level-time')}.`);
   };
   byId('reset-level').onclick = () => {
-    act('reset-level', 'Resetting the log level', change('DELETE', 'log-level'), 'The configured log level is in use again.');
+    act('Resetting the log level', change('DELETE', 'log-level'), 'The configured log level is in use again.');
   };
 }
 
@@ -52,6 +50,7 @@ export function offerActions(status) {
   const mayChange = status !== null && status.scope !== 'read';
   const state = mayChange && !status.lifecycle.exiting ? status.lifecycle.state : null;
   const level = status?.log_level;
+  const focused = document.activeElement;
 
   enable(['pause', 'pause-time'], state === 'running' || state === 'paused');
   enable(['resume'], state === 'paused');
@@ -59,6 +58,7 @@ export function offerActions(status) {
   enable(['undrain'], state === 'draining');
   enable(['set-level', 'level', 'level-time'], mayChange);
   enable(['reset-level'], mayChange && (level.filter !== level.configured || level.expires_in !== null));
+  if (focused?.disabled && focused.id in OPPOSITES) byId(OPPOSITES[focused.id]).focus();
 
   if (status === null) return;
   byId('rights').hidden = mayChange;
