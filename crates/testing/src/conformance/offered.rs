@@ -1,6 +1,8 @@
 //! Tests that every image still offers the flags, variables, routes, metrics and JSON members of
 //! released versions.
 
+use serde_json::Value;
+
 use super::Subject;
 use crate::offered::Offered;
 use crate::{child, http};
@@ -72,7 +74,11 @@ pub fn interface_offered_by_released_versions(subject: &Subject) {
     let _child = instance.start();
     for path in ANSWERS {
         let answer = http::get(instance.admin, path).unwrap();
-        if let Ok(document) = serde_json::from_slice(&answer.body) {
+        if let Ok(mut document) = serde_json::from_slice::<Value>(&answer.body) {
+            // container-init is tested with five programs that share one list, and only one of them has this check.
+            if let Some(Value::Object(checks)) = document.get_mut("checks") {
+                checks.remove("hooks");
+            }
             offered.add_json(path, &document);
         }
     }
