@@ -20,7 +20,7 @@ use crate::api::LOG_STREAMS_MAX;
 use crate::core::{Core, Requests};
 use crate::health::{Heartbeats, Outcomes};
 use crate::inspect::Inspector;
-use crate::lifecycle::{Machine, Plan, State};
+use crate::lifecycle::{Machine, State};
 use crate::logging::{self, Logging};
 use crate::reload::{self, Reloads};
 use crate::replicate::Replicator;
@@ -286,7 +286,7 @@ impl Builder {
         started: Instant,
     ) -> Core {
         let shared = &self.shared;
-        let plan = Plan::new(shared.grace, shared.pre_drain, shared.kubernetes);
+        let plan = shared.plan();
         Core {
             image: self.image,
             started_at: SystemTime::now(),

@@ -383,10 +383,15 @@ fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result
 /// Copies a state that an empty one is about to replace. An empty state may be right, but it is also the result of a
 /// hook that fails without saying so.
 fn keep_before_empty(path: &Path, image: &Image) -> anyhow::Result<()> {
-    let previous = open_regular(path).map(|mut opened| file::verify(&mut opened, image, u32::MAX));
-    if !matches!(previous, Ok(Ok(manifest)) if !manifest.is_empty()) {
+    let Ok(mut previous) = open_regular(path) else {
+        return Ok(());
+    };
+    let manifest = file::verify(&mut previous, image, u32::MAX);
+    let has_content = manifest.is_ok_and(|manifest| !manifest.is_empty());
+    if !has_content {
         return Ok(());
     }
+
     let copy = path.with_extension("state.before-empty");
     fs::copy(path, &copy)?;
     File::open(&copy)?.sync_all()?;

@@ -115,7 +115,7 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     if let Some(interface) = &interface {
         interface.handle().set_exit_code(exit_code);
         // The hook --save may still be uploading, or may itself have ended the program.
-        supervisor.linger(grace, || interface.is_saving());
+        supervisor.wait_while(grace, || interface.is_saving());
     }
     supervisor.program().commands.kill_all();
     if let Some(tee) = tee {
@@ -133,7 +133,7 @@ fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
     let start = Instant::now();
     let is_copying =
         || tee.has_last_output() || (tee.is_open() && start.elapsed() < LAST_OUTPUT_TIME);
-    if !supervisor.linger(LAST_OUTPUT_TIME, is_copying) {
+    if !supervisor.wait_while(LAST_OUTPUT_TIME, is_copying) {
         warn(
             "the end of the program's output is lost, because the reader of the output did not take it in time",
         );

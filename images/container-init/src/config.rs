@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Command, value_parser};
-use management::lifecycle::Plan;
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
 use management::{
     ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs, docs, duration,
@@ -312,9 +311,8 @@ impl Config {
 /// Warns if a signal of `--stop` would be due only after all processes were killed. The time depends on where the
 /// container runs, so this is not an error.
 fn warn_of_late_step(args: &Args, shared: &SharedArgs) {
-    let plan = Plan::new(shared.grace, shared.pre_drain, shared.kubernetes);
     let time_for_steps = match args.interface {
-        Switch::On => Duration::from_secs_f64(plan.drain_s),
+        Switch::On => Duration::from_secs_f64(shared.plan().drain_s),
         Switch::Off => shared.grace,
     };
     let mut due = Duration::ZERO;

@@ -68,14 +68,15 @@ impl Caller {
         let deadline = Instant::now() + timeout;
         loop {
             let time_left = deadline.saturating_duration_since(Instant::now());
-            match self.call(hook, input, None, time_left).await {
-                Err(failure)
-                    if failure.is_too_early && Instant::now() + 2 * RETRY_PAUSE < deadline =>
-                {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                result => return result,
+            let result = self.call(hook, input, None, time_left).await;
+
+            // The next try needs time for itself too. Otherwise its timeout would hide the real error.
+            let has_time = Instant::now() + 2 * RETRY_PAUSE < deadline;
+            let is_too_early = result.as_ref().is_err_and(|failure| failure.is_too_early);
+            if !is_too_early || !has_time {
+                return result;
             }
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 

@@ -76,13 +76,8 @@ impl Probe {
                 continue;
             }
             let check = Self::parse(text[start..comma].trim())?;
-            let last_word = text[start..comma].rsplit(' ').next().unwrap_or_default();
-            let next_scheme = text[comma + 1..]
-                .split_inclusive("://")
-                .next()
-                .unwrap_or_default();
-            let is_between_urls = next_scheme.ends_with("://") && last_word.contains(next_scheme);
-            if is_between_urls && matches!(check, Self::Command(_)) {
+            let is_command = matches!(check, Self::Command(_));
+            if is_command && is_between_urls(&text[start..comma], &text[comma + 1..]) {
                 continue;
             }
             checks.push(check);
@@ -100,6 +95,14 @@ impl Probe {
             _ => whole,
         }
     }
+}
+
+/// Whether the texts before and after a comma end and begin with URLs of the same scheme, as in `http://a,http://b`.
+fn is_between_urls(before: &str, after: &str) -> bool {
+    let last_word = before.rsplit(' ').next().unwrap_or_default();
+    after
+        .split_once("://")
+        .is_some_and(|(scheme, _)| last_word.contains(&format!("{scheme}://")))
 }
 
 /// The probe as it is written, without secrets.

@@ -33,8 +33,8 @@ const KILL_TIME: Duration = Duration::from_secs(1);
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause. A program that has run for this time gets the shortest pause again.
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The longest pause between two checks in [`Supervisor::linger`].
-const LINGER_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The longest pause between two checks in [`Supervisor::wait_while`].
+const WAIT_PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The management interface, as the supervisor sees it.
 pub(crate) trait Observer {
@@ -190,9 +190,13 @@ impl Supervisor {
         }
     }
 
-    /// After [`Supervisor::run`], goes on reaping the commands of hooks while `is_busy` is true. During a stop, waits
+    /// Waits after the end of the program while `is_busy` is true, and reaps children meanwhile. During a stop, waits
     /// at most for `time_in_stop`, and returns false if that was not enough.
-    pub(crate) fn linger(&mut self, time_in_stop: Duration, is_busy: impl Fn() -> bool) -> bool {
+    pub(crate) fn wait_while(
+        &mut self,
+        time_in_stop: Duration,
+        is_busy: impl Fn() -> bool,
+    ) -> bool {
         let mut deadline = None;
         let mut pause = Duration::from_micros(200);
         while is_busy() {
@@ -201,7 +205,7 @@ impl Supervisor {
                 return false;
             }
             self.wait(Some(now + pause));
-            pause = (pause * 2).min(LINGER_PAUSE_MAX);
+            pause = (pause * 2).min(WAIT_PAUSE_MAX);
 
             while let Some(received) = self.signals.next() {
                 self.on_signal(received);

@@ -105,6 +105,7 @@ fn end_of_secret_name(word: &str) -> Option<usize> {
             .unwrap_or_default();
         let is_assignment = word[*position..].starts_with('=') && !before.contains(' ');
         let rest = &word[*position + 1..];
+        // A quoted HTTP header may lack the space after its colon, as in `'X-Api-Key:secret'`.
         let is_header = before.starts_with(QUOTES)
             && before.contains('-')
             && !word.contains(' ')

@@ -8,6 +8,7 @@ use clap::builder::PossibleValue;
 use clap::{Arg, ArgMatches, Command, ValueEnum, ValueHint};
 
 use super::{ConfigError, Effective, Environment, Location};
+use crate::lifecycle::Plan;
 use crate::replicate;
 use crate::secret::redact_one;
 use crate::token::{Scope, TokenFile, Tokens};
@@ -55,7 +56,7 @@ pub struct SharedArgs {
     /// The longest time from a stop request to the end of the process.
     pub grace: Duration,
     /// How long work is still accepted after a stop request, so that load balancers can notice. With `None`, the
-    /// default depends on whether the process runs in Kubernetes (see [`crate::lifecycle::Plan::new`]).
+    /// default depends on whether the process runs in Kubernetes (see [`Plan::new`]).
     pub pre_drain: Option<Duration>,
     /// Whether this process runs in Kubernetes, where an endpoint is still sent traffic for some
     /// seconds after the request to stop.
@@ -181,6 +182,12 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
 // === impl SharedArgs ===
 
 impl SharedArgs {
+    /// How `--grace` is divided between the phases of a shutdown.
+    #[must_use]
+    pub fn plan(&self) -> Plan {
+        Plan::new(self.grace, self.pre_drain, self.kubernetes)
+    }
+
     /// The shared flags of an image at their defaults, outside Kubernetes.
     #[must_use]
     pub fn defaults(image: &Image) -> Self {

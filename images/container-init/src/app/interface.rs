@@ -1,11 +1,10 @@
 //! Starts the management interface, which reports the health, the metrics and the state of the program.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
-use management::lifecycle::Plan;
 use management::settings::EffectiveValue;
 use management::{Builder, Effective, ExitReason, Handle, Heartbeat, Loaded, Signal, Wrapped};
 use serde_json::{Value, json};
@@ -76,24 +75,8 @@ impl Interface {
         if args.save.is_none() {
             handle.without_saved_state(NO_STATE);
         }
-        let state = (args.save.is_some() || args.restore.is_some()).then(|| {
-            Arc::new(State {
-                handle: handle.clone(),
-                caller: caller.clone(),
-                save: args.save.clone(),
-                restore: args.restore.clone(),
-                timeout: args.hook_timeout,
-                has_folder: shared.save_dir.is_some(),
-                has_found_old_program: caller.program.head_start() > args.hook_timeout,
-                is_restored: AtomicBool::new(false),
-                was_interrupted: AtomicBool::new(false),
-                is_saving: AtomicBool::new(false),
-                save_duration: Mutex::default(),
-                events: supervisor.sender(),
-            })
-        });
-        let plan = Plan::new(shared.grace, shared.pre_drain, shared.kubernetes);
-        let has_drain = args.drain.is_some() || plan.pre_drain_s > 0.0;
+        let state = State::new(&handle, &caller, &args, &shared, supervisor.sender());
+        let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
         let work = Arc::new(Work::new(
             &handle,
             caller.clone(),

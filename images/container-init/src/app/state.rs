@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use management::{Handle, RestoreInterrupted, SaveTime, SavedState, lock};
+use management::{Handle, RestoreInterrupted, SaveTime, SavedState, SharedArgs, lock};
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::config::Args;
 use crate::hook::Hook;
 use crate::probe::Caller;
 use crate::supervisor::{Event, Sender};
@@ -19,28 +20,55 @@ const END_NOTICED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The state of the program.
 pub(super) struct State {
-    pub(super) handle: Handle,
-    pub(super) caller: Caller,
-    pub(super) save: Option<Hook>,
-    pub(super) restore: Option<Hook>,
-    pub(super) timeout: Duration,
+    handle: Handle,
+    caller: Caller,
+    save: Option<Hook>,
+    restore: Option<Hook>,
+    timeout: Duration,
     /// Whether `--save-dir` is set.
-    pub(super) has_folder: bool,
+    has_folder: bool,
     /// Whether this is a sidecar that was started or restarted long after its program.
-    pub(super) has_found_old_program: bool,
+    has_found_old_program: bool,
     /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
     /// by that of an empty program.
     pub(super) is_restored: AtomicBool,
     /// Whether the last run of `--restore` has failed because the program has ended or a shutdown has begun.
-    pub(super) was_interrupted: AtomicBool,
+    was_interrupted: AtomicBool,
     /// Whether the hook `--save` is running.
     pub(super) is_saving: AtomicBool,
     /// How long the last save took; `None` if it has failed or is still running.
-    pub(super) save_duration: Mutex<Option<Duration>>,
-    pub(super) events: Sender,
+    save_duration: Mutex<Option<Duration>>,
+    events: Sender,
 }
 
 impl State {
+    /// Returns `None` if neither `--save` nor `--restore` is set.
+    pub(super) fn new(
+        handle: &Handle,
+        caller: &Caller,
+        args: &Args,
+        shared: &SharedArgs,
+        events: Sender,
+    ) -> Option<Arc<Self>> {
+        if args.save.is_none() && args.restore.is_none() {
+            return None;
+        }
+        Some(Arc::new(Self {
+            handle: handle.clone(),
+            caller: caller.clone(),
+            save: args.save.clone(),
+            restore: args.restore.clone(),
+            timeout: args.hook_timeout,
+            has_folder: shared.save_dir.is_some(),
+            has_found_old_program: caller.program.head_start() > args.hook_timeout,
+            is_restored: AtomicBool::new(false),
+            was_interrupted: AtomicBool::new(false),
+            is_saving: AtomicBool::new(false),
+            save_duration: Mutex::default(),
+            events,
+        }))
+    }
+
     /// Restores the state for a start or a restart of the program, and from then on lets a shutdown save it. Blocks
     /// until the hook has ended.
     pub(super) fn restore_at_start(self: &Arc<Self>) {
@@ -51,8 +79,11 @@ impl State {
                 "the state is not restored, because the program started long before this sidecar and may have newer \
                  data; if it needs the saved state, run `ctl state restore FILE` before a stop overwrites that"
             );
-        } else if self.restore.is_some() && !self.has_folder && !self.restore_without_folder() {
-            return;
+        } else if self.restore.is_some() && !self.has_folder {
+            let has_succeeded = self.restore_without_folder();
+            if !has_succeeded {
+                return;
+            }
         }
 
         if self.save.is_some() {
