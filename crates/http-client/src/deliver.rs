@@ -4,21 +4,14 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use reqwest::{RequestBuilder, StatusCode};
+use retry_policy::RetryPolicy;
 
 use crate::{Error, retry_after};
 
-/// How often a request is repeated, and for how long.
-#[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// After this time, the request is not repeated.
-    pub limit: Duration,
-    /// The first pause. Each further pause is twice as long as the one before.
-    pub first_pause: Duration,
-    /// The longest pause, also if the server asks for a longer one.
-    pub pause_max: Duration,
-}
-
 /// Sends a request until the server answers with a status of success. `request` creates it for each attempt.
+///
+/// After `time_limit`, the request is not repeated. The longest pause of `policy` also holds if the server asks for a
+/// longer one.
 ///
 /// `is_transient` says after which statuses the request is repeated. `on_repeat` gets each new error before the
 /// request is repeated. An error that has occurred before is not passed again.
@@ -27,12 +20,13 @@ pub struct Patience {
 /// The server refuses the request, or the time is over. This is the error of the last attempt.
 pub async fn deliver(
     request: impl Fn() -> RequestBuilder,
-    patience: Patience,
+    policy: RetryPolicy,
+    time_limit: Duration,
     is_transient: impl Fn(StatusCode) -> bool,
     mut on_repeat: impl FnMut(String),
 ) -> Result<(), String> {
     let begun = Instant::now();
-    let mut pause = patience.first_pause;
+    let mut backoff = policy.backoff();
     let mut errors = BTreeSet::new();
     loop {
         let (error, may_repeat, wanted_pause) = match request().send().await {
@@ -44,15 +38,14 @@ pub async fn deliver(
             ),
             Err(error) => (Error::from(error).to_string(), true, None),
         };
-        if !may_repeat || begun.elapsed() >= patience.limit {
+        if !may_repeat || begun.elapsed() >= time_limit {
             return Err(error);
         }
         if errors.insert(error.clone()) {
             on_repeat(error);
         }
         // With `Retry-After: 0`, the requests would follow each other without a pause.
-        let next_pause = wanted_pause.unwrap_or_default().max(pause);
-        tokio::time::sleep(next_pause.min(patience.pause_max)).await;
-        pause *= 2;
+        let next_pause = wanted_pause.unwrap_or_default().max(backoff.next_pause());
+        tokio::time::sleep(next_pause.min(policy.pause_max)).await;
     }
 }

@@ -17,7 +17,7 @@ use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{Certificate, ClientBuilder, Identity, Response};
 
 pub use client::Client;
-pub use deliver::{Patience, deliver};
+pub use deliver::deliver;
 
 #[cfg(test)]
 mod tests;
@@ -41,8 +41,7 @@ pub enum Error {
 /// The CA certificates of the system are loaded only if one of the URLs begins with `https:`, because many container
 /// images have none. If the URLs are not known in advance, use [`Client`].
 pub fn builder(urls: &[impl AsRef<str>]) -> ClientBuilder {
-    // This fails only if the process has a TLS provider already, which can be used too.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls::install_provider();
     let builder = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy();
@@ -116,23 +115,6 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     Some(Duration::from_secs(seconds))
 }
 
-/// Whether a TLS handshake probably failed because the server does not speak TLS. Such a server closes the
-/// connection or answers with something other than a TLS message.
-#[must_use]
-pub fn speaks_no_tls(error: &std::io::Error) -> bool {
-    if error.kind() == std::io::ErrorKind::UnexpectedEof {
-        return true;
-    }
-    let Some(cause) = error.get_ref() else {
-        return false;
-    };
-    if let Some(tls_error) = cause.downcast_ref() {
-        return matches!(tls_error, rustls::Error::InvalidMessage(_));
-    }
-    // An I/O error may contain another one, which has the cause.
-    cause.downcast_ref().is_some_and(speaks_no_tls)
-}
-
 // === impl Error ===
 
 impl From<reqwest::Error> for Error {
@@ -154,7 +136,7 @@ fn describe(error: &reqwest::Error) -> String {
     }
     let mut source = std::error::Error::source(error);
     while let Some(cause) = source {
-        if error.is_connect() && cause.downcast_ref().is_some_and(speaks_no_tls) {
+        if error.is_connect() && cause.downcast_ref().is_some_and(tls::speaks_no_tls) {
             return "the server does not speak TLS, it seems; use http:// instead of https://"
                 .to_owned();
         }
@@ -173,6 +155,6 @@ fn describe(error: &reqwest::Error) -> String {
     if parts.is_empty() {
         error.to_string()
     } else {
-        parts.join(": ")
+        tls::in_words(parts.join(": "))
     }
 }

@@ -127,7 +127,6 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     let _entered = runtime.enter();
     let on = ReloadOn {
         signal: Signal::Usr1,
-        look_every: Duration::from_millis(20),
         ..ReloadOn::default()
     };
     // A reload has nothing to apply: this image has only flags, and changing a flag needs a restart.

@@ -9,10 +9,12 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use http_server::Endpoint;
+use operator_tools::api::{PROBES, admin_endpoints};
+use settings::{Image, settable};
+use telemetry::Metric;
 
-use crate::api::{PROBES, admin_endpoints};
-use crate::settings::{bare_command, settable};
-use crate::{Endpoint, Image, Metric};
+use crate::command_line::bare_command;
 
 mod offered;
 #[cfg(test)]
@@ -163,8 +165,9 @@ pub fn endpoints_table(endpoints: &[Endpoint]) -> String {
 
 /// Renders the commands of `ctl` as a table.
 fn commands_table(image: &Image) -> String {
-    let ctl = crate::ctl::full_command(image);
-    let rows = ctl.get_subcommands().map(|command| {
+    let ctl = operator_tools::ctl::full_command(image, &[]);
+    let commands = ctl.get_subcommands().filter(|it| !it.is_hide_set());
+    let rows = commands.map(|command| {
         let mut words = vec![command.get_name().to_owned()];
         words.extend(command.get_arguments().map(usage));
         let inner: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();

@@ -3,9 +3,13 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use lifecycle::termination::{self, Topic};
+use lifecycle::{network_loss, signals};
+use operator_tools::{ctl, healthcheck, inspect};
+use settings::{ConfigError, Image, LoadError};
+
+use crate::command_line::{Invocation, Loaded, Subcommand};
 use crate::runtime::StartError;
-use crate::settings::{ConfigError, Invocation, LoadError, Loaded, Subcommand};
-use crate::{Image, ctl, healthcheck, inspect, settings, signals};
 
 /// Loads the configuration, runs the image and reports any error. `load` calls [`crate::load`] with the image's own
 /// additions.
@@ -20,15 +24,19 @@ pub fn main<A>(
     load: impl FnOnce() -> Result<Invocation<A>, LoadError>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
 ) -> ExitCode {
-    if let Some(code) = inspect::helper::main(image) {
+    if let Some(code) = inspect::run_helper(image) {
         return code;
     }
+    resolver::use_built_in_sources();
     if std::process::id() == 1 {
         // The kernel discards signals for process 1 while it has no handler, so keep them pending until then.
         signals::hold();
     }
     match load() {
-        Err(error) => error.report(image.name),
+        Err(error) => {
+            termination::set(image.name, Topic::Error, error.failure().as_deref());
+            error.report(image.name)
+        }
         Ok(Invocation::Healthcheck(request)) => healthcheck::main(image, &request),
         Ok(Invocation::Ctl(request)) => {
             signals::release();
@@ -40,11 +48,19 @@ pub fn main<A>(
                 signals::release();
             }
             let code = run_checked(image, *loaded, run).unwrap_or_else(|error| {
-                crate::logging::last_words(image.name, &error);
+                telemetry::logging::last_words(image.name, &error);
+                termination::set(image.name, Topic::Error, Some(&format!("{error:#}")));
                 ExitCode::from(if misconfigured(&error) { 2 } else { 1 })
             });
-            crate::logging::flush();
+            telemetry::logging::flush();
+            for warning in settings::take_path_warnings() {
+                print_warning(image, &warning);
+            }
             print_known_keys();
+            if code == ExitCode::SUCCESS && network_loss::has_ended_process() {
+                // The restart policy `on-failure` needs a code other than 0.
+                return ExitCode::FAILURE;
+            }
             code
         }
     }
@@ -59,12 +75,16 @@ fn run_checked<A>(
 ) -> anyhow::Result<ExitCode> {
     if matches!(loaded.subcommand, Subcommand::Check(_)) {
         for warning in &loaded.shared.warnings {
-            // A closed stream does not change the result of the check.
-            let _ = writeln!(std::io::stderr(), "{}: warning: {warning}", image.name);
+            print_warning(image, warning);
         }
         loaded.shared.check_tokens(&loaded.effective)?;
     }
     run(loaded)
+}
+
+fn print_warning(image: &Image, warning: &str) {
+    // A closed stream does not change the result of the command.
+    let _ = writeln!(std::io::stderr(), "{}: warning: {warning}", image.name);
 }
 
 /// Prints what `check --keys` asked for.

@@ -4,44 +4,41 @@
 //! management first, and then registers its checks, metrics and hooks through its [`Handle`]. The interface runs on one
 //! thread called `management`.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::sync::Arc;
+use std::time::Duration;
 
-use prometheus::Registry;
-use tokio::runtime;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use http_server::listener;
+use lifecycle::{Signal, signals, termination};
+use operator_tools::published;
+use resource_limits::blocking;
+use settings::{ConfigError, Effective, Image, Location, Source};
+use telemetry::Metric;
+use telemetry::logging::{self, Logging};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tokio_util::task::TaskTracker;
 
-use crate::api::LOG_STREAMS_MAX;
-use crate::core::{Core, Requests};
-use crate::health::{Heartbeats, Outcomes};
-use crate::inspect::Inspector;
-use crate::lifecycle::{Machine, State};
-use crate::logging::{self, Logging};
-use crate::reload::{self, Reloads};
-use crate::replicate::Replicator;
-use crate::saved_state::Keeper;
-use crate::settings::{ConfigError, Effective, Location, SharedArgs};
-use crate::signals::{self, Signal};
-use crate::supervisor::{self, Listeners};
-use crate::token::Tokens;
-use crate::{Image, NamedMutex, Pages, listener, published};
+use crate::command_line::SharedArgs;
+use parts::Parts;
+use thread::{ManagementThread, Sockets};
 
 mod bind;
 mod handle;
+mod parts;
+mod reload;
+mod thread;
 mod wrapper;
 
 pub use handle::Handle;
-pub use wrapper::Wrapped;
 
 /// Size of the ring buffer that keeps the last log lines.
 const LOG_RING_BYTES: usize = 1024 * 1024;
 /// A heartbeat older than this makes `/livez` fail.
 const LIVE_STALL: Duration = Duration::from_secs(10);
+
+/// Limit of the threads that render large answers and run the blocking calls that an image makes on this runtime.
+const BLOCKING_THREADS_MAX: usize = 4;
 
 /// Why management could not start.
 #[derive(Debug, thiserror::Error)]
@@ -74,15 +71,24 @@ pub enum StartError {
 
 /// Configures and starts the management interface of an image.
 pub struct Builder {
-    pub(crate) image: Image,
-    pub(crate) shared: SharedArgs,
-    pub(crate) logs: Logging,
-    pub(crate) effective: Effective,
-    pub(crate) live_stall: Duration,
+    image: Image,
+    shared: SharedArgs,
+    logs: Logging,
+    effective: Effective,
+    live_stall: Duration,
     /// A channel that replaces the signals of the process in tests.
     signals: Option<mpsc::UnboundedReceiver<Signal>>,
     role: Role,
-    any_port: bool,
+    if_port_is_taken: IfPortIsTaken,
+}
+
+/// The reaction if another process has the probe port or the admin port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum IfPortIsTaken {
+    Fail,
+    /// A free port replaces a default. Probes would reach the other process at a port that the user has named.
+    ReplaceDefault,
+    Replace,
 }
 
 /// How much of the process belongs to the management interface.
@@ -113,7 +119,8 @@ impl Builder {
 
     fn install_log(&self) {
         self.logs.install();
-        for warning in &self.shared.warnings {
+        let path_warnings = settings::take_path_warnings();
+        for warning in self.shared.warnings.iter().chain(&path_warnings) {
             tracing::warn!(target: "management", warning, "check the configuration");
         }
     }
@@ -131,16 +138,22 @@ impl Builder {
         let location = || Location::Flag("log".to_owned());
         let filter = logging::parse_filter(&shared.log)
             .map_err(|expected| ConfigError::message(location(), expected))?;
+        let log_options = logging::Options {
+            level: &shared.log,
+            format: shared.log_format,
+            no_color: shared.no_color,
+            ring_bytes: LOG_RING_BYTES,
+            has_foreign_lines: role == Role::Wrapper,
+        };
         Ok(Self {
             image,
             shared: shared.clone(),
-            logs: Logging::new(shared, filter, LOG_RING_BYTES, role == Role::Wrapper)
-                .map_err(StartError::Thread)?,
+            logs: Logging::new(&log_options, filter).map_err(StartError::Thread)?,
             effective: Effective::default(),
-            live_stall: LIVE_STALL,
+            live_stall: settings::for_tests::fixed_time("LIVE_STALL", LIVE_STALL),
             signals: None,
             role,
-            any_port: false,
+            if_port_is_taken: IfPortIsTaken::Fail,
         })
     }
 
@@ -177,12 +190,31 @@ impl Builder {
         self
     }
 
-    /// Falls back to a free port, with a warning, if the probe port or the admin port is in use. This is for an image
-    /// that replaces a tool without such ports, because a pod may run several copies of that tool.
+    /// Falls back to a free port, with a warning, if the default probe port or admin port is in use. This is for an
+    /// image that replaces a tool without such ports, because a pod may run several copies of that tool. A port that
+    /// the user has named is never replaced.
     #[must_use]
     pub fn any_port_if_taken(mut self) -> Self {
-        self.any_port = true;
+        self.if_port_is_taken = IfPortIsTaken::ReplaceDefault;
         self
+    }
+
+    /// Falls back to a free port also if a configured port is in use. This is for a command that shares its
+    /// configuration with the running process of its container, and so has no ports of its own.
+    #[must_use]
+    pub fn beside_running_process(mut self) -> Self {
+        self.if_port_is_taken = IfPortIsTaken::Replace;
+        self
+    }
+
+    /// Whether a free port may replace the port of this flag.
+    fn may_replace_port(&self, flag: &str) -> bool {
+        let value = self.effective.get(flag);
+        match self.if_port_is_taken {
+            IfPortIsTaken::Fail => false,
+            IfPortIsTaken::ReplaceDefault => value.is_none_or(|it| it.source == Source::Default),
+            IfPortIsTaken::Replace => true,
+        }
     }
 
     /// Reads signals from a channel instead of the operating system, for tests.
@@ -203,10 +235,15 @@ impl Builder {
         if role != Role::Wrapper {
             listener::raise_descriptor_limit();
         }
+        let is_beside_running_process = self.if_port_is_taken == IfPortIsTaken::Replace;
+        if role != Role::Detached && !is_beside_running_process {
+            termination::claim();
+        }
         self.shared.check(self.effective.location("admin-addr"))?;
         let tokens = self.shared.admin_tokens(&self.effective)?;
-        let probe = bind::tcp("probe-addr", self.shared.probe_addr, self.any_port)?;
-        let admin = bind::tcp("admin-addr", self.shared.admin_addr, self.any_port)?;
+        let listen = |flag, address| bind::tcp(flag, address, self.may_replace_port(flag));
+        let probe = listen("probe-addr", self.shared.probe_addr)?;
+        let admin = listen("admin-addr", self.shared.admin_addr)?;
         let socket = self
             .shared
             .admin_socket
@@ -215,133 +252,108 @@ impl Builder {
             .transpose()?;
         let probe_addr = probe.local_addr().map_err(StartError::Thread)?;
         let admin_addr = admin.local_addr().map_err(StartError::Thread)?;
-        let published = published::publish(&self.image, probe_addr, admin_addr, &self.shared);
-
-        let started = Instant::now();
-        let runtime = runtime::Builder::new_current_thread()
-            .enable_all()
-            // These threads render large answers and run blocking calls that the image makes on this runtime.
-            .max_blocking_threads(4)
-            .build()
-            .map_err(StartError::Thread)?;
-        let signals = self.signals.take();
-        let detached = role == Role::Detached;
-        let core = self.core(
-            runtime.handle().clone(),
-            (probe_addr, admin_addr),
-            tokens,
-            started,
-        );
-        let core = Arc::new(core);
-        let setup = {
-            let _entered = runtime.enter();
-            supervisor::Setup::new(
-                &core,
-                Listeners {
-                    probe,
-                    admin,
-                    socket,
-                },
-                signals,
-                detached,
-            )
-            .map_err(StartError::Thread)?
+        let admin_interface = published::Admin {
+            address: admin_addr,
+            socket: self.shared.admin_socket.clone(),
+            token_file: self
+                .shared
+                .token_files()
+                .next()
+                .map(|(_, _, path)| path.clone()),
         };
+        let published = published::publish(&self.image, probe_addr, admin_interface);
+
+        let (runtime, started) =
+            blocking::runtime_with_start(BLOCKING_THREADS_MAX).map_err(StartError::Thread)?;
+        let given_signals = self.signals.take();
+        let watch_interval = self.shared.watch_interval;
+        let exits_on_network_loss = self.shared.exit_on_network_loss;
+        let is_detached = role == Role::Detached;
+        let started = Instant::from_std(started);
+        let parts = Arc::new(Parts::new(self, probe_addr, admin_addr, tokens, started));
+
+        let entered = runtime.enter();
+        let signals = if given_signals.is_some() || is_detached {
+            given_signals
+        } else {
+            Some(signals::listen(&parts.tasks).map_err(StartError::Thread)?)
+        };
+        let sockets = Sockets::register(probe, admin, socket).map_err(StartError::Thread)?;
+        drop(entered);
+        let thread = ManagementThread {
+            sockets,
+            signals,
+            watch_interval,
+            exits_on_network_loss,
+            is_detached,
+        };
+
         if role != Role::Wrapper {
             signals::release();
         }
         // Log before the thread starts, so that this line comes before all of the thread's lines.
         tracing::info!(
             target: "management",
-            image = core.image.name,
-            version = core.image.version,
-            probe = %core.probe_addr,
-            admin = %core.admin_addr,
+            image = parts.process.image.name,
+            version = parts.process.image.version,
+            probe = %probe_addr,
+            admin = %admin_addr,
             "the management interface is listening"
         );
-        let thread_core = Arc::clone(&core);
-        std::thread::Builder::new()
-            .name("management".to_owned())
-            .spawn(move || {
-                // The `healthcheck` subcommand can find the probe address as long as this file stays open.
-                let _published = published;
-                let logs = thread_core.logs.clone();
-                let serve = || runtime.block_on(supervisor::run(thread_core, setup));
-                if detached {
-                    tracing::dispatcher::with_default(&logs.dispatch(), serve);
-                } else {
-                    serve();
-                }
-            })
-            .map_err(StartError::Thread)?;
-        Ok(Handle::new(core))
-    }
-
-    /// Builds the state that the management thread and every handle share.
-    pub(crate) fn core(
-        self,
-        runtime: runtime::Handle,
-        (probe_addr, admin_addr): (SocketAddr, SocketAddr),
-        tokens: Option<Tokens>,
-        started: Instant,
-    ) -> Core {
-        let shared = &self.shared;
-        let plan = shared.plan();
-        Core {
-            image: self.image,
-            started_at: SystemTime::now(),
-            started,
-            logs: self.logs,
-            runtime,
-            registry: Registry::new(),
-            pages: Default::default(),
-            network_pages: Pages::default(),
-            config_pages: Pages::default(),
-            log_pages: Pages::default(),
-            network: Mutex::default(),
-            own: Mutex::default(),
-            probe_addr,
-            admin_addr,
-            tokens,
-            inspector: Inspector::new(self.role == Role::Detached),
-            saved_state: Keeper::new(self.image, shared.save_dir.clone()),
-            replicator: shared
-                .replicate
-                .clone()
-                .map(|it| Replicator::new(self.image, it)),
-            charts: Mutex::default(),
-            wrapped: std::sync::OnceLock::new(),
-            heartbeats: Heartbeats::new(self.live_stall),
-            outcomes: Outcomes::default(),
-            requests: Requests::default(),
-            log_streams: Arc::new(Semaphore::new(LOG_STREAMS_MAX)),
-            tasks: TaskTracker::new(),
-            file_at_start: self.effective.file.as_deref().and_then(reload::fingerprint),
-            effective: Mutex::new(self.effective),
-            shown: Mutex::default(),
-            reloads: Reloads::default(),
-            machine: NamedMutex::new("lifecycle", Machine::new(plan)),
-            state: watch::Sender::new(State::Starting),
-            changed: Notify::new(),
-            drain: Mutex::default(),
-            listeners: Mutex::default(),
-            own_listeners: Mutex::default(),
-            ready: AtomicBool::new(false),
-            ever_ready: AtomicBool::new(false),
-            in_the_way: Mutex::default(),
-            not_ready_reason: Mutex::default(),
-            exit_code: Mutex::default(),
-            in_kubernetes: shared.kubernetes,
-            network_lost: AtomicBool::new(false),
-            liveness: Mutex::default(),
-            actions: Mutex::default(),
-            end: Mutex::default(),
-            watched: Mutex::default(),
-        }
+        let thread_parts = Arc::clone(&parts);
+        let runtime_handle = runtime.handle().clone();
+        blocking::spawn_thread("management", move || {
+            // The `healthcheck` subcommand can find the probe address as long as this file stays open.
+            let _published = published;
+            let serve = || runtime.block_on(thread.run(&thread_parts));
+            if is_detached {
+                tracing::dispatcher::with_default(&thread_parts.logs.dispatch(), serve);
+            } else {
+                serve();
+            }
+        })
+        .map_err(StartError::Thread)?;
+        blocking::add_second_thread(&runtime_handle);
+        Ok(Handle::new(parts, runtime_handle))
     }
 }
 
-/// Returns the Git commit that the binary was built from, or `unknown` if the build did not set it.
-pub(crate) fn git() -> &'static str {
-    option_env!("BUILD_GIT_COMMIT").unwrap_or("unknown")
+/// Lists the metrics that every image exposes in addition to its own, as a newly started process declares them.
+///
+/// # Panics
+/// Panics if logging cannot be started.
+#[must_use]
+pub fn metrics() -> Vec<Metric> {
+    let image = Image {
+        name: "image",
+        version: "",
+        pattern: "",
+        about: "",
+        probe_port: 0,
+        admin_port: 0,
+    };
+    let builder = Builder::detached(image, &SharedArgs::defaults(&image));
+    let builder = builder.expect("the defaults are valid");
+    let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let parts = Parts::new(builder, unused, unused, None, Instant::now());
+    parts.metrics.shared_metrics().declared()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_unique_and_only_counters_end_with_total() {
+        let all = metrics();
+        for (index, metric) in all.iter().enumerate() {
+            assert!(all[..index].iter().all(|other| other.name != metric.name));
+            assert_eq!(
+                metric.kind == "counter",
+                metric.name.ends_with("_total"),
+                "{}",
+                metric.name
+            );
+        }
+    }
 }

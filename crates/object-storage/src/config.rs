@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use management::settings::Field;
-use management::{ConfigError, Environment};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use settings::values::{Deferred, Time};
+use settings::{ConfigError, Environment, Field, scalar};
 
-use crate::objects::ObjectSettings;
+use crate::objects::{self, ObjectSettings, RetentionKeys, StorageClass};
 
 /// Variables that begin like this belong to a kind of store.
 const PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
@@ -17,6 +19,47 @@ const URLS: &str = "s3://BUCKET/PREFIX, gs://…, az://… or file:///FOLDER";
 
 /// How long a request may wait while nothing moves, if the configuration does not say it.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+const ENDPOINT: &str = "a URL such as http://127.0.0.1:8333";
+
+/// A bucket of an object store, or a folder. Credentials come from the environment.
+// The keys for new objects have the names that Vector and Fluent Bit use for their S3 outputs, with `-` for `_`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct StoreKeys {
+    /// Where objects are saved: `s3://BUCKET/PREFIX`, `gs://…`, `az://…` or `file:///FOLDER`. This bucket is used
+    /// whatever the environment names.
+    url: String,
+    /// URL of the server, if it is not that of the cloud, such as `http://127.0.0.1:8333`.
+    endpoint: Option<Endpoint>,
+    /// `false` puts the bucket into the host name, as Alibaba OSS and Tencent COS need it.
+    #[schemars(extend("default" = true))]
+    force_path_style: Option<bool>,
+    /// How long a request may wait while the store neither sends nor takes anything.
+    #[serde(default)]
+    timeout: Timeout,
+    /// Storage class of S3 or Google, or access tier of Azure, for new objects. The default is that of the bucket.
+    storage_class: Option<StorageClass>,
+    /// Up to 10 tags of new objects, such as `{team: web}`. Google has none.
+    tags: Option<BTreeMap<String, String>>,
+    /// Metadata of new objects, such as `{cluster: eu-1}`.
+    metadata: Option<BTreeMap<String, String>>,
+    /// `{mode: governance, period: 90d}` protects new objects in an S3 bucket with Object Lock. The other mode is
+    /// `compliance`. The default is the retention of the bucket.
+    retention: Option<Deferred<RetentionKeys>>,
+}
+
+scalar!(
+    #[derive(Debug)]
+    Endpoint(String),
+    ENDPOINT,
+    endpoint
+);
+scalar!(
+    #[derive(Debug, Serialize)]
+    Timeout(Time) as Time,
+    timeout
+);
 
 /// A store as configured.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -58,26 +101,56 @@ impl StoreConfig {
         }
     }
 
+    /// The bucket of a URL such as `s3://BUCKET/PREFIX`, with the server and the credentials that the environment
+    /// names. Returns `None` for other texts, also for the URL of a folder.
+    #[must_use]
+    pub fn bucket(url: &str, env: &dyn Environment) -> Option<Self> {
+        let (scheme, place, prefix) = split(url).filter(|(scheme, ..)| *scheme != "file")?;
+        Some(Self {
+            scheme: scheme.to_owned(),
+            prefix: prefix.trim_matches('/').to_owned(),
+            environment: variables(env),
+            ..Self::folder(Path::new(place))
+        })
+    }
+
     /// Reads a mapping with `url` and the optional keys. Credentials come from the environment.
     ///
     /// # Errors
     /// The first value that is wrong, with its line.
     pub fn read(field: &Field<'_>, env: &dyn Environment) -> Result<Self, ConfigError> {
         let home = env.get("HOME").unwrap_or_default();
-        let url = field.required("url", URLS, Field::text)?;
-        let url = url.replacen("file://~/", &format!("file://{home}/"), 1);
+        field.require("url", URLS)?;
+        let keys: StoreKeys = field.deserialize()?;
+        let url = keys
+            .url
+            .replacen("file://~/", &format!("file://{home}/"), 1);
         let Some((scheme, place, prefix)) = split(&url) else {
-            return Err(field
-                .get("url")
-                .unwrap_or_else(|| field.clone())
-                .wrong(URLS));
+            return Err(field.at("url").wrong(URLS));
         };
 
+        let mut objects = ObjectSettings::default();
+        if let Some(class) = keys.storage_class {
+            let class = objects::storage_class(class, scheme, &field.at("storage-class"))?;
+            objects.storage_class = Some(class);
+        }
+        if let Some(tags) = keys.tags {
+            objects::check_tags(&tags, scheme, &field.at("tags"))?;
+            objects.tags = tags;
+        }
+        if let Some(metadata) = keys.metadata {
+            objects::check_metadata(&metadata, scheme, &field.at("metadata"))?;
+            objects.metadata = metadata;
+        }
+        if let Some(retention) = keys.retention {
+            objects.retention = Some(objects::retention(&retention.field(field), scheme)?);
+        }
+
         let config = Self {
-            endpoint: field.read("endpoint", endpoint)?,
-            force_path_style: field.read("force-path-style", Field::boolean)?,
-            timeout: field.read("timeout", timeout)?.unwrap_or(TIMEOUT),
-            objects: ObjectSettings::read(field, scheme)?,
+            endpoint: keys.endpoint.map(|url| url.0),
+            force_path_style: keys.force_path_style,
+            timeout: keys.timeout.0.0,
+            objects,
             scheme: scheme.to_owned(),
             place: place.to_owned(),
             prefix: prefix.trim_matches('/').to_owned(),
@@ -133,19 +206,22 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
     (!place.is_empty()).then_some((scheme, place, prefix))
 }
 
-fn endpoint(field: &Field<'_>) -> Result<String, ConfigError> {
-    field.value("a URL such as http://127.0.0.1:8333", |text| {
-        let is_url = text.starts_with("http://") || text.starts_with("https://");
-        is_url.then(|| text.trim_end_matches('/').to_owned())
-    })
+fn endpoint(text: &str) -> Option<String> {
+    let is_url = text.starts_with("http://") || text.starts_with("https://");
+    is_url.then(|| text.trim_end_matches('/').to_owned())
 }
 
-fn timeout(field: &Field<'_>) -> Result<Duration, ConfigError> {
-    let timeout = field.duration()?;
-    if timeout.is_zero() {
-        return Err(field.wrong("a duration above zero, such as 30s"));
+impl Default for Timeout {
+    fn default() -> Self {
+        Self(Time(TIMEOUT))
     }
-    Ok(timeout)
+}
+
+fn timeout(text: &str) -> Result<Time, String> {
+    match Time::parse(text)? {
+        Duration::ZERO => Err("a duration above zero, such as 30s".to_owned()),
+        timeout => Ok(Time(timeout)),
+    }
 }
 
 /// The variables that stores read. Paths may begin with `~/`, as Amazon's own tools have it.
@@ -153,8 +229,8 @@ fn variables(env: &dyn Environment) -> BTreeMap<String, String> {
     let home = env.get("HOME").unwrap_or_default();
     let mut variables = BTreeMap::new();
     for name in env.names() {
-        let is_of_store = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        if is_of_store && let Some(value) = env.get(&name) {
+        let is_store_failure = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if is_store_failure && let Some(value) = env.get(&name) {
             let value = match value.strip_prefix("~/") {
                 Some(path) => format!("{home}/{path}"),
                 None => value,

@@ -27,7 +27,7 @@ pub(crate) struct CredentialsFile {
 
 impl CredentialsFile {
     fn read(&self) -> io::Result<AwsCredential> {
-        let text = management::read_text(&self.path, FILE_BYTES_MAX)?;
+        let text = settings::read_text(&self.path, FILE_BYTES_MAX)?;
         let missing = |key: &str| {
             let message = format!("the profile {} has no {key}", self.profile);
             io::Error::new(io::ErrorKind::InvalidData, message)

@@ -6,6 +6,7 @@
 //! counters, and errors that say what to do. Each request is sent once, because only the caller knows what
 //! a lost answer means. Only the parts of a large object are sent again, which changes nothing.
 
+mod client;
 mod config;
 mod credentials_file;
 mod name;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use object_store::ObjectStore;
 
-pub use config::StoreConfig;
+pub use config::{StoreConfig, StoreKeys};
 pub use name::object_below;
 pub use objects::{ObjectSettings, Retention, RetentionMode};
 pub use problem::{Problem, ProblemKind};

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn many_folders_in_each_other_fit() {
+    fn deeply_nested_paths_get_short_distinct_names() {
         let name = format!("1.1{}", "/folder".repeat(500));
         let object = object_below(&Path::from("queue"), &name);
         assert!(object.as_ref().len() < 300, "{object}");

@@ -1,14 +1,14 @@
 //! Settings of new objects: storage class, tags, metadata and retention.
-//!
-//! The keys have the names that Vector and Fluent Bit use for their S3 outputs, with `-` for `_`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use chrono::{DateTime, SecondsFormat, Utc};
-use management::ConfigError;
-use management::settings::Field;
+use jiff::Timestamp;
 use object_store::{Attribute, Attributes, HeaderMap, HeaderValue, TagSet};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use settings::values::Time;
+use settings::{ConfigError, Field, scalar};
 
 /// Objects of these classes must be requested hours before they can be read.
 const OFFLINE_CLASSES: [(&str, &str); 3] =
@@ -40,7 +40,8 @@ pub struct Retention {
 }
 
 /// Which users may delete a protected object before its time is over.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, JsonSchema, PartialEq)]
+#[serde(rename_all = "lowercase")]
 pub enum RetentionMode {
     /// Users with the right `s3:BypassGovernanceRetention`.
     Governance,
@@ -48,23 +49,22 @@ pub enum RetentionMode {
     Compliance,
 }
 
+/// Protects new objects in an S3 bucket with Object Lock.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct RetentionKeys {
+    /// Which users may delete an object earlier.
+    mode: RetentionMode,
+    /// Time from the upload until an object can be deleted, such as `90d`.
+    period: Time,
+}
+
+scalar!(#[derive(Debug)] pub(crate) StorageClass(String), "a storage class such as STANDARD_IA", |text| {
+    is_name(text).then(|| text.to_owned())
+});
+
 // === impl ObjectSettings ===
 
 impl ObjectSettings {
-    /// Reads the settings that stand beside the URL of a store.
-    pub(crate) fn read(store: &Field<'_>, scheme: &str) -> Result<Self, ConfigError> {
-        Ok(Self {
-            storage_class: store.read("storage-class", |field| storage_class(field, scheme))?,
-            tags: store
-                .read("tags", |field| tags(field, scheme))?
-                .unwrap_or_default(),
-            metadata: store
-                .read("metadata", |field| metadata(field, scheme))?
-                .unwrap_or_default(),
-            retention: store.read("retention", |field| retention(field, scheme))?,
-        })
-    }
-
     /// Adds the storage class and the metadata to those of a request.
     pub(crate) fn add_attributes(&self, attributes: &mut Attributes) {
         if let Some(class) = &self.storage_class {
@@ -93,26 +93,33 @@ impl Retention {
             RetentionMode::Governance => "GOVERNANCE",
             RetentionMode::Compliance => "COMPLIANCE",
         };
-        let until = DateTime::<Utc>::from(now + self.period);
-        let until = until.to_rfc3339_opts(SecondsFormat::Secs, true);
 
         let mut headers = HeaderMap::new();
         headers.insert("x-amz-object-lock-mode", HeaderValue::from_static(mode));
-        if let Ok(until) = HeaderValue::from_str(&until) {
+        // A time after the year 9999 cannot be written. S3 then refuses the upload, because the mode needs a time.
+        if let Ok(until) = Timestamp::try_from(now + self.period)
+            && let Ok(until) = HeaderValue::from_str(&format!("{until:.0}"))
+        {
             headers.insert("x-amz-object-lock-retain-until-date", until);
         }
         headers
     }
 }
 
-fn storage_class(field: &Field<'_>, scheme: &str) -> Result<String, ConfigError> {
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+    !text.is_empty() && text.chars().all(is_allowed)
+}
+
+/// Returns the name of a storage class, if this kind of store can use it.
+pub(crate) fn storage_class(
+    StorageClass(class): StorageClass,
+    scheme: &str,
+    field: &Field<'_>,
+) -> Result<String, ConfigError> {
     if scheme == "file" {
         return Err(field.error("a folder has no storage classes; remove this key"));
     }
-    let class = field.value("a storage class such as STANDARD_IA", |text| {
-        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-        (!text.is_empty() && text.chars().all(is_name)).then(|| text.to_owned())
-    })?;
     let is_offline = OFFLINE_CLASSES
         .iter()
         .any(|(of, offline)| *of == scheme && class.eq_ignore_ascii_case(offline));
@@ -125,7 +132,11 @@ fn storage_class(field: &Field<'_>, scheme: &str) -> Result<String, ConfigError>
     Ok(class)
 }
 
-fn tags(field: &Field<'_>, scheme: &str) -> Result<BTreeMap<String, String>, ConfigError> {
+pub(crate) fn check_tags(
+    tags: &BTreeMap<String, String>,
+    scheme: &str,
+    field: &Field<'_>,
+) -> Result<(), ConfigError> {
     match scheme {
         "file" => return Err(field.error("a folder has no tags; remove this key")),
         "gs" => {
@@ -133,24 +144,25 @@ fn tags(field: &Field<'_>, scheme: &str) -> Result<BTreeMap<String, String>, Con
         }
         _ => {}
     }
-    let tags = texts(field)?;
     if tags.len() > TAGS_MAX {
         let found = format!("{} tags", tags.len());
         return Err(field.odd(found, format!("at most {TAGS_MAX} tags")));
     }
-    Ok(tags)
+    Ok(())
 }
 
-fn metadata(field: &Field<'_>, scheme: &str) -> Result<BTreeMap<String, String>, ConfigError> {
+pub(crate) fn check_metadata(
+    metadata: &BTreeMap<String, String>,
+    scheme: &str,
+    field: &Field<'_>,
+) -> Result<(), ConfigError> {
     if scheme == "file" {
         return Err(field.error("a folder has no metadata; remove this key"));
     }
-    let metadata = texts(field)?;
-    for (name, value) in &metadata {
+    for (name, value) in metadata {
         // Metadata is sent in headers.
-        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         let is_printable = |c: char| c == ' ' || c.is_ascii_graphic();
-        if name.is_empty() || !name.chars().all(is_name) {
+        if !is_name(name) {
             return Err(field.error(format!(
                 "invalid name {name:?}: use letters, digits, '-' and '_'"
             )));
@@ -161,31 +173,20 @@ fn metadata(field: &Field<'_>, scheme: &str) -> Result<BTreeMap<String, String>,
             )));
         }
     }
-    Ok(metadata)
+    Ok(())
 }
 
-fn texts(field: &Field<'_>) -> Result<BTreeMap<String, String>, ConfigError> {
-    let mut texts = BTreeMap::new();
-    for (name, value) in field.entries()? {
-        texts.insert(name.text.clone(), value.text()?);
-    }
-    Ok(texts)
-}
-
-fn retention(field: &Field<'_>, scheme: &str) -> Result<Retention, ConfigError> {
+pub(crate) fn retention(field: &Field<'_>, scheme: &str) -> Result<Retention, ConfigError> {
     if scheme != "s3" {
         return Err(field.error(
             "only S3 has a retention time for each object; set a retention policy for the bucket or \
              the container instead",
         ));
     }
-    let modes = [
-        ("governance", RetentionMode::Governance),
-        ("compliance", RetentionMode::Compliance),
-    ];
-    let mode = field.required("mode", "governance or compliance", |mode| {
-        mode.choice(&modes)
-    })?;
-    let period = field.required("period", "a duration such as 90d", Field::duration)?;
-    Ok(Retention { mode, period })
+    field.require("period", "a duration such as 90d")?;
+    let RetentionKeys { mode, period } = field.deserialize()?;
+    Ok(Retention {
+        mode,
+        period: period.0,
+    })
 }

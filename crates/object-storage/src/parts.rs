@@ -7,23 +7,25 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use management::lock;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
     HeaderMap, MultipartId, MultipartUpload, ObjectStoreExt, PutMultipartOptions, PutPayload,
     PutResult, Result, UploadPart,
 };
+use retry_policy::RetryPolicy;
+use telemetry::lock;
 
+use crate::client::Client;
 use crate::problem::{Problem, ProblemKind};
-use crate::upload::Client;
 
 /// How often a request of an upload is sent.
 const TRIES_MAX: u32 = 6;
-/// Pause before a request is sent again. Each further pause is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// Longest pause, also if the store asks for a longer one.
-const PAUSE_MAX: Duration = Duration::from_secs(20);
+/// Pauses before a request is sent again. The longest also holds if the store asks for a longer one.
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_millis(250),
+    pause_max: Duration::from_secs(20),
+};
 
 /// An upload in several parts.
 pub(crate) struct Parts {
@@ -163,7 +165,6 @@ impl MultipartUpload for Parts {
 /// Decides whether a request is sent again, and when.
 struct Retries {
     count: u32,
-    pause: Duration,
     was_silent: bool,
 }
 
@@ -173,7 +174,6 @@ impl Retries {
     fn new() -> Self {
         Self {
             count: 0,
-            pause: FIRST_PAUSE,
             was_silent: false,
         }
     }
@@ -196,9 +196,8 @@ impl Retries {
         }
 
         tracing::debug!(reason = problem.reason, "a part of an upload is sent again");
-        let pause = problem.retry_after.unwrap_or(self.pause);
-        tokio::time::sleep(pause.min(PAUSE_MAX)).await;
-        self.pause *= 2;
+        let pause = problem.retry_after.unwrap_or(RETRY.pause(self.count - 1));
+        tokio::time::sleep(pause.min(RETRY.pause_max)).await;
         Ok(())
     }
 }

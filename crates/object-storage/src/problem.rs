@@ -55,7 +55,7 @@ pub(crate) struct Refusal {
 /// The request did not reach the server, or its answer did not arrive.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection to {server} failed: {error}")]
-pub(crate) struct Broken {
+pub(crate) struct TransportError {
     pub(crate) server: String,
     pub(crate) error: http_client::Error,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Broken {
 /// No byte was sent or received for as long as a request may wait.
 #[derive(Debug, thiserror::Error)]
 #[error("{server} has not answered for {} s", waited.as_secs_f32())]
-pub(crate) struct Silent {
+pub(crate) struct IdleTimeout {
     pub(crate) server: String,
     pub(crate) waited: Duration,
 }
@@ -101,10 +101,10 @@ impl Problem {
                 problem.retry_after = refusal.retry_after;
                 return problem;
             }
-            if error.is::<Silent>() {
+            if error.is::<IdleTimeout>() {
                 return Self::described(ProblemKind::Silent, error);
             }
-            if error.is::<Broken>() {
+            if error.is::<TransportError>() {
                 return Self::described(ProblemKind::Unavailable, error);
             }
             if error.is::<NoCredentials>() {
@@ -131,7 +131,7 @@ impl Problem {
 
     fn described(kind: ProblemKind, error: &(impl fmt::Display + ?Sized)) -> Self {
         // Some errors contain URLs, and some stores repeat the request in their answer.
-        let reason = management::secret::redact_text(&error.to_string());
+        let reason = settings::secret::redact_text(&error.to_string());
         Self {
             kind,
             reason: shortened(&reason, 2 * SHOWN_CHARS),

@@ -17,9 +17,10 @@ use object_store::{ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
 use reqwest::{NoProxy, Proxy, Url};
 
 use crate::StoreConfig;
+use crate::client::{Client, S3Headers};
 use crate::credentials_file::CredentialsFile;
 use crate::service::{Credentials, Service};
-use crate::upload::{Client, S3Headers, Uploader};
+use crate::upload::Uploader;
 
 /// Account and key of every Azure emulator, as its documentation gives them.
 const EMULATOR_ACCOUNT: &str = "devstoreaccount1";

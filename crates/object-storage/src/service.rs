@@ -13,16 +13,16 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
-use management::{Traffic, TrafficKind, TrafficSource};
 use object_store::ClientOptions;
 use object_store::client::{
     ClientConfigKey, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpResponseBody, HttpService,
 };
 use reqwest::{Proxy, Url};
+use telemetry::{Traffic, TrafficKind, TrafficSource};
 
-use crate::problem::{Broken, NoCredentials, Refusal, Silent};
-use crate::silence::Silence;
+use crate::problem::{IdleTimeout, NoCredentials, Refusal, TransportError};
+use crate::silence::IdleTimer;
 
 /// Longest time to connect to the metadata service of a cloud, which is near where there is one.
 const CONNECT_TO_METADATA_WITHIN: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ const METADATA_ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 const LARGE_BYTES: u64 = 64 * 1024;
 /// After each large upload that was given up, the next one may be silent for twice as long, up to so
 /// many times the limit.
-const PATIENCE_MAX: u32 = 32;
+const TIMEOUT_FACTOR_MAX: u32 = 32;
 
 /// Longest answer with an error that is read.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
@@ -50,7 +50,7 @@ pub(crate) struct Service {
     counters: Arc<Counters>,
     timeout: Duration,
     /// How many times the limit a large upload may be silent.
-    patience: Arc<AtomicU32>,
+    timeout_factor: Arc<AtomicU32>,
     credentials: Credentials,
     role: Role,
 }
@@ -85,7 +85,7 @@ pub struct Counters {
 }
 
 /// A body that counts its bytes when they are sent or received.
-struct Counted<B> {
+struct CountingBody<B> {
     body: B,
     moved: Arc<AtomicU64>,
     counters: Arc<Counters>,
@@ -97,7 +97,7 @@ struct Counted<B> {
 /// Server that sends the body of an answer.
 struct Sender {
     server: String,
-    silence: Silence,
+    silence: IdleTimer,
 }
 
 // === impl Service ===
@@ -122,7 +122,7 @@ impl Service {
             client,
             counters: Arc::new(counters),
             timeout,
-            patience: Arc::new(AtomicU32::new(1)),
+            timeout_factor: Arc::new(AtomicU32::new(1)),
             credentials,
             role: Role::Store,
         })
@@ -163,7 +163,7 @@ impl Service {
         let (parts, body) = http::Response::<reqwest::Body>::from(answer).into_parts();
         let sender = Sender {
             server: server.clone(),
-            silence: Silence::new(self.timeout),
+            silence: IdleTimer::new(self.timeout),
         };
         let body = body.map_err(move |error| broken(&server, error.into()));
         let body = self.counted(body, &moved, |counters| &counters.received, Some(sender));
@@ -180,23 +180,23 @@ impl Service {
         moved: &AtomicU64,
         is_large: bool,
     ) -> Result<T, Duration> {
-        let patience = match is_large {
-            true => self.patience.load(Ordering::Relaxed),
+        let timeout_factor = match is_large {
+            true => self.timeout_factor.load(Ordering::Relaxed),
             false => 1,
         };
         let mut answer = pin!(answer);
-        let mut silence = Silence::new(self.timeout * patience);
+        let mut silence = IdleTimer::new(self.timeout * timeout_factor);
         let mut moved_before = 0;
         loop {
             let waited = tokio::select! {
                 answer = &mut answer => {
                     self.counters.silent_ms.store(0, Ordering::Relaxed);
                     if is_large {
-                        self.patience.store(1, Ordering::Relaxed);
+                        self.timeout_factor.store(1, Ordering::Relaxed);
                     }
                     return Ok(answer);
                 }
-                waited = std::future::poll_fn(|context| silence.poll_look(context)) => waited,
+                waited = std::future::poll_fn(|context| silence.poll_tick(context)) => waited,
             };
 
             let moved = moved.load(Ordering::Relaxed);
@@ -205,12 +205,12 @@ impl Service {
                 silence.end();
                 continue;
             }
-            let waited_ms = management::duration::millis(waited);
+            let waited_ms = settings::duration::millis(waited);
             self.counters.silent_ms.store(waited_ms, Ordering::Relaxed);
             if silence.is_too_long() {
                 if is_large {
-                    let patience = PATIENCE_MAX.min(2 * patience);
-                    self.patience.store(patience, Ordering::Relaxed);
+                    let timeout_factor = TIMEOUT_FACTOR_MAX.min(2 * timeout_factor);
+                    self.timeout_factor.store(timeout_factor, Ordering::Relaxed);
                 }
                 return Err(waited);
             }
@@ -223,8 +223,8 @@ impl Service {
         moved: &Arc<AtomicU64>,
         count: fn(&Counters) -> &AtomicU64,
         sender: Option<Sender>,
-    ) -> Counted<B> {
-        Counted {
+    ) -> CountingBody<B> {
+        CountingBody {
             body,
             moved: Arc::clone(moved),
             counters: Arc::clone(&self.counters),
@@ -327,7 +327,7 @@ async fn read_error(answer: reqwest::Response, server: &str) -> Result<HttpRespo
 
 fn silent(server: &str, waited: Duration) -> HttpError {
     let server = server.to_owned();
-    HttpError::new(HttpErrorKind::Timeout, Silent { server, waited })
+    HttpError::new(HttpErrorKind::Timeout, IdleTimeout { server, waited })
 }
 
 fn broken(server: &str, error: http_client::Error) -> HttpError {
@@ -336,12 +336,12 @@ fn broken(server: &str, error: http_client::Error) -> HttpError {
         http_client::Error::Lost(_) => HttpErrorKind::Interrupted,
     };
     let server = server.to_owned();
-    HttpError::new(kind, Broken { server, error })
+    HttpError::new(kind, TransportError { server, error })
 }
 
-// === impl Counted ===
+// === impl CountingBody ===
 
-impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for Counted<B> {
+impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for CountingBody<B> {
     type Data = Bytes;
     type Error = HttpError;
 
@@ -356,7 +356,7 @@ impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for Counted<B> {
                 silence.end();
             }
             while frame.is_pending()
-                && let Poll::Ready(waited) = silence.poll_look(context)
+                && let Poll::Ready(waited) = silence.poll_tick(context)
             {
                 if silence.is_too_long() {
                     return Poll::Ready(Some(Err(silent(server, waited))));

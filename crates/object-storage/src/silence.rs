@@ -14,16 +14,16 @@ const LOOKS: u32 = 6;
 /// A single long timer would blame the server for a pause of this program, as when `less` shows the
 /// output of a command and its thread waits for the user. Such a pause counts as one short wait.
 #[derive(Debug)]
-pub(crate) struct Silence {
+pub(crate) struct IdleTimer {
     limit: Duration,
     /// Short waits since something moved.
     looks: u32,
     next_look: Pin<Box<Sleep>>,
 }
 
-// === impl Silence ===
+// === impl IdleTimer ===
 
-impl Silence {
+impl IdleTimer {
     pub(crate) fn new(limit: Duration) -> Self {
         Self {
             limit,
@@ -35,16 +35,16 @@ impl Silence {
     /// Notes that the server has sent or taken something.
     pub(crate) fn end(&mut self) {
         self.looks = 0;
-        self.look_later();
+        self.schedule_tick();
     }
 
     /// Ready after each short wait, with the time for which nothing has moved.
-    pub(crate) fn poll_look(&mut self, context: &mut Context<'_>) -> Poll<Duration> {
+    pub(crate) fn poll_tick(&mut self, context: &mut Context<'_>) -> Poll<Duration> {
         if self.next_look.as_mut().poll(context).is_pending() {
             return Poll::Pending;
         }
         self.looks += 1;
-        self.look_later();
+        self.schedule_tick();
         Poll::Ready(self.limit * self.looks / LOOKS)
     }
 
@@ -53,7 +53,7 @@ impl Silence {
         self.looks >= LOOKS
     }
 
-    fn look_later(&mut self) {
+    fn schedule_tick(&mut self) {
         let next = Instant::now() + self.limit / LOOKS;
         self.next_look.as_mut().reset(next);
     }

@@ -1,4 +1,4 @@
-//! Tests which requests a store gets, and what is said of its answers.
+//! Tests which requests a store gets, and how its answers are reported.
 
 mod answers;
 mod uploads;
@@ -63,7 +63,7 @@ async fn path_of_object(scheme: &str, environment: &[(&str, &str)]) -> String {
 }
 
 #[tokio::test]
-async fn the_environment_moves_no_bucket_of_s3() {
+async fn the_environment_does_not_override_the_s3_bucket() {
     for foreign in [
         ("AWS_BUCKET", "app"),
         ("AWS_BUCKET_NAME", "app"),
@@ -80,7 +80,7 @@ async fn the_environment_moves_no_bucket_of_s3() {
 }
 
 #[tokio::test]
-async fn the_environment_moves_no_bucket_of_google() {
+async fn the_environment_does_not_override_the_google_bucket() {
     for foreign in [
         ("GOOGLE_BUCKET", "app"),
         ("GOOGLE_BUCKET_NAME", "app"),
@@ -93,7 +93,7 @@ async fn the_environment_moves_no_bucket_of_google() {
 }
 
 #[tokio::test]
-async fn the_environment_moves_no_container_of_azure() {
+async fn the_environment_does_not_override_the_azure_container() {
     for (foreign, expected) in [
         (("AZURE_CONTAINER_NAME", "app"), "/queue/uploads/a.jpg"),
         (
@@ -118,7 +118,7 @@ async fn the_environment_moves_no_container_of_azure() {
 
 /// The path of an emulator's endpoint names the account.
 #[tokio::test]
-async fn the_environment_changes_no_account_of_azure() {
+async fn the_environment_does_not_override_the_azure_account() {
     let authorization = Arc::new(Mutex::new(String::new()));
     let noted = Arc::clone(&authorization);
     let server = Server::streaming(move |request, client| {

@@ -2,16 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail};
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderValue, Method, Request};
-use kube::Client;
-use kube::client::Body;
-use reqwest::Url;
+use anyhow::{Context, Result};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Client, Method, Url};
 use serde_json::{Value, json};
-use tower::BoxError;
 
-use crate::{ANSWER_WITHIN, Refused, has_status};
+use crate::has_status;
 
 /// How the API server is reached.
 #[derive(Clone, Debug)]
@@ -34,6 +30,8 @@ pub enum Kind {
 /// A Deployment or a `StatefulSet`.
 pub struct Workload {
     client: Client,
+    /// URL of the API server, without a slash at its end.
+    base: String,
     token_file: Option<PathBuf>,
     namespace: String,
     kind: Kind,
@@ -50,8 +48,7 @@ impl Kind {
 }
 
 impl Workload {
-    /// Prepares requests for an object. The default namespace is that of the service account. Must be called inside a
-    /// tokio runtime.
+    /// Prepares requests for an object. The default namespace is that of the service account.
     ///
     /// # Errors
     /// The URL is invalid, or a file of the service account cannot be read.
@@ -70,21 +67,17 @@ impl Workload {
 
         let base =
             Url::parse(&server.url).context("the URL of the Kubernetes API server is invalid")?;
-        let mut http = http_client::builder(&[&server.url]).timeout(ANSWER_WITHIN);
+        let mut http = http_client::builder(&[&server.url]);
         let mut token_file = None;
         if base.scheme() == "https" {
             let authority = server.service_account.join("ca.crt");
             http = http.tls_certs_only(http_client::authorities(&authority)?);
             token_file = Some(server.service_account.join("token"));
         }
-        let http = http_client::build(http)?;
 
-        // The library's own transport would add more than a megabyte to each image, for ways to log in that a pod
-        // never uses.
-        let base = server.url.trim_end_matches('/').to_owned();
-        let transport = tower::service_fn(move |request| send(http.clone(), base.clone(), request));
         Ok(Self {
-            client: Client::new(transport, namespace.clone()),
+            client: http_client::build(http)?,
+            base: server.url.trim_end_matches('/').to_owned(),
             token_file,
             namespace,
             kind,
@@ -146,28 +139,17 @@ impl Workload {
     }
 
     async fn call(&self, method: Method, path: &str, patch: Option<Value>) -> Result<Value> {
-        let mut request = Request::builder().method(method).uri(path);
+        let mut request = self.client.request(method, format!("{}{path}", self.base));
         // Kubernetes replaces the token regularly, so it is read for each request.
         if let Some(file) = &self.token_file {
-            let mut token = HeaderValue::try_from(format!("Bearer {}", read(file)?))?;
-            token.set_sensitive(true);
-            request = request.header(AUTHORIZATION, token);
+            request = request.bearer_auth(read(file)?);
         }
-        if patch.is_some() {
-            request = request.header(CONTENT_TYPE, "application/merge-patch+json");
+        if let Some(patch) = patch {
+            request = request
+                .header(CONTENT_TYPE, "application/merge-patch+json")
+                .body(patch.to_string());
         }
-        let body = patch.map(|patch| patch.to_string()).unwrap_or_default();
-
-        match self.client.request_text(request.body(body.into())?).await {
-            Ok(text) => serde_json::from_str(&text).context("the answer is not JSON"),
-            Err(kube::Error::Api(status)) => bail!(Refused {
-                status: status.code,
-                message: status.message,
-            }),
-            Err(kube::Error::Service(error)) => Err(anyhow!("{}", anyhow!(error).root_cause())),
-            // Printing all errors of the library would add its parsers of YAML and of times to each image.
-            Err(_) => bail!("the answer is not text, or was cut off"),
-        }
+        crate::call(request).await
     }
 }
 
@@ -176,21 +158,6 @@ impl std::fmt::Display for Workload {
         let kind = self.kind.as_str();
         write!(f, "the {kind} {}/{}", self.namespace, self.name)
     }
-}
-
-/// Sends a request of the library with our HTTP client.
-async fn send(
-    http: reqwest::Client,
-    base: String,
-    request: Request<Body>,
-) -> Result<http::Response<reqwest::Body>, BoxError> {
-    let (head, body) = request.into_parts();
-    let request = http.request(head.method, format!("{base}{}", head.uri));
-    // The body is in memory, so reading it cannot fail.
-    let body = body.collect_bytes().await.unwrap_or_default();
-    let request = request.headers(head.headers).body(body);
-    let answer = request.send().await.map_err(http_client::Error::from)?;
-    Ok(answer.into())
 }
 
 fn read(path: &Path) -> Result<String> {

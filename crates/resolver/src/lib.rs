@@ -13,8 +13,11 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+mod sources;
 #[cfg(test)]
 mod tests;
+
+pub use sources::use_built_in_sources;
 
 /// Longest time for a lookup.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(5);

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_told_from_other_instructions() {
+    fn calls_are_distinguished_from_other_instructions() {
         assert!(ends_with_call([0, 0, 0, 0xe8, 1, 2, 3, 4]));
         assert!(ends_with_call([0, 0, 0, 0, 0, 0, 0xff, 0xd0]));
         assert!(!ends_with_call([0, 0, 0, 0, 0, 0, 0xff, 0xe0]));

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_binary_is_refused() {
+    fn a_file_that_is_not_a_binary_is_refused() {
         assert!(pack(File::open("Cargo.toml").unwrap()).is_err());
     }
 }

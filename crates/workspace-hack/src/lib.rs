@@ -3,4 +3,4 @@
 //!
 //! Members test with this crate, so that `cargo test --package IMAGE` takes the dependencies that
 //! `cargo test` has built. It is a development dependency alone: no image gets a feature by it.
-//! `xtask` does without, for it is the first to be built.
+//! `xtask` is the first to be built, so it lists only the features of its own dependencies.

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use clap::{Arg, Command};
-
-use crate::api::{PROBES, admin_endpoints};
-use crate::settings::settable;
-use crate::{Endpoint, Image, Metric};
+use http_server::Endpoint;
+use operator_tools::api::{PROBES, admin_endpoints};
+use settings::{Image, settable};
+use telemetry::Metric;
 
 /// Lists what an image offers, with one line for each subcommand, flag, possible value of a flag, variable, route and
 /// metric.

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 use super::StartError;
-use crate::listener::bind;
+use http_server::listener::{bind_address, ensure_path_is_free};
 
 /// Binds `addr`. If its port is in use and `any_port` is set, binds a free port of the same IP address instead.
 pub(super) fn tcp(
@@ -15,7 +15,7 @@ pub(super) fn tcp(
     addr: SocketAddr,
     any_port: bool,
 ) -> Result<TcpListener, StartError> {
-    let socket = match bind::address(addr) {
+    let socket = match bind_address(addr) {
         Err(error) if any_port && error.kind() == ErrorKind::AddrInUse => {
             tracing::warn!(
                 target: "management",
@@ -23,7 +23,7 @@ pub(super) fn tcp(
                 %addr,
                 "the port is in use by another process; listening on a free one instead"
             );
-            bind::address(SocketAddr::new(addr.ip(), 0))
+            bind_address(SocketAddr::new(addr.ip(), 0))
         }
         result => result,
     };
@@ -41,7 +41,7 @@ pub(super) fn unix(path: &Path) -> Result<UnixListener, StartError> {
         at: path.display().to_string(),
         source,
     };
-    bind::ensure_path_is_free(path).map_err(failed)?;
+    ensure_path_is_free(path).map_err(failed)?;
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}", std::process::id()));
     let temporary = PathBuf::from(temporary);

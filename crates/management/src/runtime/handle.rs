@@ -1,61 +1,65 @@
 //! The handle with which an image reports its state and learns of a shutdown.
 
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use std::{fmt, io};
 
-use prometheus::Registry;
+use http_server::page::Chart;
+use http_server::{AdminCall, Listener};
+use lifecycle::{
+    Check, CheckFuture, Critical, Drain, ExitReason, Heartbeat, Lifecycle, Request, SavedState,
+    Signal, State, moment,
+};
+use operator_tools::facts::Facts;
+use resource_limits::blocking;
 use serde_json::Value;
+use telemetry::metrics::{Families, ImageMetrics};
+use telemetry::traffic::TrafficSource;
 use tokio::runtime;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::core::{Core, Watched};
-use crate::health::{Check, CheckFuture, Critical, Heartbeat, lock, moment};
-use crate::lifecycle::{Drain, ExitReason, Request, State};
-use crate::metrics::{Families, Reader};
-use crate::signals::Signal;
-use crate::traffic::TrafficSource;
-use crate::{AdminCall, Chart, Listener, SavedState, calls};
+use super::parts::Parts;
 
 /// The image's handle to the management interface. It is cheap to clone, and any thread may use it.
 #[derive(Clone)]
 pub struct Handle {
-    pub(crate) core: Arc<Core>,
+    pub(super) parts: Arc<Parts>,
+    /// The tokio runtime of the management thread.
+    pub(super) runtime: runtime::Handle,
 }
 
 /// Reports the end of a watched task or thread when it is dropped, which also happens on a panic or an abort.
 struct Guard {
-    core: Arc<Core>,
+    lifecycle: Arc<Lifecycle>,
     what: String,
 }
 
 // === impl Handle ===
 
 impl Handle {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
-        Self { core }
+    pub(super) fn new(parts: Arc<Parts>, runtime: runtime::Handle) -> Self {
+        Self { parts, runtime }
     }
 
     /// Returns the address of the probe listener.
     #[must_use]
     pub fn probe_addr(&self) -> SocketAddr {
-        self.core.probe_addr
+        self.parts.process.probe_addr
     }
 
     /// Returns the address of the admin listener.
     #[must_use]
     pub fn admin_addr(&self) -> SocketAddr {
-        self.core.admin_addr
+        self.parts.process.admin_addr
     }
 
-    /// Returns the registry for the image's metrics. Metrics may be registered at any time.
+    /// Returns the metrics of [`Handle::set_metrics`], for an image that also serves them on a port of its own.
     #[must_use]
-    pub fn registry(&self) -> &Registry {
-        &self.core.registry
+    pub fn image_metrics(&self) -> &ImageMetrics {
+        self.parts.metrics.of_image()
     }
 
     /// Registers a health check. `ask` is called every `interval` on the management thread and must not block. The
@@ -81,22 +85,19 @@ impl Handle {
             timeout,
             ask,
         };
-        self.core.outcomes.set(name, critical, None);
-        let core = Arc::clone(&self.core);
-        let run = async move { check.run(&core.outcomes, core.started).await };
-        self.core.tasks.spawn_on(run, &self.core.runtime);
+        let running = self.parts.health.add_check(check);
+        self.parts.tasks.spawn_on(running, &self.runtime);
     }
 
     /// Sets the callback that reads the image's metrics each time `/metrics` is rendered. Only the first call has an
     /// effect.
     pub fn set_metrics(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
-        // Registering fails only if a callback is already set.
-        let _ = self.core.registry.register(Box::new(Reader(read)));
+        self.image_metrics().set(read);
     }
 
     /// Sets the source of the traffic counters that `/mgmt/v1/network` and `/metrics` show.
     pub fn set_network(&self, network: Arc<dyn TrafficSource>) {
-        *lock(&self.core.network) = Some(network);
+        self.parts.network.set_source(network);
     }
 
     /// Adds admin endpoints of the image's own, with paths below `/mgmt/v1`. The usual security rules apply, and
@@ -105,46 +106,61 @@ impl Handle {
     where
         S: Clone + Send + Sync + 'static,
     {
-        let (endpoints, router) = &mut *lock(&self.core.own);
-        endpoints.extend(calls.iter().map(AdminCall::endpoint));
-        *router = std::mem::take(router).merge(calls::router(calls).with_state(state));
+        self.parts.image_calls.add(calls, state);
     }
 
     /// Chooses the metrics that the page for people shows as charts, beside CPU time and memory.
     pub fn set_charts(&self, charts: &'static [Chart]) {
-        *lock(&self.core.charts) = charts;
+        self.parts.image_calls.set_charts(charts);
+    }
+
+    /// Chooses further charts, of metrics that count failures. Such a chart is red while its value is above zero.
+    pub fn set_trouble_charts(&self, charts: &'static [Chart]) {
+        self.parts.image_calls.set_trouble_charts(charts);
+    }
+
+    /// Adds facts about the image's service to the top of `ctl status` and of the page. `describe` is called only when
+    /// a client of the admin port asks, on a thread that may block. It must hide secrets other than those in URLs.
+    pub fn add_facts(&self, describe: impl Fn(&mut Facts) + Send + Sync + 'static) {
+        self.parts.facts.add(Arc::new(describe));
     }
 
     /// Makes the image's state available to `ctl state`. With `--save-dir`, this call restores the saved state, and a
     /// shutdown saves it. Call this before [`Handle::set_ready`].
     pub fn keep_state(&self, state: Arc<dyn SavedState>) {
         let time = state.save_time();
-        if self.core.saved_state.keep(state) {
-            self.core.with_machine(|machine, _| machine.save_at(time));
+        if self.parts.store.keep(state) {
+            self.parts.lifecycle.save_at(time);
         }
+    }
+
+    /// Replaces the last result of [`Drain::loss`] in the termination message, for an image that knows more after
+    /// [`Handle::run`] has returned.
+    pub fn report_loss(&self, loss: Option<&str>) {
+        self.parts.lifecycle.report_loss(loss);
     }
 
     /// Tells users of `ctl state` why this image saves no state, and what they can do instead.
     pub fn without_saved_state(&self, reason: &'static str) {
-        self.core.saved_state.set_reason(reason);
+        self.parts.store.set_reason(reason);
     }
 
     /// Returns the lifecycle state of the process.
     #[must_use]
     pub fn state(&self) -> State {
-        self.core.state()
+        self.parts.lifecycle.state()
     }
 
     /// Returns a receiver that is notified when the lifecycle state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<State> {
-        self.core.state.subscribe()
+        self.parts.lifecycle.states()
     }
 
     /// Starts the image's main runtime on a watched thread called `name`. The runtime is single-threaded, has its own
     /// heartbeat and runs until the process ends. Enter it before calling [`Handle::spawn`].
     ///
-    /// `blocking_threads_max` limits the threads for blocking calls; `None` keeps tokio's default of 512.
+    /// `blocking_threads_max` limits the threads for blocking calls; `None` means [`blocking::THREADS_MAX`].
     ///
     /// # Errors
     /// Fails if the thread or the runtime's file descriptors cannot be created.
@@ -153,12 +169,9 @@ impl Handle {
         name: &str,
         blocking_threads_max: Option<usize>,
     ) -> io::Result<runtime::Handle> {
-        let mut builder = runtime::Builder::new_current_thread();
-        if let Some(max) = blocking_threads_max {
-            builder.max_blocking_threads(max);
-        }
-        let start = Instant::now();
-        let runtime = builder.enable_all().build()?;
+        let threads_max = blocking_threads_max.unwrap_or(blocking::THREADS_MAX);
+        let (runtime, start) = blocking::runtime_with_start(threads_max)?;
+        let start = Instant::from_std(start);
         let runtime_handle = runtime.handle().clone();
         let heartbeat = self.heartbeat(name);
         self.spawn_thread(name, move || {
@@ -176,13 +189,13 @@ impl Handle {
     /// [`Heartbeat::PAUSE_MAX`], busy or idle.
     #[must_use]
     pub fn heartbeat(&self, name: &str) -> Heartbeat {
-        self.core.heartbeats.register(name, Instant::now())
+        self.parts.health.heartbeat(name)
     }
 
     /// Declares whether the image is ready. The process is not ready before the first `true`, which also ends the
     /// starting state.
     pub fn set_ready(&self, ready: bool) {
-        self.core.set_ready(ready);
+        self.parts.lifecycle.set_ready(ready);
     }
 
     /// Sets an extra liveness check, which is called for each `/livez` and returns `Err` with a reason to fail it.
@@ -190,7 +203,7 @@ impl Handle {
     /// This is for an image that answers probes on behalf of an application and wants that application restarted. For
     /// the image's own dependencies, use [`Handle::check`].
     pub fn set_liveness(&self, ask: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
-        *lock(&self.core.liveness) = Some(Arc::new(ask));
+        self.parts.health.set_liveness(ask);
     }
 
     /// Checks liveness as `/livez` does, for an image that also answers this probe on one of its own ports.
@@ -198,7 +211,7 @@ impl Handle {
     /// # Errors
     /// Returns the reasons why the process is not alive, separated by commas.
     pub fn live(&self) -> Result<(), String> {
-        let stalled = self.core.stalled(Instant::now());
+        let stalled = self.parts.health.stalled(Instant::now());
         if stalled.is_empty() {
             Ok(())
         } else {
@@ -216,10 +229,10 @@ impl Handle {
         F: Future<Output = ()> + Send + 'static,
     {
         let guard = Guard {
-            core: Arc::clone(&self.core),
+            lifecycle: Arc::clone(&self.parts.lifecycle),
             what: format!("task {name}"),
         };
-        self.core.tasks.spawn(async move {
+        self.parts.tasks.spawn(async move {
             future.await;
             drop(guard);
         })
@@ -234,52 +247,37 @@ impl Handle {
         name: &str,
         run: impl FnOnce() + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
-        let guard = Guard {
-            core: Arc::clone(&self.core),
-            what: format!("thread {name}"),
-        };
-        std::thread::Builder::new()
-            .name(name.to_owned())
-            .spawn(move || {
-                run();
-                drop(guard);
-            })
+        let lifecycle = Arc::clone(&self.parts.lifecycle);
+        let what = format!("thread {name}");
+        blocking::spawn_thread(name, move || {
+            // A guard that was made before a refused start would report an end instead of the refusal.
+            let guard = Guard { lifecycle, what };
+            run();
+            drop(guard);
+        })
     }
 
     /// Watches a thread that is already running, like one from [`Handle::spawn_thread`]. Its end is noticed within a
     /// tenth of the heartbeat limit, which is 1 s by default.
     pub fn watch<T: Send + 'static>(&self, name: &str, thread: JoinHandle<T>) {
-        let mut thread = Some(thread);
-        let poll = move || {
-            let finished = thread.take_if(|thread| thread.is_finished())?;
-            Some(finished.join().map(drop).map_err(|panic| {
-                let text = panic.downcast_ref::<&str>().map(ToString::to_string);
-                text.or_else(|| panic.downcast_ref::<String>().cloned())
-                    .unwrap_or_default()
-            }))
-        };
-        let watched = Watched {
-            name: name.to_owned(),
-            thread: Box::new(poll),
-        };
-        lock(&self.core.watched).push(watched);
+        self.parts.watchdog.watch(name, thread);
     }
 
     /// Logs `reason` and makes the process exit with code 1.
     pub fn fail(&self, reason: impl Into<String>) {
-        self.core.fail(reason.into());
+        self.parts.lifecycle.fail(reason.into());
     }
 
     /// Starts the shutdown sequence, as SIGTERM does.
     pub fn shutdown(&self) {
         // `Request::Shutdown` is allowed in every state, so there is no error to handle.
-        let _ = self.core.request(Request::Shutdown);
+        let _ = self.parts.lifecycle.request(Request::Shutdown);
     }
 
     /// Runs `action` on a signal, on the management thread, instead of the default. SIGTERM and
     /// SIGINT belong to the shutdown sequence: an action for them is never run.
     pub fn on_signal(&self, signal: Signal, action: impl Fn() + Send + Sync + 'static) {
-        self.core.on_signal(signal, Arc::new(action));
+        self.parts.signals.set(signal, action);
     }
 
     /// Reopens the log file, as SIGHUP does by default.
@@ -287,26 +285,26 @@ impl Handle {
     /// # Errors
     /// Fails if the file cannot be opened. Logging then continues in the old file.
     pub fn reopen_log(&self) -> io::Result<()> {
-        self.core.logs.reopen()
+        self.parts.logs.reopen()
     }
 
     /// Adds an entry `name` to `/mgmt/v1/config`, for settings that are not flags. `read` is called for each answer, so
     /// the entry stays correct after a reload.
     pub fn show(&self, name: &'static str, read: impl Fn() -> Value + Send + Sync + 'static) {
-        lock(&self.core.shown).push((name, Arc::new(read)));
+        self.parts.config.add(name, read);
     }
 
     /// Registers a listener on which the image serves HTTP. A shutdown waits until the last byte of each answer is
-    /// written, except for event streams and requests that called [`crate::Slot::wait_for_news`]. While the process
+    /// written, except for event streams and requests that called [`http_server::Slot::wait_for_news`]. While the process
     /// drains, each answer asks the client to close its connection.
     pub fn add_listener(&self, listener: &Listener) {
-        self.core.add_listener(listener.requests());
+        self.parts.lifecycle.add_listener(listener.requests());
     }
 
     /// Sets the drain before [`Handle::run`] is called. Without it, a shutdown that starts earlier, such as one that
     /// the image requests itself, would not know which work to wait for.
     pub fn set_drain(&self, drain: Arc<dyn Drain>) {
-        self.core.set_drain(drain);
+        self.parts.lifecycle.set_drain(drain);
     }
 
     /// Blocks until a stop request (SIGTERM, SIGINT, `POST /mgmt/v1/lifecycle/shutdown`) or a failure has ended the
@@ -318,19 +316,22 @@ impl Handle {
     /// # Panics
     /// Panics if it is called inside an async context.
     pub fn run(&self, drain: Arc<dyn Drain>) -> ExitReason {
-        self.core.set_drain(drain);
-        let heartbeats = &self.core.heartbeats;
-        let _heartbeat = heartbeats.register_waiting("main", Instant::now());
+        self.parts.lifecycle.set_drain(drain);
+        let _heartbeat = self.parts.health.watch_waiting_thread("main");
 
         let gone = |_| ExitReason::Failed("the management thread ended unexpectedly".to_owned());
-        self.core.wait().blocking_recv().unwrap_or_else(gone)
+        self.parts
+            .lifecycle
+            .wait()
+            .blocking_recv()
+            .unwrap_or_else(gone)
     }
 }
 
 impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handle")
-            .field("image", &self.core.image.name)
+            .field("image", &self.parts.process.image.name)
             .finish_non_exhaustive()
     }
 }
@@ -339,6 +340,6 @@ impl fmt::Debug for Handle {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.core.ended(&self.what);
+        self.lifecycle.ended(&self.what);
     }
 }

@@ -1,30 +1,22 @@
 //! Lets an image run another program and report that program's health and metrics, as container-init does.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
+use lifecycle::{Request, Signal, driver};
+use operator_tools::Wrapped;
 use serde_json::json;
+use settings::Image;
 use tokio::runtime;
 use tokio::sync::mpsc;
 
 use super::{Builder, Handle, StartError};
-use crate::lifecycle::Request;
-use crate::{Image, SharedArgs, Signal};
-
-/// The program that an image stands for. The methods run on threads for blocking calls.
-pub trait Wrapped: Send + Sync {
-    /// The processes of the program. Thread dumps, profiles and network statistics include them.
-    fn processes(&self) -> Vec<u32>;
-
-    /// Adds the program's own metrics to a page in Prometheus' text format.
-    fn merge_metrics(&self, page: String) -> String;
-}
+use crate::SharedArgs;
 
 impl Builder {
     /// Does the same as [`Builder::new`] for an image that runs another program. The image keeps all signals blocked
-    /// and passes on those that ask for a shutdown. If a port is taken, the interface takes a free one, because the
-    /// program matters more.
+    /// and passes on those that ask for a shutdown. If a default port is taken, the interface takes a free one,
+    /// because the program matters more.
     ///
     /// # Errors
     /// As [`Builder::new`].
@@ -42,53 +34,54 @@ impl Builder {
 impl Handle {
     /// Names the program that this image stands for. Only the first call has an effect.
     pub fn set_wrapped(&self, program: Arc<dyn Wrapped>) {
-        self.core.wrapped.get_or_init(|| program);
+        self.parts.wrapped.set(program);
     }
 
     /// Makes `/startupz` pass, although the process may not be ready yet.
     pub fn set_started(&self) {
-        self.core.ever_ready.store(true, Ordering::Relaxed);
+        self.parts.health.set_started();
     }
 
     /// Lets `/readyz` say why the process is not ready, until [`Handle::set_ready`] says that it is.
     pub fn explain_not_ready(&self, reason: String) {
-        *crate::lock(&self.core.not_ready_reason) = Some(reason);
+        self.parts.health.explain_not_ready(reason);
     }
 
     /// Sets the exit code for the case that `main` does not return in time after a shutdown.
     pub fn set_exit_code(&self, exit_code: u8) {
-        *crate::lock(&self.core.exit_code) = Some(exit_code);
+        self.parts.lifecycle.set_exit_code(exit_code);
     }
 
-    /// Saves the state as `ctl state save` does. The result is logged.
-    pub async fn save_state(&self) {
-        let _ = self.core.saved_state.save().await;
+    /// Saves the state before the process ends. Returns whether that has succeeded; the log and the termination message
+    /// give the reason of a failure.
+    pub async fn save_state(&self) -> bool {
+        driver::save_before_exit(&self.parts.lifecycle, &self.parts.store).await
     }
 
     /// Whether a shutdown has begun.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {
-        self.core.with_machine(|machine, _| machine.ending())
+        self.parts.lifecycle.is_ending()
     }
 
     /// Shuts down because the program has ended: without a pre-drain and without a save. Only answers that are being
     /// sent are waited for.
     pub fn finish_now(&self) {
         // This request is allowed in every state.
-        let _ = self.core.request(Request::WorkEnded);
+        let _ = self.parts.lifecycle.request(Request::WorkEnded);
     }
 
     /// The runtime of the management thread, for an image that has no runtime of its own. Its tasks must not block.
     #[must_use]
     pub fn runtime(&self) -> &runtime::Handle {
-        &self.core.runtime
+        &self.runtime
     }
 
     /// Adds a line of the program's output to `/mgmt/v1/logs`. `stream` is `stdout` or `stderr`. The line is not
     /// written to the standard error of this process.
     pub fn add_output_line(&self, time: SystemTime, stream: &str, text: &str) {
-        let line = json!({"timestamp": crate::rfc3339(time), "level": "INFO", "target": stream, "message": text});
-        self.core.logs.ring.add(
+        let line = json!({"timestamp": telemetry::rfc3339(time), "level": "INFO", "target": stream, "message": text});
+        self.parts.logs.ring.add(
             tracing::Level::INFO,
             stream.into(),
             line.to_string().as_bytes(),

@@ -1,8 +1,8 @@
-//! Runs the tests that every image must pass on the example image.
+//! Runs the shared tests of the management interface on the example image.
 
 use testing::conformance::{CANARY, Setup, Subject};
 
-testing::conformance!(subject());
+testing::management_conformance!(subject());
 
 fn subject() -> Subject {
     let setup = |_: &std::path::Path, _: &str| {

@@ -26,7 +26,7 @@ fn ctl(admin: &str, words: &[&str]) -> Command {
 }
 
 #[test]
-fn an_answer_that_is_no_state_does_not_replace_a_good_file() {
+fn an_unexpected_answer_does_not_overwrite_the_output_file() {
     let proxy = Server::start(|_| (200, "<html>please log in</html>".to_owned()));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "a good backup").unwrap();
@@ -129,7 +129,7 @@ fn a_backup_into_a_closed_pipe_is_a_failure() {
 }
 
 #[test]
-fn the_configuration_of_an_ended_process_does_not_reach_another_one() {
+fn ctl_with_the_configuration_of_an_exited_process_does_not_reach_another_process() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, format!("admin-addr: {}", free_address())).unwrap();
     let flags = [

@@ -6,7 +6,6 @@ use std::thread;
 use std::time::Duration;
 
 use management::{Critical, Traffic, TrafficKind, TrafficSource};
-use prometheus::IntCounter;
 use testing::wait::until;
 
 use crate::support::{ask, builder, get, shared, start};
@@ -14,7 +13,7 @@ use crate::support::{ask, builder, get, shared, start};
 const MOMENT: Duration = Duration::from_millis(10);
 
 #[test]
-fn a_heartbeat_that_stops_ends_liveness_and_one_that_returns_restores_it() {
+fn liveness_fails_while_a_heartbeat_is_stalled() {
     let (handle, _signals) = start(builder(&shared()).live_stall(Duration::from_millis(200)));
     let addr = handle.probe_addr();
     assert_eq!(
@@ -147,10 +146,8 @@ impl TrafficSource for Counters {
 #[test]
 fn the_metrics_page_has_the_images_metrics_and_all_shared_ones() {
     let (handle, _signals) = start(builder(&shared()));
-    let own = IntCounter::new("example_things_total", "Things").unwrap();
-    handle.registry().register(Box::new(own.clone())).unwrap();
+    handle.set_metrics(|all| all.counter("example_things_total", "Things", 7_u64));
     handle.set_network(Arc::new(Counters));
-    own.inc_by(7);
     let _beat = handle.heartbeat("worker");
     let answer = get(handle.probe_addr(), "/metrics");
     assert_eq!(

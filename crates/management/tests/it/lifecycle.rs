@@ -144,7 +144,7 @@ fn quitquitquit_begins_a_shutdown_and_force_aborts_it() {
 }
 
 #[test]
-fn a_stop_before_run_is_not_lost() {
+fn a_stop_request_before_run_is_not_lost() {
     let (handle, signals) = start(builder(&shared()));
     signals.send(Signal::Term).unwrap();
     until("stopped", || handle.state() == State::Stopped);

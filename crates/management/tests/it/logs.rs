@@ -74,7 +74,7 @@ fn followers_get_new_lines_and_the_ninth_is_refused() {
 }
 
 #[test]
-fn a_slow_reader_is_told_what_it_lost() {
+fn a_slow_log_client_gets_the_number_of_dropped_lines() {
     let builder = builder(&shared());
     let log = builder.dispatch();
     let (handle, _signals) = start(builder);
@@ -86,21 +86,32 @@ fn a_slow_reader_is_told_what_it_lost() {
             tracing::info!(number, padding, "long");
         }
     });
-    let mut seen = 0;
-    loop {
-        let line = lines.next();
-        if let Some(dropped) = line.strip_prefix("{\"dropped\":") {
+
+    // The server may fall behind the writer several times before the socket is full, and reports each gap by itself.
+    // So only the sum of the notices is independent of the speed of the threads.
+    let mut next_number = 0;
+    let mut dropped_in_gap = 0;
+    let mut dropped = 0;
+    while next_number < 2_000 {
+        let line: serde_json::Value = serde_json::from_str(&lines.next()).unwrap();
+        if let Some(count) = line["dropped"].as_u64() {
+            dropped_in_gap += count;
+            dropped += count;
+        } else if let Some(number) = line["number"].as_u64() {
+            // A gap may also include lines that the process has logged itself.
             assert!(
-                dropped.trim_end_matches('}').parse::<u64>().unwrap() > 100,
-                "{line}"
+                dropped_in_gap >= number - next_number,
+                "lines {next_number}..{number} are missing, but only {dropped_in_gap} were reported"
             );
-            break;
+            next_number = number + 1;
+            dropped_in_gap = 0;
         }
-        seen += 1;
-        assert!(seen < 2_000, "nothing was lost");
     }
+    assert!(dropped > 100, "{dropped}");
+
     let page = get(handle.probe_addr(), "/metrics").text();
-    assert!(!page.contains("\nmgmt_log_dropped_total 0\n"));
+    let metric = format!("\nmgmt_log_dropped_total {dropped}\n");
+    assert!(page.contains(&metric), "{page}");
 }
 
 #[test]

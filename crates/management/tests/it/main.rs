@@ -16,3 +16,4 @@ mod reload;
 mod requests;
 mod security;
 mod support;
+mod termination;

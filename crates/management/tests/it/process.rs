@@ -25,7 +25,7 @@ pub(crate) fn program() -> PathBuf {
     path
 }
 
-fn finished(args: &[&str], env: &[(&str, &str)]) -> Output {
+pub(crate) fn finished(args: &[&str], env: &[(&str, &str)]) -> Output {
     child::command(program(), args)
         .envs(env.iter().copied())
         .output()
@@ -40,17 +40,23 @@ fn check(args: &[&str], env: &[(&str, &str)], code: i32, stderr: &Expect) {
 }
 
 /// A running example image, with the addresses that it has logged.
-struct Running {
-    child: Child,
+pub(crate) struct Running {
+    pub(crate) child: Child,
     probe: SocketAddr,
     admin: SocketAddr,
 }
 
 impl Running {
     fn start(args: &[&str]) -> Self {
+        Self::with_variables(args, &[])
+    }
+
+    pub(crate) fn with_variables(args: &[&str], env: &[(&str, &str)]) -> Self {
         let shared = ["--probe-addr", "127.0.0.1:0", "--admin-addr", "127.0.0.1:0"];
         let args = [args, &shared, &["--log-format", "json"]].concat();
-        let child = Child::start(child::command(program(), &args));
+        let mut command = child::command(program(), &args);
+        command.envs(env.iter().copied());
+        let child = Child::start(command);
         assert!(child.logged("the management interface is listening")["probe"].is_string());
         Self {
             probe: child.address("probe"),
@@ -60,12 +66,12 @@ impl Running {
     }
 
     /// Waits until the image is ready. A process that is stopped earlier has no work to wait for.
-    fn until_ready(&self) {
+    pub(crate) fn until_ready(&self) {
         until("ready", || get(self.probe, "/readyz").status == 200);
     }
 
     /// Waits until the process ends, and returns its exit code and its log.
-    fn end(mut self) -> (Option<i32>, String) {
+    pub(crate) fn end(mut self) -> (Option<i32>, String) {
         let code = self.child.end().code();
         (code, self.child.log().join("\n"))
     }
@@ -117,7 +123,7 @@ fn check_warns_of_a_misspelled_variable() {
 }
 
 #[test]
-fn a_good_configuration_is_checked_in_silence() {
+fn check_prints_nothing_for_a_valid_configuration() {
     // A Kubernetes secret that was made with `echo` ends with a line break.
     let env = [
         ("EXAMPLE_IMAGE_STUCK", "4"),
@@ -134,7 +140,7 @@ fn a_good_configuration_is_checked_in_silence() {
 }
 
 #[test]
-fn it_serves_answers_its_health_check_and_stops_when_asked() {
+fn the_process_serves_passes_its_health_check_and_stops_on_request() {
     let running = Running::start(&[]);
     running.until_ready();
     let addr = running.probe.to_string();

@@ -1,39 +1,30 @@
 //! Tests reloads of the configuration while the process runs.
 
 use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use management::settings::{ProcessEnvironment, yaml_settings_file};
-use management::{Invocation, LoadError, ReloadOn, Reloaded};
+use management::settings::{ProcessEnvironment, yaml, yaml_settings_file};
+use management::{Handle, Invocation, LoadError, ReloadOn, Reloaded, lock};
 use serde_json::{Value, json};
+use testing::config_map::mount;
 use testing::{Child, child, free_address, http, wait};
 
 use crate::process::program;
 use crate::support::{IMAGE, Work, builder, get, post, run_aside, shared, start};
 
-/// Replaces the configuration file as Kubernetes updates a `ConfigMap`: writes the new version into a new folder, and
-/// atomically points the link `..data` to that folder.
-fn mount(folder: &Path, version: &str, text: &str) {
-    fs::create_dir(folder.join(version)).unwrap();
-    fs::write(folder.join(version).join("example.yml"), text).unwrap();
-    symlink(version, folder.join("..next")).unwrap();
-    fs::rename(folder.join("..next"), folder.join("..data")).unwrap();
-}
-
 #[test]
 fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("example.yml");
-    mount(folder.path(), "..1", "grace: 20s\n");
-    symlink("..data/example.yml", &file).unwrap();
+    mount(folder.path(), &[("example.yml", "grace: 20s\n")]);
     let [probe, admin] = std::array::from_fn(|_| free_address());
     let addresses = [probe, admin].map(|address| address.to_string());
     let args = [
         "--config",
         file.to_str().unwrap(),
+        "--watch-interval=20ms",
         "--probe-addr",
         &addresses[0],
     ];
@@ -59,11 +50,11 @@ fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
     };
     assert_eq!((grace(), reloads("success")), (in_force(1), 0));
 
-    mount(folder.path(), "..2", "# moved\ngrace: 20s\n");
+    mount(folder.path(), &[("example.yml", "# moved\ngrace: 20s\n")]);
     wait::until("it is read again", || reloads("success") == 1);
     assert_eq!(grace(), in_force(2));
 
-    mount(folder.path(), "..3", "grace: soon\n");
+    mount(folder.path(), &[("example.yml", "grace: soon\n")]);
     wait::until("it is refused", || reloads("failure") == 1);
     assert_eq!(grace(), in_force(2));
     let refused: Value =
@@ -76,7 +67,7 @@ fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
         "{refused}"
     );
 
-    mount(folder.path(), "..4", "grace: 21s\n");
+    mount(folder.path(), &[("example.yml", "grace: 21s\n")]);
     let warning = child.logged("changed settings are not in use yet: they need a restart");
     assert_eq!(
         (warning["changed"].as_str(), grace()),
@@ -100,8 +91,88 @@ fn load() -> Result<Invocation<NoArgs>, LoadError> {
     )
 }
 
+/// Starts an interface that checks the files of the configuration for changes.
+fn watching() -> Handle {
+    let mut shared = shared();
+    shared.watch_interval = Duration::from_millis(10);
+    let Ok(Invocation::Program(loaded)) = load() else {
+        panic!("the defaults are not valid");
+    };
+    start(builder(&shared).effective(loaded.effective)).0
+}
+
+/// Waits until the health check `configuration` fails with the text `error`. With `None`, waits until the check passes.
+fn until_shown(handle: &Handle, error: Option<&str>) {
+    wait::until(&format!("the status shows {error:?}"), || {
+        let status = get(handle.admin_addr(), "/mgmt/v1/status").json();
+        let check = &status["ready"]["checks"]["configuration"];
+        match error {
+            Some(error) => check["critical"] == false && check["error"].to_string().contains(error),
+            None => check["status"] == "pass",
+        }
+    });
+}
+
 #[test]
-fn a_reload_that_hangs_is_given_up_and_the_next_one_succeeds() {
+fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let [rules, key] = ["rules", "key"].map(|name| folder.path().join(name));
+    fs::write(&rules, "1").unwrap();
+    fs::write(&key, "old").unwrap();
+    management::needs_restart_on_change(&key);
+    let in_use = Arc::new(Mutex::new(yaml::read_file(&rules).unwrap()));
+
+    let handle = watching();
+    let runtime = handle.start_runtime("io", None).unwrap();
+    let _entered = runtime.enter();
+    let path = rules.clone();
+    let applied = Arc::clone(&in_use);
+    handle.on_reload(ReloadOn::default(), load, move |_, _| {
+        let result = yaml::read_file(&path).map(|text| {
+            *lock(&applied) = text;
+            Reloaded::default()
+        });
+        std::future::ready(result.map_err(|error| error.to_string()))
+    });
+
+    fs::remove_file(&rules).unwrap();
+    until_shown(&handle, Some("the last reload failed"));
+    fs::write(&rules, "2").unwrap();
+    until_shown(&handle, None);
+    assert_eq!(*lock(&in_use), "2");
+
+    fs::write(&rules, "").unwrap();
+    until_shown(&handle, Some("the last reload failed"));
+    assert_eq!(*lock(&in_use), "2");
+    // A person who asks for the reload has emptied the file on purpose.
+    assert_eq!(post(handle.admin_addr(), "/mgmt/v1/reload", "").status, 200);
+    assert_eq!(*lock(&in_use), "");
+
+    fs::write(&key, "new").unwrap();
+    until_shown(&handle, Some(&format!("need a restart: {}", key.display())));
+    fs::write(&key, "old").unwrap();
+    until_shown(&handle, None);
+}
+
+#[test]
+fn a_process_that_cannot_reload_asks_for_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("example.yml");
+    fs::write(&file, "grace: 20s").unwrap();
+    yaml_settings_file(&file).unwrap();
+    let handle = watching();
+
+    fs::write(&file, "grace: 21s").unwrap();
+    until_shown(
+        &handle,
+        Some(&format!("need a restart: {}", file.display())),
+    );
+    fs::write(&file, "grace: 20s").unwrap();
+    until_shown(&handle, None);
+}
+
+#[test]
+fn a_hanging_reload_times_out_and_the_next_one_succeeds() {
     let (handle, _signals) = start(builder(&shared()));
     let runtime = handle.start_runtime("io", None).unwrap();
     let _entered = runtime.enter();

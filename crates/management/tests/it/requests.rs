@@ -99,7 +99,7 @@ fn a_shutdown_waits_until_an_answer_was_sent() {
 }
 
 #[test]
-fn a_shutdown_does_not_wait_for_a_client_that_has_gone() {
+fn a_shutdown_does_not_wait_for_a_disconnected_client() {
     let serving = Serving::start();
     let client = serving.ask("/large", "HTTP/1.1");
     drop(client);
@@ -109,7 +109,7 @@ fn a_shutdown_does_not_wait_for_a_client_that_has_gone() {
 }
 
 #[test]
-fn a_shutdown_does_not_wait_for_requests_that_wait_for_news() {
+fn a_shutdown_does_not_wait_for_long_polls() {
     let serving = Serving::start();
     let _poll = serving.ask("/poll", "HTTP/1.1");
     let _events = serving.ask("/events", "HTTP/1.1");

@@ -79,7 +79,7 @@ fn bodies_and_headers_are_bounded() {
 }
 
 #[test]
-fn a_token_is_needed_for_all_but_the_probes_and_read_anew() {
+fn all_but_the_probes_need_the_token_whose_file_is_reread() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     std::fs::write(&file, "first\n").unwrap();
@@ -126,8 +126,7 @@ fn quitquitquit_accepts_a_local_client_with_a_mapped_address() {
     let mut shared = shared();
     shared.admin_addr = "[::ffff:127.0.0.1]:0".parse().unwrap();
     if TcpListener::bind(shared.admin_addr).is_err() {
-        // This kernel has no IPv6.
-        return;
+        return testing::skip::because("this kernel has no IPv6");
     }
     let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, "secret").unwrap();
@@ -178,7 +177,7 @@ fn an_open_admin_address_needs_a_token() {
 }
 
 #[test]
-fn the_socket_is_for_its_owner_alone() {
+fn only_the_owner_may_use_the_admin_socket() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("mgmt.sock");
     let mut shared = shared();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use management::settings::yaml::Node;
+use settings::yaml::Node;
 
 use super::*;
 use crate::{Retention, RetentionMode};
@@ -16,7 +16,7 @@ fn read(text: &str) -> Result<StoreConfig, String> {
 }
 
 #[test]
-fn urls_have_a_place_and_a_prefix() {
+fn a_url_is_split_into_bucket_and_prefix() {
     for (url, place, prefix, root) in [
         ("s3://bucket", "bucket", "", ""),
         ("s3://bucket/logs/{pod}/a", "bucket", "logs/{pod}/a", "logs"),

@@ -1,4 +1,4 @@
-//! Tests what is said of answers with errors, and of servers that do not answer.
+//! Tests the messages for error answers, and for servers that do not answer.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +22,7 @@ fn s3_at(server: &Server) -> StoreConfig {
 }
 
 #[tokio::test]
-async fn an_answer_says_what_to_do() {
+async fn errors_of_stores_say_what_to_do() {
     use ProblemKind::{Exists, Forbidden, NotFound, NotSupported, Refused, Unavailable};
     for (status, code, more, kind, advice) in [
         (403, "AccessDenied", "", Forbidden, "AccessDenied"),
@@ -78,7 +78,7 @@ async fn an_answer_says_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_busy_store_says_when_to_come_again() {
+async fn retry_after_of_a_busy_store_is_passed_on() {
     let server = Server::streaming(|_, client| respond(client, 503, "Retry-After: 7\r\n", ""));
     let problem = problem(&s3_at(&server)).await;
     assert_eq!(problem.kind, ProblemKind::Unavailable);
@@ -86,7 +86,7 @@ async fn a_busy_store_says_when_to_come_again() {
 }
 
 #[tokio::test]
-async fn a_right_that_the_store_names_is_not_guessed() {
+async fn a_permission_that_the_store_names_is_reported() {
     let message = "User a is not authorized to perform: kms:GenerateDataKey on resource: b";
     let body = format!("<Error><Code>AccessDenied</Code><Message>{message}</Message></Error>");
     let server = Server::start(move |_| (403, body.clone()));
@@ -108,7 +108,7 @@ async fn a_redirect_names_the_region() {
 }
 
 #[tokio::test]
-async fn a_silent_store_is_given_up() {
+async fn a_request_to_a_silent_store_times_out() {
     let server = Server::start(|_| (200, String::new()));
     server.set_open(false);
     let config = StoreConfig {
@@ -126,7 +126,7 @@ async fn a_silent_store_is_given_up() {
 /// A host that drops packets, as behind a firewall, is as silent as one that does not answer. An error of
 /// the connection would be repeated, for minutes.
 #[tokio::test]
-async fn a_connection_that_is_never_made_is_silence() {
+async fn a_connection_that_is_never_made_times_out() {
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     listener.bind(&any_port.into()).unwrap();
@@ -154,7 +154,7 @@ async fn a_connection_that_is_never_made_is_silence() {
 
 /// A command may pause for a minute, for example while `less` shows its output.
 #[tokio::test]
-async fn a_pause_of_the_program_is_no_silence_of_the_store() {
+async fn a_pause_of_the_program_does_not_count_towards_the_timeout() {
     let server = Server::streaming(|_, client| {
         let headers = "ETag: \"1\"\r\nLast-Modified: Tue, 01 Jan 2030 00:00:00 GMT\r\n";
         respond(client, 200, headers, "a".repeat(1_000_000))
@@ -199,7 +199,7 @@ async fn missing_credentials_are_named() {
 
 /// In some containers on Amazon's machines, answers of the metadata service do not arrive.
 #[tokio::test]
-async fn a_silent_metadata_service_is_given_up_soon() {
+async fn a_silent_metadata_service_times_out_soon() {
     let metadata = Server::start(|_| (200, String::new()));
     metadata.set_open(false);
     let address = format!("http://{}", metadata.address);
@@ -212,7 +212,7 @@ async fn a_silent_metadata_service_is_given_up_soon() {
 
 /// The metadata service of Amazon's machines gives credentials for some hours.
 #[tokio::test]
-async fn the_cloud_gives_credentials() {
+async fn credentials_come_from_the_metadata_service() {
     let metadata = Server::start(|request| {
         let answer = match request.path.as_str() {
             "/latest/api/token" => "token",
@@ -261,7 +261,7 @@ async fn a_login_uses_tls() {
 
 /// Credentials in a file can be replaced while the program runs.
 #[tokio::test]
-async fn a_file_gives_credentials() {
+async fn credentials_come_from_a_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("credentials");
     let write = |key: &str| {
@@ -331,7 +331,7 @@ async fn refused_credentials_are_renewed() {
     while let Err(error) = store.put(&Path::from("a"), "a".into()).await {
         let problem = Problem::new(&error);
         assert!(problem.reason.contains("ExpiredToken"), "{problem:?}");
-        assert!(start.elapsed() < Duration::from_secs(30), "{problem:?}");
+        assert!(start.elapsed() < testing::wait::LONGEST, "{problem:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -180,15 +180,27 @@ async fn retention_ends_after_its_period() {
         }),
         ..ObjectSettings::default()
     };
-    let before = chrono::Utc::now() + chrono::TimeDelta::hours(48);
+    let before = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(48);
     let request = upload("s3", &S3_CREDENTIALS, settings).await;
     let mode = request.header("x-amz-object-lock-mode");
     assert_eq!(mode, Some("GOVERNANCE"));
     let until = request.header("x-amz-object-lock-retain-until-date");
-    let until = chrono::DateTime::parse_from_rfc3339(until.unwrap()).unwrap();
-    let late = until.signed_duration_since(before);
-    assert!((-1..60).contains(&late.num_seconds()), "{until} {before}");
+    let until: jiff::Timestamp = until.unwrap().parse().unwrap();
+    let late = until.duration_since(before);
+    assert!((-1..60).contains(&late.as_secs()), "{until} {before}");
     let authorization = request.header("authorization").unwrap();
     let is_signed = authorization.contains("x-amz-object-lock-retain-until-date");
     assert!(is_signed, "{authorization}");
+}
+
+#[test]
+fn the_end_of_a_retention_is_written_in_whole_seconds() {
+    let retention = Retention {
+        mode: RetentionMode::Compliance,
+        period: Duration::from_hours(24),
+    };
+    let now = std::time::UNIX_EPOCH + Duration::from_millis(1_767_571_200_999);
+    let headers = retention.headers(now);
+    let until = &headers["x-amz-object-lock-retain-until-date"];
+    assert_eq!(until, "2026-01-06T00:00:00Z");
 }

@@ -1,0 +1,19 @@
+//! Generates the JSON schemas in `schemas/` and the tables of keys in READMEs, from the structs of a configuration.
+//!
+//! Only tests use this crate, so that no program contains schemas or the help of keys. Each crate that reads a
+//! configuration file has a unit test `generated_files_are_current`. It fails if a file is outdated, and
+//! `cargo xtask docs` asks it to write the file instead.
+
+#![expect(
+    clippy::unwrap_used,
+    reason = "a test that cannot go on should stop there"
+)]
+
+mod file;
+mod flags;
+mod schema;
+mod table;
+
+pub use flags::flags;
+pub use schema::FileSchema;
+pub use table::{Key, Table, keys};

@@ -1,0 +1,88 @@
+//! Serves the sockets of the management interface: the probe port, the admin port and the admin socket.
+//!
+//! Unlike a [`crate::Listener`], these sockets are never closed, and they may use the reserved file descriptors.
+
+use std::sync::Arc;
+use std::task::Context;
+use std::time::Duration;
+
+use axum::Router;
+use tokio::net::{TcpListener, UnixListener};
+use tokio_util::task::TaskTracker;
+
+use crate::Peer;
+use crate::exchange::Requests;
+use crate::listener::{Slots, accept_all};
+use crate::server::serve;
+
+/// The most connections that each management listener keeps open.
+const CONNECTIONS_MAX: usize = 128;
+/// How long a connection to the probe listener may stay open. The admin listener has no such limit, because clients
+/// follow the log there.
+const PROBE_LIFE_MAX: Duration = Duration::from_mins(1);
+
+/// The name and the limits of one socket of the management interface.
+#[derive(Debug)]
+pub struct ManagementPort {
+    name: &'static str,
+    slots: Arc<Slots>,
+    life_max: Option<Duration>,
+}
+
+impl ManagementPort {
+    /// The probe port, which may use the last file descriptors of the process.
+    #[must_use]
+    pub fn probe() -> Self {
+        Self {
+            name: "probe",
+            slots: Arc::new(Slots::new(CONNECTIONS_MAX, None)),
+            life_max: Some(PROBE_LIFE_MAX),
+        }
+    }
+
+    /// A socket of the admin interface, which leaves some file descriptors to the probe port. `name` is for the log.
+    #[must_use]
+    pub fn admin(name: &'static str) -> Self {
+        Self {
+            name,
+            slots: Arc::new(Slots::new(CONNECTIONS_MAX, Some(2))),
+            life_max: None,
+        }
+    }
+
+    /// The name of the socket, and its requests in progress.
+    #[must_use]
+    pub fn requests(&self) -> (&'static str, Arc<Requests>) {
+        (self.name, Arc::clone(self.slots.requests()))
+    }
+
+    /// Accepts TCP connections for ever, and serves each in a task of `tasks`.
+    pub async fn serve_tcp(self, socket: TcpListener, router: Router, tasks: TaskTracker) {
+        let serve = |(stream, peer), slot| {
+            serve(
+                stream,
+                slot,
+                Some(Peer::Tcp(peer)),
+                router.clone(),
+                self.life_max,
+            )
+        };
+        let accept = |context: &mut Context<'_>| socket.poll_accept(context);
+        accept_all(self.name, accept, &self.slots, &tasks, b"", serve).await;
+    }
+
+    /// Accepts connections to a Unix socket for ever, and serves each in a task of `tasks`.
+    pub async fn serve_unix(self, socket: UnixListener, router: Router, tasks: TaskTracker) {
+        let serve = |(stream, _), slot| {
+            serve(
+                stream,
+                slot,
+                Some(Peer::Unix),
+                router.clone(),
+                self.life_max,
+            )
+        };
+        let accept = |context: &mut Context<'_>| socket.poll_accept(context);
+        accept_all(self.name, accept, &self.slots, &tasks, b"", serve).await;
+    }
+}

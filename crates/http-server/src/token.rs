@@ -1,0 +1,138 @@
+//! The tokens of the admin interface and their scopes. Programs send a token as a bearer token, and browsers send a
+//! code in a cookie.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use ring::hmac;
+use settings::WatchedFile;
+use settings::secret::Secret;
+
+/// The rights of a token. Each scope includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// Read everything but the saved state.
+    Read,
+    /// Also change the log level, reload, drain, pause, save and stop.
+    Operate,
+    /// Also download and replace the state, start replicas, and make changes that cannot be undone.
+    Admin,
+}
+
+/// Who may use an admin interface.
+#[derive(Debug)]
+pub struct Access {
+    /// The name of the image, for the login form and its cookie.
+    pub image: &'static str,
+    /// Whether the interface listens on a loopback address. Requests for other hosts are refused then.
+    pub is_loopback: bool,
+    /// `None` if the interface needs no token.
+    pub tokens: Option<Tokens>,
+}
+
+/// The token of each scope that has one.
+#[derive(Debug, Default)]
+pub struct Tokens(Vec<(Scope, TokenFile)>);
+
+/// The token of the admin interface, which is read again when its file changes.
+#[derive(Debug)]
+pub struct TokenFile(WatchedFile<Secret>);
+
+// === impl Scope ===
+
+impl Scope {
+    /// The name of the scope, as in messages and documents.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Operate => "operate",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+// === impl Tokens ===
+
+impl Tokens {
+    /// Adds a token. Fails with the other scope if that has the same token.
+    pub fn add(&mut self, scope: Scope, file: TokenFile) -> Result<(), Scope> {
+        if let Some(other) = file.current().and_then(|it| self.scope_of(it.expose())) {
+            return Err(other);
+        }
+        self.0.push((scope, file));
+        Ok(())
+    }
+
+    /// The scope of a token. If a change of the files gives two scopes the same token, the lower one counts.
+    pub(crate) fn scope_of(&self, token: &str) -> Option<Scope> {
+        let matching = self.0.iter().filter(|(_, file)| file.admits(token));
+        matching.map(|(scope, _)| *scope).min()
+    }
+
+    /// The scope of the code in a browser's cookie.
+    pub(crate) fn scope_of_code(&self, code: &str) -> Option<Scope> {
+        let matching = self.0.iter().filter(|(_, file)| file.admits_code(code));
+        matching.map(|(scope, _)| *scope).min()
+    }
+
+    /// The code for the cookie of a browser that has shown this token; `None` if the token is not valid.
+    pub(crate) fn code_of(&self, token: &str) -> Option<String> {
+        let (_, file) = self.0.iter().find(|(_, file)| file.admits(token))?;
+        file.code()
+    }
+}
+
+// === impl TokenFile ===
+
+impl TokenFile {
+    /// Reads a token from a file, and checks that clients can send it.
+    pub fn open(path: &Path) -> std::io::Result<Self> {
+        WatchedFile::open(path, read).map(Self)
+    }
+
+    /// Whether `given` is the token. While the file cannot be read, no token is accepted.
+    fn admits(&self, given: &str) -> bool {
+        self.current().is_some_and(|token| token.matches(given))
+    }
+
+    /// Returns the code that a browser keeps in its cookie. It is an HMAC, so the token cannot be computed from it.
+    fn code(&self) -> Option<String> {
+        let token = self.current()?;
+        let key = hmac::Key::new(hmac::HMAC_SHA256, token.expose().as_bytes());
+        let code = hmac::sign(&key, b"admin interface");
+        Some(
+            code.as_ref()
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
+        )
+    }
+
+    /// Whether `given` is the cookie code of the current token.
+    fn admits_code(&self, given: &str) -> bool {
+        self.code()
+            .is_some_and(|code| Secret::from(code).matches(given))
+    }
+
+    /// The token, read again if its file has changed.
+    fn current(&self) -> Option<Arc<Secret>> {
+        self.0.current()
+    }
+}
+
+/// Reads the token from its file and trims whitespace, because HTTP also removes it around header values.
+fn read(path: &Path) -> std::io::Result<Secret> {
+    let file = Secret::read(path)?;
+    let token = file.expose().trim();
+    settings::secret::check_token(token)
+        .map_err(|message| std::io::Error::new(std::io::ErrorKind::InvalidData, message))?;
+    Ok(Secret::from(token.to_owned()))
+}

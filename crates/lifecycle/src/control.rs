@@ -1,0 +1,354 @@
+//! The lifecycle of the running process: its state machine behind a lock, and the work that a shutdown waits for.
+//!
+//! The image, admin requests and signals send requests from any thread. [`crate::driver`] carries out the resulting steps.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use http_server::Requests;
+use serde::{Deserialize, Serialize};
+use telemetry::{NamedMutex, lock, rfc3339};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
+
+use crate::sequence::{
+    Applied, Conflict, Drain, ExitReason, Load, Machine, Plan, Request, SaveTime, State,
+};
+use crate::termination::{self, Topic};
+
+/// The lifecycle of this process. Any thread may use it.
+pub struct Lifecycle {
+    /// The name of the image, for the termination message.
+    pub(crate) image: &'static str,
+    pub(crate) in_kubernetes: bool,
+    started_at: SystemTime,
+    /// The time just before the management runtime was built. The lifecycle measures its times from here.
+    pub(crate) started: Instant,
+    machine: NamedMutex<Machine>,
+    /// Publishes the state to tasks that wait for it to change.
+    state: watch::Sender<State>,
+    /// Wakes the driver after a request, or when the image has set its drain.
+    pub(crate) changed: Notify,
+    /// The image's shutdown hooks.
+    drain: Mutex<Option<Arc<dyn Drain>>>,
+    /// The HTTP listeners of the image. A shutdown waits for their requests.
+    listeners: Mutex<Vec<NamedRequests>>,
+    /// The probe port, the admin port and the admin socket.
+    own_listeners: Mutex<Vec<NamedRequests>>,
+    /// Whether the image has declared itself ready. Readiness also depends on the health checks.
+    ready: AtomicBool,
+    /// Why the last attempt to accept work again after a drain failed. `/readyz` shows it.
+    pub(crate) undrain_error: Mutex<Option<String>>,
+    end: Mutex<End>,
+}
+
+/// The answer of `/mgmt/v1/lifecycle` and of each request that changes the state.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct LifecycleReport {
+    /// The state, as in [`State::as_str`].
+    pub state: String,
+    /// When the process entered this state, as in RFC 3339.
+    pub since: String,
+    /// Whether the process is shutting down or has ended.
+    pub exiting: bool,
+    /// Whether the image accepts work.
+    pub accepting: bool,
+    /// The work that a shutdown would wait for. `None` in the answer of a version that does not count it.
+    pub in_flight: Option<u64>,
+    /// The longest time of a shutdown, in seconds.
+    pub grace_s: f64,
+    /// How that time is divided. A client reads this as `None`.
+    #[serde(skip_deserializing)]
+    pub plan: Option<Plan>,
+    /// Whether a preemption has set the deadline.
+    pub preempted: bool,
+    /// During a pause: the seconds until it ends by itself.
+    pub resumes_in_s: Option<f64>,
+    /// During a shutdown: the seconds until its deadline.
+    pub ends_within_s: Option<f64>,
+    /// See [`Drain::pause_effect`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause_effect: Option<String>,
+    /// See [`Drain::drain_effect`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_effect: Option<String>,
+}
+
+/// The name of a listener, and its request counters.
+pub type NamedRequests = (&'static str, Arc<Requests>);
+
+/// The exit reason once it is known, and the callers that are waiting for it.
+#[derive(Default)]
+struct End {
+    reason: Option<ExitReason>,
+    waiting: Vec<oneshot::Sender<ExitReason>>,
+    /// The exit code after a shutdown that was not forced, if the image has chosen one.
+    exit_code: Option<u8>,
+}
+
+// === impl Lifecycle ===
+
+impl Lifecycle {
+    /// Creates the lifecycle in [`State::Starting`]. Take `started` just before the runtime of the driver is built;
+    /// [`crate::moment`] says why.
+    #[must_use]
+    pub fn new(image: &'static str, plan: Plan, in_kubernetes: bool, started: Instant) -> Self {
+        Self {
+            image,
+            in_kubernetes,
+            started_at: SystemTime::now(),
+            started,
+            machine: NamedMutex::new("lifecycle", Machine::new(plan)),
+            state: watch::Sender::new(State::Starting),
+            changed: Notify::new(),
+            drain: Mutex::default(),
+            listeners: Mutex::default(),
+            own_listeners: Mutex::default(),
+            ready: AtomicBool::new(false),
+            undrain_error: Mutex::default(),
+            end: Mutex::default(),
+        }
+    }
+
+    /// The time at which the process started.
+    pub fn started_at(&self) -> SystemTime {
+        self.started_at
+    }
+
+    /// Returns the time since the start, which is the only clock that the lifecycle uses.
+    pub fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Returns the current state.
+    pub fn state(&self) -> State {
+        self.machine.lock().state()
+    }
+
+    /// Returns a receiver that is notified when the state changes.
+    pub fn states(&self) -> watch::Receiver<State> {
+        self.state.subscribe()
+    }
+
+    /// Whether the process is shutting down or has ended.
+    pub fn is_ending(&self) -> bool {
+        self.machine.lock().ending()
+    }
+
+    /// The state, and whether the process is ending, at the same moment. A drain and a shutdown differ only in the
+    /// second value.
+    pub fn phase(&self) -> (State, bool) {
+        let machine = self.machine.lock();
+        (machine.state(), machine.ending())
+    }
+
+    /// Whether the image accepts work.
+    pub(crate) fn is_accepting(&self) -> bool {
+        self.machine.lock().accepting()
+    }
+
+    /// Describes the state and the work under way.
+    pub fn report(&self) -> LifecycleReport {
+        let in_flight = self.load().in_flight;
+        let drain = self.drain();
+        let pause_effect = drain.as_ref().and_then(|drain| drain.pause_effect());
+        let drain_effect = drain.as_ref().and_then(|drain| drain.drain_effect());
+        let machine = self.machine.lock();
+        let now = self.now();
+        let seconds_until = |time: Duration| time.saturating_sub(now).as_secs_f64();
+        LifecycleReport {
+            state: machine.state().as_str().to_owned(),
+            since: rfc3339(self.started_at + machine.since()),
+            exiting: machine.ending(),
+            accepting: machine.accepting(),
+            in_flight: Some(in_flight),
+            grace_s: machine.plan().grace().as_secs_f64(),
+            plan: Some(machine.plan()),
+            preempted: machine.preempted_until().is_some(),
+            resumes_in_s: machine.paused_until().map(seconds_until),
+            ends_within_s: machine.deadline().map(seconds_until),
+            pause_effect: pause_effect.map(str::to_owned),
+            drain_effect: drain_effect.map(str::to_owned),
+        }
+    }
+
+    /// Makes a shutdown save the state of the image at this time.
+    pub fn save_at(&self, time: SaveTime) {
+        self.with_machine(|machine, _| {
+            machine.save_at(time);
+            if self.in_kubernetes {
+                machine.save_first_too();
+            }
+        });
+    }
+
+    pub(crate) fn with_machine<T>(&self, act: impl FnOnce(&mut Machine, Duration) -> T) -> T {
+        let mut machine = self.machine.lock();
+        let result = act(&mut machine, self.now());
+        let state = machine.state();
+        let changed = self
+            .state
+            .send_if_modified(|published| std::mem::replace(published, state) != state);
+        if changed {
+            self.tell_listeners();
+        }
+        result
+    }
+
+    /// Registers a listener of the image, so that a shutdown waits for its requests.
+    pub fn add_listener(&self, listening: NamedRequests) {
+        lock(&self.listeners).push(listening);
+        self.tell_listeners();
+    }
+
+    /// Registers a socket of the management interface. A shutdown waits for its requests once work is refused.
+    pub fn add_own_listener(&self, listening: NamedRequests) {
+        lock(&self.own_listeners).push(listening);
+    }
+
+    /// Tells the image's listeners whether the process is draining. From the start of a drain, each answer closes its
+    /// connection, so that clients and load balancers with keep-alive send their next request elsewhere.
+    fn tell_listeners(&self) {
+        let listeners = lock(&self.listeners);
+        let draining = !matches!(
+            *self.state.borrow(),
+            State::Starting | State::Running | State::Paused
+        );
+        for (_, requests) in &*listeners {
+            requests.set_draining(draining);
+        }
+    }
+
+    /// Applies a lifecycle request and wakes the driver.
+    ///
+    /// # Errors
+    /// The current state does not allow the request.
+    pub fn request(&self, request: Request) -> Result<Applied, Conflict> {
+        let result = self.with_machine(|machine, now| machine.apply(now, request));
+        self.changed.notify_one();
+        result
+    }
+
+    /// Logs `reason`, writes it to the termination message, and makes the process exit with code 1.
+    pub fn fail(&self, reason: String) {
+        tracing::error!(
+            target: "management",
+            reason,
+            "the process cannot go on and ends"
+        );
+        termination::set(self.image, Topic::Error, Some(&reason));
+        // `Request::Fail` is allowed in every state, so there is no error to handle.
+        let _ = self.request(Request::Fail(reason));
+    }
+
+    /// Reports that a watched task or thread has ended. This fails the process unless it is already shutting down.
+    pub fn ended(&self, what: &str) {
+        if !self.is_ending() {
+            self.fail(format!("{what} ended unexpectedly"));
+        }
+    }
+
+    /// Stores whether the image has declared itself ready. The first `true` ends [`State::Starting`].
+    pub fn set_ready(&self, ready: bool) {
+        self.ready.store(ready, Ordering::Release);
+        if ready {
+            // `Request::Started` is allowed in every state, so there is no error to handle.
+            let _ = self.request(Request::Started);
+        }
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready.load(Ordering::Acquire)
+    }
+
+    /// Returns the work that a shutdown would wait for. An image that is ready but has not set its drain yet may
+    /// already be serving, so it counts as one request in flight.
+    pub fn load(&self) -> Load {
+        let drain = self.drain();
+        let assumed_load = Load {
+            in_flight: u64::from(self.is_ready()),
+            taken: 0,
+        };
+        let mut load = drain.map_or(assumed_load, |drain| drain.load());
+        for (_, requests) in &*lock(&self.listeners) {
+            let Load { in_flight, taken } = requests.load();
+            load.in_flight += in_flight;
+            load.taken += taken;
+        }
+        load
+    }
+
+    /// Returns the name and number of open requests of each listener that has any, management's listeners included.
+    pub(crate) fn open_requests(&self) -> Vec<(&'static str, u64)> {
+        let mut listeners = lock(&self.listeners).clone();
+        listeners.extend(lock(&self.own_listeners).iter().cloned());
+        let open = listeners
+            .iter()
+            .map(|(name, requests)| (*name, requests.load().in_flight));
+        open.filter(|(_, in_flight)| *in_flight > 0).collect()
+    }
+
+    /// Requests under way on the probe port, the admin port and the admin socket.
+    pub(crate) fn own_in_flight(&self) -> u64 {
+        let listeners = lock(&self.own_listeners);
+        let in_flight = listeners
+            .iter()
+            .map(|(_, requests)| requests.load().in_flight);
+        in_flight.sum()
+    }
+
+    /// Stores the exit reason and sends it to all waiting callers. Only the first call has an effect.
+    pub(crate) fn finish(&self, reason: &ExitReason) {
+        let mut end = lock(&self.end);
+        if end.reason.is_none() {
+            end.reason = Some(reason.clone());
+            for waiting in end.waiting.drain(..) {
+                // Sending fails only if the caller has stopped waiting.
+                let _ = waiting.send(reason.clone());
+            }
+        }
+    }
+
+    /// Returns a receiver that gets the exit reason as soon as it is known.
+    pub fn wait(&self) -> oneshot::Receiver<ExitReason> {
+        let (sender, receiver) = oneshot::channel();
+        let mut end = lock(&self.end);
+        match end.reason.clone() {
+            // Sending cannot fail, because the receiver is still held here.
+            Some(reason) => drop(sender.send(reason)),
+            None => end.waiting.push(sender),
+        }
+        receiver
+    }
+
+    /// Sets the exit code for the case that `main` does not return in time after a shutdown.
+    pub fn set_exit_code(&self, exit_code: u8) {
+        lock(&self.end).exit_code = Some(exit_code);
+    }
+
+    /// The exit code that the image has chosen, if any.
+    pub(crate) fn exit_code(&self) -> Option<u8> {
+        lock(&self.end).exit_code
+    }
+
+    /// Sets or removes the line about lost data in the termination message.
+    pub fn report_loss(&self, loss: Option<&str>) {
+        termination::set(self.image, Topic::Data, loss);
+    }
+
+    /// The image's shutdown hooks, once it has set them.
+    pub fn drain(&self) -> Option<Arc<dyn Drain>> {
+        lock(&self.drain).clone()
+    }
+
+    /// Stores the image's drain. If the process already refuses work, the drain is told so at once.
+    pub fn set_drain(&self, drain: Arc<dyn Drain>) {
+        *lock(&self.drain) = Some(Arc::clone(&drain));
+        if !self.is_accepting() {
+            drain.stop_accepting();
+        }
+        self.changed.notify_one();
+    }
+}

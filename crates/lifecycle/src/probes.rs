@@ -1,0 +1,216 @@
+//! Decides whether the process has started, is alive and is ready, from its lifecycle, heartbeats and health checks.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use telemetry::{Families, lock};
+use tokio::time::Instant;
+
+use crate::control::Lifecycle;
+use crate::health::{Check, CheckReport, Critical, Heartbeat, Heartbeats, Outcomes, Status};
+use crate::sequence::State;
+
+/// Error of `/livez` and `/readyz` while the network is lost. The log has the same text.
+pub(crate) const NETWORK_LOST: &str = "this container has lost its network, probably because the \
+    container whose network it uses was restarted or replaced; to connect this container again, \
+    create it anew: docker compose up -d --force-recreate SERVICE";
+
+type LivenessCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+
+/// The health of this process, as the probes report it.
+pub struct Health {
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) outcomes: Outcomes,
+    ever_ready: AtomicBool,
+    /// Why the image has not declared itself ready, if it has said so. `/readyz` shows it.
+    not_ready_reason: Mutex<Option<String>>,
+    /// Whether the process has lost its network. `/livez` then fails.
+    pub(crate) network_lost: AtomicBool,
+    /// An extra liveness check of the image.
+    liveness: Mutex<Option<LivenessCheck>>,
+}
+
+/// The answer of `/readyz`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ReadinessReport {
+    /// `pass`, `fail`, or `warn` if only checks fail that are not critical.
+    pub status: String,
+    /// The lifecycle state, as in [`State::as_str`].
+    pub state: String,
+    /// Whether the image accepts work.
+    pub accepting: bool,
+    /// Whether the image has declared itself ready.
+    pub ready: bool,
+    /// Reasons against readiness, other than failed checks.
+    pub errors: Vec<String>,
+    /// The health checks, by their names.
+    pub checks: BTreeMap<String, CheckReport>,
+}
+
+// === impl Health ===
+
+impl Health {
+    /// Creates the health of a process without checks. A heartbeat that is older than `stall` makes `/livez` fail.
+    #[must_use]
+    pub fn new(lifecycle: Arc<Lifecycle>, stall: Duration) -> Self {
+        Self {
+            lifecycle,
+            heartbeats: Heartbeats::new(stall),
+            outcomes: Outcomes::default(),
+            ever_ready: AtomicBool::new(false),
+            not_ready_reason: Mutex::default(),
+            network_lost: AtomicBool::new(false),
+            liveness: Mutex::default(),
+        }
+    }
+
+    /// Registers a health check, which has no result until the returned future runs. That future never ends.
+    pub fn add_check(self: &Arc<Self>, check: Check) -> impl Future<Output = ()> + use<> {
+        self.outcomes.set(&check.name, check.critical, None);
+        let health = Arc::clone(self);
+        async move { check.run(&health.outcomes, health.lifecycle.started).await }
+    }
+
+    /// Registers a heartbeat.
+    pub fn heartbeat(&self, name: &str) -> Heartbeat {
+        self.heartbeats.register(name, Instant::now())
+    }
+
+    /// Watches the calling thread, which counts as alive while it sleeps. Returns `None` without `/proc`.
+    pub fn watch_waiting_thread(&self, name: &str) -> Option<Heartbeat> {
+        self.heartbeats.register_waiting(name, Instant::now())
+    }
+
+    /// Sets an extra liveness check, which returns `Err` with a reason to make `/livez` fail.
+    pub fn set_liveness(&self, check: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
+        *lock(&self.liveness) = Some(Arc::new(check));
+    }
+
+    /// Makes `/startupz` pass, although the process may not be ready yet.
+    pub fn set_started(&self) {
+        self.ever_ready.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets `/readyz` say why the image has not declared itself ready.
+    pub fn explain_not_ready(&self, reason: String) {
+        *lock(&self.not_ready_reason) = Some(reason);
+    }
+
+    /// Whether the process is ready, and the body of `/readyz`.
+    pub fn readiness_report(&self) -> (bool, ReadinessReport) {
+        let lifecycle = &self.lifecycle;
+        let status = self.readiness();
+        let mut errors = self.stalled(Instant::now());
+        errors.extend(lock(&lifecycle.undrain_error).clone());
+        if !lifecycle.is_ready() {
+            errors.extend(lock(&self.not_ready_reason).clone());
+        }
+        let body = ReadinessReport {
+            status: status.as_str().to_owned(),
+            state: lifecycle.state().as_str().to_owned(),
+            accepting: lifecycle.is_accepting(),
+            ready: lifecycle.is_ready(),
+            errors,
+            checks: self.outcomes.reports(Instant::now()),
+        };
+        (status != Status::Fail, body)
+    }
+
+    /// Computes the readiness of the process. Also records for `/startupz` that the process has been ready.
+    fn readiness(&self) -> Status {
+        let accepting = self
+            .lifecycle
+            .with_machine(|machine, _| machine.state() == State::Running && machine.accepting());
+        let serving =
+            accepting && self.lifecycle.is_ready() && self.stalled(Instant::now()).is_empty();
+        let status = if serving {
+            self.outcomes.status()
+        } else {
+            Status::Fail
+        };
+        if status != Status::Fail {
+            self.ever_ready.store(true, Ordering::Relaxed);
+        }
+        status
+    }
+
+    /// Whether the process has ever been ready, which is the result of `/startupz`.
+    pub fn was_ready(&self) -> bool {
+        self.readiness() != Status::Fail || self.ever_ready.load(Ordering::Relaxed)
+    }
+
+    /// Returns the reasons why `/livez` fails. The list is empty if the process is alive.
+    pub fn stalled(&self, now: Instant) -> Vec<String> {
+        if self.lifecycle.state() == State::Failed {
+            return vec!["the process has failed and is ending".to_owned()];
+        }
+        let stalled = self.heartbeats.stalled(now);
+        let describe = |(name, age): (String, Duration)| {
+            let seconds = age.as_secs_f64();
+            format!("no heartbeat of {name} for {seconds:.1}s: it hangs or is overloaded")
+        };
+        let network_lost = self.network_lost.load(Ordering::Relaxed);
+        let network_lost = network_lost.then(|| NETWORK_LOST.to_owned());
+        let image_error = lock(&self.liveness).clone().and_then(|check| check().err());
+        let errors = stalled.into_iter().map(describe);
+        errors.chain(network_lost).chain(image_error).collect()
+    }
+
+    /// Adds the metrics of the state, the probes, the heartbeats and the health checks.
+    pub fn add_metrics(&self, all: &mut Families) {
+        let now = Instant::now();
+        let state = self.lifecycle.state();
+        let state = [([state.as_str()], 1.0)];
+        all.gauges(
+        "mgmt_state",
+        &["state"],
+        "Always 1. The label is the state of the process: starting, running, paused, draining, saving, \
+         stopped or failed",
+        state,
+    );
+        all.gauge(
+            "mgmt_live",
+            "1 while the health check /livez passes, otherwise 0",
+            self.stalled(now).is_empty(),
+        );
+        all.gauge(
+            "mgmt_ready",
+            "1 while the health check /readyz passes, otherwise 0",
+            self.readiness() != Status::Fail,
+        );
+        all.gauge(
+            "mgmt_in_flight",
+            "Requests and other work under way. A shutdown waits for them",
+            self.lifecycle.load().in_flight,
+        );
+        all.gauges(
+            "mgmt_heartbeat_age_seconds",
+            &["name"],
+            "Seconds since a thread of this name last showed that it works. /livez fails when this \
+         exceeds 10",
+            self.heartbeats
+                .sample(now)
+                .into_iter()
+                .map(|(name, age)| ([name], age.as_secs_f64())),
+        );
+        let checks = self.outcomes.all().into_iter().map(|(name, outcome)| {
+            let critical = if outcome.critical == Critical::Yes {
+                "true"
+            } else {
+                "false"
+            };
+            (
+                [name, critical.to_owned()],
+                matches!(outcome.result, Some(Ok(()))),
+            )
+        });
+        let help = "1 while a health check passes, otherwise 0. Only checks with critical=\"true\" make \
+                /readyz fail";
+        all.gauges("mgmt_check_passing", &["check", "critical"], help, checks);
+    }
+}

@@ -1,0 +1,436 @@
+//! Saves and restores the state of an image: in the folder `--save-dir`, and as snapshots that clients download.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use anyhow::Context;
+use http_server::Problem;
+use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
+use serde::{Deserialize, Serialize};
+use settings::Image;
+use telemetry::{Families, lock};
+
+use crate::sequence::SaveTime;
+use file::Manifest;
+pub use file::StateFileReport;
+
+mod file;
+#[cfg(test)]
+mod tests;
+
+/// Why an image that has not said otherwise saves no state.
+const NO_STATE: &str = "this image keeps no state that could be saved, or it is still starting";
+
+/// The state of an image. The methods run on a thread of their own, one at a time, and may block.
+pub trait SavedState: Send + Sync {
+    /// The version of the format that [`SavedState::save`] writes, from 1. A file with a higher version is refused.
+    fn version(&self) -> u32;
+
+    /// Writes the present state, while the image may go on working.
+    ///
+    /// # Errors
+    /// The state cannot be read, or `output` cannot be written.
+    fn save(&self, output: &mut dyn Write) -> anyhow::Result<()>;
+
+    /// Takes over a state that was saved with this or an older version. Its checksum has been verified. The process is
+    /// starting or paused.
+    ///
+    /// # Errors
+    /// The state cannot be used. The present state must be unchanged then.
+    fn restore(&self, version: u32, input: &mut dyn Read) -> anyhow::Result<()>;
+
+    /// Whether the file in `--save-dir` is restored at the start. An image that has found newer data elsewhere
+    /// returns false.
+    fn is_restored_at_start(&self) -> bool {
+        true
+    }
+
+    /// Whether [`SavedState::save`] is of use without `--save-dir`, because it stores the state somewhere by itself.
+    fn saves_by_itself(&self) -> bool {
+        false
+    }
+
+    /// When a shutdown saves the state.
+    fn save_time(&self) -> SaveTime {
+        SaveTime::AfterDrain
+    }
+}
+
+/// An error of [`SavedState::restore`] that does not mean that the state is bad. The file stays for the next start.
+#[derive(Debug, thiserror::Error)]
+#[error("the restore was interrupted")]
+pub struct RestoreInterrupted;
+
+/// Checks that a file of `ctl state save` is whole, belongs to this image, and has at most the version `version_max`.
+///
+/// # Errors
+/// The file cannot be used. The message calls the file "it".
+pub fn verify_saved_state(file: &mut File, image: &Image, version_max: u32) -> anyhow::Result<()> {
+    file::verify(file, image, version_max).map(drop)
+}
+
+/// The answer of `/mgmt/v1/state`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct StateReport {
+    /// The name of the image.
+    pub image: String,
+    /// The version of the format in which this process saves its state.
+    pub version: u32,
+    /// The path of the file in `--save-dir`.
+    pub file: Option<String>,
+    /// The file that is in the folder.
+    pub saved: Option<StateFileReport>,
+    /// The file or snapshot that was restored last.
+    pub restored: Option<StateFileReport>,
+    /// Why the file was refused at the start, or why the last save failed.
+    pub error: Option<String>,
+}
+
+/// Saves and restores the state of this process.
+pub struct StateStore {
+    image: Image,
+    folder: Option<PathBuf>,
+    state: OnceLock<Arc<dyn SavedState>>,
+    /// Why `state` is missing.
+    reason: Mutex<&'static str>,
+    /// Held during each save and restore.
+    exclusive: Arc<tokio::sync::Mutex<()>>,
+    status: Mutex<Status>,
+    saves_succeeded: AtomicU64,
+    saves_failed: AtomicU64,
+}
+
+/// The results of the last save and the last restore.
+#[derive(Default)]
+struct Status {
+    /// The file that is in the folder.
+    saved: Option<Manifest>,
+    /// The file or snapshot that was restored last.
+    restored: Option<Manifest>,
+    /// Why the file was refused at the start, or why the last save failed.
+    error: Option<String>,
+}
+
+impl StateStore {
+    /// Creates a store that keeps its file in `folder`. Without a folder, there are only snapshots.
+    pub fn new(image: Image, folder: Option<PathBuf>) -> Self {
+        Self {
+            image,
+            folder,
+            state: OnceLock::new(),
+            reason: Mutex::new(NO_STATE),
+            exclusive: Arc::default(),
+            status: Mutex::default(),
+            saves_succeeded: AtomicU64::new(0),
+            saves_failed: AtomicU64::new(0),
+        }
+    }
+
+    /// Restores the file in the folder, and takes the state. Returns whether a shutdown must save it.
+    pub fn keep(&self, state: Arc<dyn SavedState>) -> bool {
+        if let Some(path) = self.path() {
+            self.restore_at_start(&path, &*state);
+        }
+        // The state is set only now, so that no save can overwrite the file before it was read.
+        let state = self.state.get_or_init(|| state);
+        self.folder.is_some() || state.saves_by_itself()
+    }
+
+    /// Sets the reason why this image saves no state, for the answers of the admin interface.
+    pub fn set_reason(&self, reason: &'static str) {
+        *lock(&self.reason) = reason;
+        if self.folder.is_some() {
+            tracing::warn!(target: "management", reason, "--save-dir has no effect");
+        }
+    }
+
+    /// Whether the image has given its state to [`StateStore::keep`].
+    pub fn is_kept(&self) -> bool {
+        self.state.get().is_some()
+    }
+
+    /// Whether reading the state has effects outside this process.
+    pub fn saves_by_itself(&self) -> bool {
+        self.state
+            .get()
+            .is_some_and(|state| state.saves_by_itself())
+    }
+
+    /// The answer of `GET /mgmt/v1/state`.
+    pub fn report(&self) -> Result<StateReport, Problem> {
+        let version = self.state()?.version();
+        let status = lock(&self.status);
+        Ok(StateReport {
+            image: self.image.name.to_owned(),
+            version,
+            file: self.path().map(|path| path.display().to_string()),
+            saved: status.saved.as_ref().map(Manifest::report),
+            restored: status.restored.as_ref().map(Manifest::report),
+            error: status.error.clone(),
+        })
+    }
+
+    /// Saves the state in the folder, and logs the result.
+    pub async fn save(&self) -> Result<(), Problem> {
+        let path = self.path();
+        if !self.state()?.saves_by_itself() && path.is_none() {
+            return Err(Problem::conflict(
+                "the process has no folder for its state; set --save-dir, or download the state with \
+                 `ctl state save FILE`",
+            ));
+        }
+        let file = path.as_ref().map(|path| path.display().to_string());
+        let write = move |image: &Image, state: &dyn SavedState| match path {
+            Some(path) => replace(&path, image, state).map(Some),
+            None => state.save(&mut io::sink()).map(|()| None),
+        };
+        let result = self.run_exclusively(write).await?;
+
+        let mut status = lock(&self.status);
+        match result {
+            Ok(manifest) => {
+                let bytes = manifest.as_ref().map(|it| it.bytes);
+                tracing::info!(target: "management", file, bytes, "the state is saved");
+                self.saves_succeeded.fetch_add(1, Ordering::Relaxed);
+                status.saved = manifest;
+                status.error = None;
+                Ok(())
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::error!(target: "management", file, error, "saving the state failed; the previous file stays");
+                self.saves_failed.fetch_add(1, Ordering::Relaxed);
+                let place = file.map(|file| format!(" in {file}")).unwrap_or_default();
+                let detail = format!("saving the state{place} failed: {error}");
+                status.error = Some(detail.clone());
+                Err(Problem::internal(detail))
+            }
+        }
+    }
+
+    /// Writes the present state to a file without a name.
+    pub async fn snapshot(&self) -> Result<File, Problem> {
+        self.state()?;
+        let (mut file, bytes_max) = self.temporary_file()?;
+        let write = move |image: &Image, state: &dyn SavedState| {
+            file::write(&mut file, bytes_max, image, state).map(|_| file)
+        };
+        let result = self.run_exclusively(write).await?;
+        result.map_err(|error| Problem::internal(format!("making the snapshot failed: {error:#}")))
+    }
+
+    /// Restores a snapshot that a client has sent.
+    pub async fn restore(&self, mut snapshot: File) -> Result<(), Problem> {
+        let read =
+            move |image: &Image, state: &dyn SavedState| file::restore(&mut snapshot, image, state);
+        let result = self.run_exclusively(read).await?;
+        let manifest = result.map_err(|error| {
+            Problem::unprocessable(format!("the snapshot is refused: {error:#}"))
+        })?;
+        tracing::info!(target: "management", saved = manifest.header.saved, "the state is restored from a snapshot");
+        lock(&self.status).restored = Some(manifest);
+        Ok(())
+    }
+
+    /// A file without a name, and how many bytes it may get. Without a folder, the file is in memory.
+    pub fn temporary_file(&self) -> Result<(File, u64), Problem> {
+        if let Some(file) = self.folder.as_deref().and_then(unnamed_file_in) {
+            return Ok(file);
+        }
+        let error = match memfd_create("snapshot", MemfdFlags::CLOEXEC) {
+            Ok(file) => return Ok((File::from(file), resource_limits::memory_bytes() / 4)),
+            Err(error) => error,
+        };
+
+        // Some sandboxes refuse `memfd_create`. The files of these folders may be in memory too.
+        let mut folders = ["/tmp", "/dev/shm"].into_iter().map(Path::new);
+        let (file, bytes_max) = folders.find_map(unnamed_file_in).ok_or_else(|| {
+            Problem::internal(format!(
+                "creating a temporary file failed: {error}; set --save-dir to a writable folder"
+            ))
+        })?;
+        Ok((file, bytes_max.min(resource_limits::memory_bytes() / 4)))
+    }
+
+    /// Adds the numbers of saves to a page of metrics.
+    pub fn add_metrics(&self, families: &mut Families) {
+        let outcomes = [
+            ("success", &self.saves_succeeded),
+            ("failure", &self.saves_failed),
+        ];
+        families.counters(
+            "mgmt_state_saves_total",
+            &["outcome"],
+            "Attempts to save the state in --save-dir, by outcome: success or failure",
+            outcomes.map(|(outcome, count)| ([outcome], count.load(Ordering::Relaxed))),
+        );
+    }
+
+    fn path(&self) -> Option<PathBuf> {
+        Some(
+            self.folder
+                .as_ref()?
+                .join(format!("{}.state", self.image.name)),
+        )
+    }
+
+    fn state(&self) -> Result<Arc<dyn SavedState>, Problem> {
+        let state = self.state.get().cloned();
+        state.ok_or_else(|| Problem::unsupported(*lock(&self.reason)))
+    }
+
+    /// Runs `work` on a thread for blocking calls, after all earlier saves and restores have ended.
+    async fn run_exclusively<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Image, &dyn SavedState) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let state = self.state()?;
+        let image = self.image;
+        // The thread holds the lock, because it goes on if the client disconnects.
+        let exclusive = Arc::clone(&self.exclusive).lock_owned().await;
+        let thread = tokio::task::spawn_blocking(move || {
+            let _exclusive = exclusive;
+            work(&image, &*state)
+        });
+        thread
+            .await
+            .map_err(|error| Problem::internal(error.to_string()))
+    }
+
+    /// A file that cannot be used does not keep the image from starting.
+    fn restore_at_start(&self, path: &Path, state: &dyn SavedState) {
+        let file = path.display().to_string();
+        let folder = path.parent().unwrap_or(path);
+        if let Err(error) =
+            fs::create_dir_all(folder).and_then(|()| settings::ensure_writable(folder))
+        {
+            let folder = folder.display();
+            tracing::warn!(target: "management", %folder, %error, "--save-dir cannot be written; saving the state will fail");
+        }
+
+        let opened = open_regular(path);
+        if opened
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        {
+            return;
+        }
+        let is_wanted = state.is_restored_at_start();
+        let result = opened.context("it cannot be read").and_then(|mut opened| {
+            if is_wanted {
+                file::restore(&mut opened, &self.image, state)
+            } else {
+                file::verify(&mut opened, &self.image, state.version())
+            }
+        });
+
+        let mut status = lock(&self.status);
+        match result {
+            Ok(manifest) => {
+                if is_wanted {
+                    tracing::info!(target: "management", file, saved = manifest.header.saved, "the state is restored");
+                    status.restored = Some(manifest.clone());
+                }
+                status.saved = Some(manifest);
+            }
+            Err(error) if error.is::<RestoreInterrupted>() => {
+                let error = format!("{error:#}");
+                tracing::warn!(target: "management", file, error, "the state is not restored; its file stays for the next start");
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                // The next save would overwrite the file, which a person or a newer version may still be able to use.
+                let aside = name_for_refused(path);
+                let moved_to = fs::rename(path, &aside)
+                    .ok()
+                    .map(|()| aside.display().to_string());
+                tracing::error!(target: "management", file, error, moved_to, "the saved state is refused; starting without it");
+                status.error = Some(format!("{file} was refused at the start: {error}"));
+            }
+        }
+    }
+}
+
+/// A file without a name in this folder, and how many bytes it may get.
+fn unnamed_file_in(folder: &Path) -> Option<(File, u64)> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    let file = rustix::fs::open(folder, flags, Mode::RUSR | Mode::WUSR).ok()?;
+    let disk = rustix::fs::fstatvfs(&file).ok()?;
+    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    Some((File::from(file), free_bytes / 2))
+}
+
+/// A free name for a refused file. A file that was refused earlier may be the last good one, and must stay.
+fn name_for_refused(path: &Path) -> PathBuf {
+    let mut name = path.with_extension("state.refused");
+    let mut number = 1;
+    while name.exists() {
+        number += 1;
+        name = path.with_extension(format!("state.refused.{number}"));
+    }
+    name
+}
+
+/// Opens a file for reading, without waiting if it is a named pipe.
+fn open_regular(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    Ok(file)
+}
+
+/// Writes the state under another name and renames the file, so that a crash leaves the old or the new one whole.
+fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result<Manifest> {
+    let new_path = path.with_extension("state.new");
+    let folder = path.parent().unwrap_or(path);
+    fs::create_dir_all(folder)?;
+    // Processes that share the folder, as during a rolling update, must not write the new file at the same time.
+    let folder = File::open(folder)?;
+    let _ = folder.lock();
+
+    let write = || {
+        let mut options = File::options();
+        let mut file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&new_path)?;
+        let manifest = file::write(&mut file, u64::MAX, image, state)?;
+        file.sync_all()?;
+        if manifest.is_empty() {
+            keep_before_empty(path, image)?;
+        }
+        fs::rename(&new_path, path)?;
+        folder.sync_all()?;
+        Ok(manifest)
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&new_path)))
+}
+
+/// Copies a state that an empty one is about to replace. An empty state may be right, but it is also the result of a
+/// hook that fails without saying so.
+fn keep_before_empty(path: &Path, image: &Image) -> anyhow::Result<()> {
+    let Ok(mut previous) = open_regular(path) else {
+        return Ok(());
+    };
+    let manifest = file::verify(&mut previous, image, u32::MAX);
+    let has_content = manifest.is_ok_and(|manifest| !manifest.is_empty());
+    if !has_content {
+        return Ok(());
+    }
+
+    let copy = path.with_extension("state.before-empty");
+    fs::copy(path, &copy)?;
+    File::open(&copy)?.sync_all()?;
+    let copy = copy.display().to_string();
+    tracing::warn!(target: "management", copy, "the new state is empty, so the previous state is kept as a copy");
+    Ok(())
+}

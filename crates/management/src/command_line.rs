@@ -1,0 +1,212 @@
+//! The command line of an image: its own flags, the flags of all images, and the subcommands that every image has.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::{Arg, ArgAction, ArgMatches, Args, Command};
+use operator_tools::{ctl, healthcheck, replicate};
+use settings::{
+    CommandLine, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location,
+    Resolved, typed_value,
+};
+
+pub mod help;
+mod shared;
+#[cfg(test)]
+mod tests;
+
+pub use shared::SharedArgs;
+pub(crate) use shared::bare_command;
+
+/// The result of loading the configuration: a health check to make, or a program to run.
+#[derive(Debug)]
+pub enum Invocation<A> {
+    /// The `healthcheck` subcommand, which needs only the probe address.
+    Healthcheck(healthcheck::Request),
+    /// The subcommand `ctl`, which needs only the way to the admin interface.
+    Ctl(Box<ctl::Request>),
+    /// A normal run or any other subcommand, with the complete configuration.
+    Program(Box<Loaded<A>>),
+}
+
+/// A complete, typed configuration.
+#[derive(Debug)]
+pub struct Loaded<A> {
+    /// The image's own flags.
+    pub args: A,
+    /// The flags all images share.
+    pub shared: SharedArgs,
+    /// Every value with its source, for `/mgmt/v1/config`.
+    pub effective: Effective,
+    /// The subcommand that was given, or [`Subcommand::Run`] if there was none.
+    pub subcommand: Subcommand,
+}
+
+/// The action that the command line asks for.
+#[derive(Debug)]
+pub enum Subcommand {
+    /// Run the image.
+    Run,
+    /// Validate the configuration, then exit with code 0 or 2. The matches hold any arguments that the image has added
+    /// to `check`.
+    Check(ArgMatches),
+    /// A subcommand the image added to its command: its name and matches.
+    Other(String, ArgMatches),
+}
+
+/// Builds the clap command of an image, with its own flags, the shared flags, `healthcheck` and `check`.
+///
+/// Optional flags may come before or after a subcommand, unless the subcommand has a flag of the same name.
+///
+/// An image can adjust the result like any clap command: `.disable_version_flag(true)` frees `-V`,
+/// `.mut_arg("config", |a| a.short('c').visible_alias("conf-file"))` gives a shared flag a short form and an alias, and
+/// `.subcommand(..)` adds a subcommand. The ID of each shared argument is its long name.
+#[must_use]
+pub fn command<A: Args>(image: &Image) -> Command {
+    let kind = Arg::new("kind")
+        .value_parser(clap::value_parser!(healthcheck::Kind))
+        .default_value("ready")
+        .help("Health check to ask: live (the process works) or ready (it can take work now)");
+    A::augment_args(Command::new(image.name))
+        .version(image.version)
+        .about(image.about)
+        .args(shared::arguments(image))
+        .mut_args(|arg| {
+            let anywhere = arg.get_long().is_some() && !arg.is_required_set();
+            arg.global(anywhere)
+        })
+        .subcommand(
+            Command::new("healthcheck")
+                .about("Check the health of the running process: exit code 0 if healthy, 1 if not")
+                .arg(kind)
+                .defer(|command| help::show_only(command, &["config", "probe-addr"])),
+        )
+        // `load` reads the rest of the command line with a command of its own.
+        .subcommand(ctl::command().defer(|command| help::show_only(command, &[])))
+        .subcommand(
+            Command::new("check")
+                .about("Check the configuration and start nothing: exit code 0 if valid, 2 if not")
+                .arg(
+                    Arg::new("keys")
+                        .long("keys")
+                        .action(ArgAction::SetTrue)
+                        .hide(true)
+                        .help("Print every key that this configuration file may have"),
+                ),
+        )
+}
+
+/// Reads all layers into a typed configuration.
+///
+/// `argv` begins with the program's name. If a configuration file is set, `file` is called with its path and returns
+/// the settings in it, each with its line. An image whose file holds more than settings reads the rest itself.
+///
+/// # Errors
+/// Returns [`LoadError::Usage`] for anything that clap reports, including `--help`, and [`LoadError::Config`] for a
+/// wrong value from the environment or the file.
+pub fn load<A: Args>(
+    image: &Image,
+    command: Command,
+    argv: impl IntoIterator<Item = OsString>,
+    env: &dyn Environment,
+    file: impl FnOnce(&Path) -> Result<FileSettings, ConfigError>,
+) -> Result<Invocation<A>, LoadError> {
+    load_with_ctl(image, &[], command, argv, env, file)
+}
+
+/// Does the same as [`load`] for an image that adds its own subcommands to `ctl`.
+///
+/// # Errors
+/// See [`load`].
+pub fn load_with_ctl<A: Args>(
+    image: &Image,
+    ctl_commands: &[ctl::ImageCommand],
+    command: Command,
+    argv: impl IntoIterator<Item = OsString>,
+    env: &dyn Environment,
+    file: impl FnOnce(&Path) -> Result<FileSettings, ConfigError>,
+) -> Result<Invocation<A>, LoadError> {
+    let mut command_line = CommandLine::new(image, command, argv.into_iter().collect(), env);
+
+    // The flags of `ctl` are read apart, because an image may have flags with the same names and other meanings, such
+    // as `--url`.
+    if let Some((typed, words)) = command_line.split_at_subcommand("ctl") {
+        let matches = ctl::full_command(image, ctl_commands).try_get_matches_from(words)?;
+        let config = command_line.config_path(&typed);
+        let settings = config.and_then(|path| file(&path).ok()).unwrap_or_default();
+        let configured = |name: &str| Some(command_line.configured_value(name, &settings)?.1);
+        let request = ctl::Request::new(
+            image,
+            ctl_commands,
+            &matches,
+            |name| typed_value(&typed, name),
+            configured,
+        )?;
+        return Ok(Invocation::Ctl(Box::new(request)));
+    }
+
+    let typed = command_line.parse_typed()?;
+    let config = command_line.config_path(&typed);
+    if let Some(("check", matches)) = typed.subcommand()
+        && matches.get_flag("keys")
+    {
+        settings::record_known_keys();
+    }
+    if let Some(("healthcheck", matches)) = typed.subcommand() {
+        let settings = config.and_then(|path| file(&path).ok()).unwrap_or_default();
+        let request = healthcheck_request(&command_line, &typed, matches, &settings)?;
+        return Ok(Invocation::Healthcheck(request));
+    }
+
+    command_line.refuse_typed_secrets(&typed)?;
+    let settings = match &config {
+        Some(path) => file(path)?,
+        None => FileSettings::default(),
+    };
+    let Resolved {
+        args,
+        matches,
+        mut effective,
+        warnings,
+    } = command_line.resolve(typed, &settings, config)?;
+    let mut shared = SharedArgs::collect(image, &matches, &effective, env)?;
+    if shared
+        .replicate
+        .as_ref()
+        .is_some_and(replicate::Settings::is_secret)
+    {
+        effective.hide("replicate");
+    }
+    shared.warnings = warnings;
+    let subcommand = match matches.subcommand() {
+        None => Subcommand::Run,
+        Some(("check", matches)) => Subcommand::Check(matches.clone()),
+        Some((name, matches)) => Subcommand::Other(name.to_owned(), matches.clone()),
+    };
+    Ok(Invocation::Program(Box::new(Loaded {
+        args,
+        shared,
+        effective,
+        subcommand,
+    })))
+}
+
+/// Builds the request of `healthcheck` from the probe address alone. The rest of the configuration is not validated,
+/// because the container engine may run the check without it.
+fn healthcheck_request(
+    command_line: &CommandLine<'_>,
+    typed: &ArgMatches,
+    matches: &ArgMatches,
+    settings: &FileSettings,
+) -> Result<healthcheck::Request, ConfigError> {
+    let found = command_line.unchecked_value("probe-addr", typed, settings);
+    let (location, value) = found.unwrap_or((Location::Start, String::new()));
+    let addr = value
+        .parse()
+        .map_err(|_| ConfigError::new(location, None, &value, shared::ADDRESS_EXPECTED))?;
+    Ok(healthcheck::Request {
+        addr,
+        typed: typed_value(typed, "probe-addr").is_some(),
+        kind: matches.get_one("kind").copied().unwrap_or_default(),
+    })
+}

@@ -1,0 +1,139 @@
+//! Sends the requests of `ctl` commands to the admin interface, and prints their answers.
+
+use std::io::Write;
+
+use reqwest::Method;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use settings::Image;
+
+mod command;
+pub(crate) mod http;
+pub(crate) mod options;
+pub(crate) mod output;
+pub(crate) mod text;
+
+pub use command::{CommandFuture, CtlCommand};
+use http::{ANSWER_WITHIN, Client};
+use output::{Output, print};
+use text::printable;
+
+/// Why a command has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// The process has refused the request, or a file could not be written.
+    #[error("{0}")]
+    Refused(String),
+    /// The command line names a file or an address that cannot be used.
+    #[error("{0}")]
+    Usage(String),
+    /// No admin interface answers.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The token is missing or wrong, or has too few rights.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The program that reads the standard output has closed it, as `head` does.
+    #[error("the standard output is closed")]
+    OutputClosed,
+    /// A signal has ended the command. The value is the exit code that shells use for that.
+    #[error("interrupted")]
+    Interrupted(u8),
+}
+
+impl From<clap::Error> for Failure {
+    fn from(error: clap::Error) -> Self {
+        Self::Usage(error.to_string())
+    }
+}
+
+/// A command that is being run, with its client of the admin interface. Paths are relative to `/mgmt/v1/`.
+pub struct Ctl<'r> {
+    pub(crate) image: &'r Image,
+    pub(crate) client: Client,
+    /// Whether answers are printed as the endpoint sends them.
+    pub(crate) json: bool,
+}
+
+/// Tells the user something on standard error.
+pub(crate) fn note(text: &str) {
+    // The exit code does not depend on a closed stream.
+    let _ = writeln!(std::io::stderr(), "{}", printable(text));
+}
+
+impl Ctl<'_> {
+    /// Sends `GET`, and returns the answer.
+    ///
+    /// # Errors
+    /// The process cannot be reached, refuses the request, or does not answer in JSON.
+    pub async fn get(&self, path: &str) -> Result<Value, Failure> {
+        self.client.json(Method::GET, path, None).await
+    }
+
+    /// Sends `DELETE`, and ignores the body of the answer.
+    ///
+    /// # Errors
+    /// The process cannot be reached, or refuses the request.
+    pub async fn delete(&self, path: &str) -> Result<(), Failure> {
+        let request = self.client.request(Method::DELETE, path);
+        self.client
+            .send(request.timeout(ANSWER_WITHIN))
+            .await
+            .map(drop)
+    }
+
+    /// Sends `GET`, and prints the answer as [`Ctl::print`] does.
+    ///
+    /// # Errors
+    /// [`Ctl::get`] or [`Ctl::print`] fails.
+    pub async fn show<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        render: fn(&T) -> String,
+    ) -> Result<(), Failure> {
+        self.print(self.get(path).await?, render)
+    }
+
+    /// Prints an answer as text for people. With `--json`, or if a member has an unexpected type, prints the JSON.
+    ///
+    /// # Errors
+    /// The standard output cannot be written.
+    pub fn print<T: DeserializeOwned>(
+        &self,
+        answer: Value,
+        render: fn(&T) -> String,
+    ) -> Result<(), Failure> {
+        let json = answer.to_string();
+        if self.json {
+            return print(&json);
+        }
+        let text = serde_json::from_value(answer).map_or(json, |typed| render(&typed));
+        print(&printable(text.trim_end()))
+    }
+
+    /// Writes an answer to a file. An answer with another beginning, such as the login page of a proxy, must not replace
+    /// a good file.
+    pub(crate) async fn download(
+        &self,
+        mut answer: reqwest::Response,
+        beginning: &[u8],
+        mut output: Output,
+    ) -> Result<(), Failure> {
+        let broken = |error| self.client.unreachable(error);
+        let mut first_bytes = Vec::new();
+        while first_bytes.len() < beginning.len()
+            && let Some(chunk) = answer.chunk().await.map_err(broken)?
+        {
+            first_bytes.extend_from_slice(&chunk);
+        }
+        if !first_bytes.starts_with(beginning) {
+            return Err(self.client.unexpected_answer("another kind of file"));
+        }
+
+        output.write(&first_bytes)?;
+        while let Some(chunk) = answer.chunk().await.map_err(broken)? {
+            output.write(&chunk)?;
+        }
+        output.finish()
+    }
+}

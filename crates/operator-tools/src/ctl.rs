@@ -1,0 +1,67 @@
+//! The command `ctl`, with which people and scripts operate a running process through its admin interface.
+//!
+//! This module reads the command line and runs a subcommand. The subcommands come from `tools` and from the image.
+
+mod arguments;
+
+use std::process::ExitCode;
+
+use settings::Image;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::client::http::Client;
+use crate::client::note;
+pub use crate::client::text::{row, table};
+pub use crate::client::{CommandFuture, Ctl, CtlCommand, Failure};
+pub use arguments::{Request, command, full_command};
+
+/// A subcommand of `ctl` that only one image has. `management::load_with_ctl` takes a list of them.
+pub type ImageCommand = CtlCommand;
+
+/// Runs the command, and returns its exit code. 69 and 77 have the meanings of sysexits.h.
+pub fn main(image: &Image, request: &Request) -> ExitCode {
+    let runtime = resource_limits::blocking::runtime(resource_limits::blocking::THREADS_MAX);
+    let result = match runtime {
+        Ok(runtime) => {
+            let result = runtime.block_on(run_until_interrupted(image, request));
+            // A thread may still wait for the standard input.
+            runtime.shutdown_background();
+            result
+        }
+        Err(error) => Err(Failure::Refused(error.to_string())),
+    };
+    let Err(failure) = result else {
+        return ExitCode::SUCCESS;
+    };
+    let code = match failure {
+        Failure::OutputClosed => return ExitCode::SUCCESS,
+        Failure::Interrupted(code) => return code.into(),
+        Failure::Refused(_) => 1,
+        Failure::Usage(_) => 2,
+        Failure::Unreachable(_) => 69,
+        Failure::Forbidden(_) => 77,
+    };
+    note(&format!("{} ctl: {failure}", image.name));
+    ExitCode::from(code)
+}
+
+/// Gives up the command after Ctrl-C or SIGTERM, so that an incomplete file is removed.
+async fn run_until_interrupted(image: &Image, request: &Request) -> Result<(), Failure> {
+    let listen = |kind| signal(kind).map_err(|error| Failure::Refused(error.to_string()));
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    tokio::select! {
+        result = run(image, request) => result,
+        _ = interrupt.recv() => Err(Failure::Interrupted(130)),
+        _ = terminate.recv() => Err(Failure::Interrupted(143)),
+    }
+}
+
+async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
+    let ctl = Ctl {
+        image,
+        client: Client::new(image, &request.options)?,
+        json: request.options.args.json,
+    };
+    (request.command.run)(&ctl, &request.arguments).await
+}

@@ -1,0 +1,100 @@
+//! The command line of `ctl`.
+
+use std::path::PathBuf;
+
+use clap::error::ErrorKind;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use settings::{Image, LoadError};
+
+use crate::client::CtlCommand;
+use crate::client::options::{CtlArgs, Options};
+use crate::tools::TOOLS;
+
+const ABOUT: &str =
+    "Operate the running process: status, logs, threads, profile, drain, pause and more";
+const EXIT_CODES: &str = "Exit codes: 0 done; 1 refused; 2 wrong command line; 69 the process cannot be reached; \
+                          77 the token is missing, wrong or has too few rights.";
+
+/// What `ctl` is asked to do, and how it may reach the process.
+#[derive(Debug)]
+pub struct Request {
+    pub(super) options: Options,
+    pub(super) command: CtlCommand,
+    /// The arguments that follow the name of the command.
+    pub(super) arguments: ArgMatches,
+}
+
+/// The entry of `ctl` among the subcommands of an image. [`full_command`] reads what follows it.
+pub fn command() -> Command {
+    Command::new("ctl")
+        .about(ABOUT)
+        .after_help("Run `ctl --help` for its commands.")
+}
+
+/// The command with all its flags and subcommands, including those of the image.
+pub fn full_command(image: &Image, image_commands: &[CtlCommand]) -> Command {
+    CtlArgs::augment_args(Command::new("ctl"))
+        .subcommands(all_commands(image_commands).map(CtlCommand::command))
+        .bin_name(format!("{} ctl", image.name))
+        .about(ABOUT)
+        .after_help(EXIT_CODES)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+}
+
+/// The commands of all images, and then those of this image.
+fn all_commands(image_commands: &[CtlCommand]) -> impl Iterator<Item = &CtlCommand> {
+    let shared = TOOLS.iter().flat_map(|tool| tool.commands);
+    shared.chain(image_commands)
+}
+
+impl Request {
+    /// `typed` gives a flag of the image that stands before the word `ctl`, and `configured` gives the value of a flag
+    /// from the environment or the configuration file.
+    ///
+    /// # Errors
+    /// `matches` does not come from [`full_command`].
+    pub fn new(
+        image: &Image,
+        image_commands: &[CtlCommand],
+        matches: &ArgMatches,
+        typed: impl Fn(&str) -> Option<String>,
+        configured: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, LoadError> {
+        let mut args = CtlArgs::from_arg_matches(matches)?;
+        if args.url.is_none() && args.socket.is_none() {
+            args.url = typed("admin-addr");
+            args.socket = typed("admin-socket")
+                .filter(|_| args.url.is_none())
+                .map(PathBuf::from);
+        }
+        let token_flags = ["admin-token-file", "operate-token-file", "read-token-file"];
+        if args.token_file.is_none() {
+            args.token_file = token_flags.into_iter().find_map(&typed).map(PathBuf::from);
+        }
+        let default_address = || format!("127.0.0.1:{}", image.admin_port);
+        let address = configured("admin-addr");
+        let has_fixed_port = address
+            .as_ref()
+            .is_some_and(|address| !address.ends_with(":0"));
+        let options = Options {
+            args,
+            names_process: typed("config").is_some() && has_fixed_port,
+            is_default_address: address.is_none(),
+            configured_address: address.unwrap_or_else(default_address),
+            configured_token_file: token_flags
+                .into_iter()
+                .find_map(configured)
+                .map(PathBuf::from),
+        };
+
+        let unknown = || clap::Error::new(ErrorKind::InvalidSubcommand);
+        let (name, arguments) = matches.subcommand().ok_or_else(unknown)?;
+        let command = all_commands(image_commands).find(|command| command.name == name);
+        Ok(Self {
+            options,
+            command: *command.ok_or_else(unknown)?,
+            arguments: arguments.clone(),
+        })
+    }
+}

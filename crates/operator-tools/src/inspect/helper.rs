@@ -1,0 +1,129 @@
+//! The helper process that reads the stacks of its parent.
+//!
+//! The helper reads one line with a [`Job`] from its standard input. It writes the result to its standard output,
+//! followed by one of the marks [`SUCCESS`] and [`FAILURE`]. Output without a mark was cut off.
+
+use std::io::{self, Read, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use settings::Image;
+use stacks::Profile;
+
+use super::answer::{self, ProfileStack};
+use super::{flame_graph, text};
+
+/// The only argument of the helper process that reads stacks.
+pub const NAME: &str = "inspect-stacks";
+
+const SUCCESS: &[u8] = b"\n-- success";
+const FAILURE: &[u8] = b"\n-- failure";
+
+/// A request to the helper process: a thread dump or a CPU profile.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) enum Job {
+    Threads {
+        pid: u32,
+    },
+    Profile {
+        pids: Vec<u32>,
+        duration: Duration,
+        hz: u32,
+        format: Format,
+    },
+}
+
+/// The file formats of a CPU profile.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Format {
+    #[default]
+    Pprof,
+    /// A web page that needs no other files.
+    Flamegraph,
+    /// A line for each stack, as tools for flame graphs read it.
+    Folded,
+    Json,
+}
+
+/// Runs the helper and returns its exit code, if this process was started as a helper.
+pub fn main(image: &Image) -> Option<ExitCode> {
+    if std::env::args_os().nth(1)? != NAME {
+        return None;
+    }
+    let (output, mark) = match run(image) {
+        Ok(output) => (output, SUCCESS),
+        Err(error) => (error.to_string().into_bytes(), FAILURE),
+    };
+    // A parent that does not read has given up the request.
+    let _ = io::stdout().write_all(&[&output, mark].concat());
+    let _ = io::stdout().flush();
+    Some(ExitCode::SUCCESS)
+}
+
+/// Reads the output of a helper.
+pub(super) fn result(mut output: Vec<u8>) -> Result<Vec<u8>, String> {
+    if output.ends_with(SUCCESS) {
+        output.truncate(output.len() - SUCCESS.len());
+        return Ok(output);
+    }
+    match output.strip_suffix(FAILURE) {
+        Some(message) => Err(String::from_utf8_lossy(message).into_owned()),
+        None => Err(
+            "the helper process was killed; a seccomp profile or the memory limit may be the cause"
+                .to_owned(),
+        ),
+    }
+}
+
+fn run(image: &Image) -> anyhow::Result<Vec<u8>> {
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    let job = serde_json::from_str(&line)?;
+    std::thread::Builder::new().spawn(end_with_the_request)?;
+
+    match job {
+        Job::Threads { pid } => Ok(serde_json::to_vec(&stacks::dump(pid, true)?)?),
+        Job::Profile {
+            pids,
+            duration,
+            hz,
+            format,
+        } => {
+            let period = Duration::from_secs(1) / hz.clamp(1, 1000);
+            let profile = stacks::profile(&pids, duration, period)?;
+            Ok(match format {
+                Format::Pprof => profile.to_pprof(image.name),
+                Format::Flamegraph => flame_graph::page(image.name, &profile).into_bytes(),
+                Format::Folded => text::folded(&profile).into_bytes(),
+                Format::Json => json!(to_answer(profile)).to_string().into_bytes(),
+            })
+        }
+    }
+}
+
+/// Ends the helper when its parent has ended or the client has disconnected. The kernel then lets a stopped thread go on.
+#[expect(
+    clippy::exit,
+    reason = "the other thread may wait for a thread that never stops"
+)]
+fn end_with_the_request() {
+    let _ = io::stdin().read_to_end(&mut Vec::new());
+    std::process::exit(0);
+}
+
+fn to_answer(profile: Profile) -> answer::Profile {
+    let stacks = profile.stacks.into_iter().map(|stack| ProfileStack {
+        thread: stack.thread,
+        frames: stack.frames,
+        samples: stack.samples,
+        cpu_ns: stack.cpu_ns,
+    });
+    answer::Profile {
+        started: telemetry::rfc3339(profile.started),
+        duration_s: profile.duration.as_secs_f64(),
+        stacks: stacks.collect(),
+    }
+}

@@ -1,0 +1,40 @@
+//! Lets operators look into a running process and change it: the admin interface, its page, and the command `ctl`.
+//!
+//! Read `tools` first: each tool has one module with its admin calls, its commands of `ctl` and its section of the
+//! page. [`api`] serves the calls, and [`ctl`] runs the commands. [`ConfigPage`], [`MetricsPage`], [`NetworkPage`],
+//! [`inspect`] and [`replicate`] do the work behind the calls. [`published`] lets [`ctl`] and [`healthcheck`] find the
+//! process.
+
+#![forbid(unsafe_code)]
+
+pub mod api;
+mod config_page;
+mod fact_sources;
+mod image_calls;
+pub mod inspect;
+mod log_readers;
+mod metrics_page;
+mod network_page;
+mod page;
+mod parts;
+mod probes;
+mod process_info;
+pub mod replicate;
+mod wrapped;
+
+pub mod facts;
+mod tools;
+
+mod client;
+pub mod ctl;
+pub mod healthcheck;
+mod progress;
+pub mod published;
+
+pub use config_page::ConfigPage;
+pub use fact_sources::FactSources;
+pub use metrics_page::{MetricSources, MetricsPage};
+pub use network_page::NetworkPage;
+pub use process_info::{API_VERSION, ProcessInfo};
+pub use progress::Progress;
+pub use wrapped::{Wrapped, WrappedProgram};

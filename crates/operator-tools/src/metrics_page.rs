@@ -1,0 +1,222 @@
+//! Collects the metrics that every image has, and renders them together with the image's own for `/metrics`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axum::body::Bytes;
+use http_server::{Pages, Problem, Slot};
+use lifecycle::{Health, Lifecycle, Reloader, StateStore};
+use telemetry::locks;
+use telemetry::logging::Logging;
+use telemetry::metrics::{Families, Format, ImageMetrics, Number};
+
+use crate::network_page::NetworkPage;
+use crate::process_info::ProcessInfo;
+use crate::wrapped::WrappedProgram;
+
+/// The page `/metrics`.
+pub struct MetricsPage {
+    sources: MetricSources,
+    /// The image's own metrics.
+    of_image: ImageMetrics,
+    pub(crate) requests: RequestCounts,
+    /// Renders and sends the answers, with one entry for each format.
+    pages: [Pages; 2],
+}
+
+/// The parts of the process whose metrics every image has.
+#[expect(
+    missing_docs,
+    reason = "each field is the part that its type describes"
+)]
+pub struct MetricSources {
+    pub process: Arc<ProcessInfo>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub health: Arc<Health>,
+    pub reloader: Arc<Reloader>,
+    pub logs: Logging,
+    pub store: Arc<StateStore>,
+    pub network: Arc<NetworkPage>,
+    pub wrapped: Arc<WrappedProgram>,
+}
+
+/// How many requests the probe listener and the admin listener have received.
+#[derive(Debug, Default)]
+pub(crate) struct RequestCounts {
+    pub(crate) probe: AtomicU64,
+    pub(crate) admin: AtomicU64,
+}
+
+// === impl MetricsPage ===
+
+impl MetricsPage {
+    /// Creates a page that has no metrics of the image yet.
+    #[must_use]
+    pub fn new(sources: MetricSources) -> Self {
+        Self {
+            sources,
+            of_image: ImageMetrics::default(),
+            requests: RequestCounts::default(),
+            pages: Default::default(),
+        }
+    }
+
+    /// The image's own metrics.
+    pub fn of_image(&self) -> &ImageMetrics {
+        &self.of_image
+    }
+
+    /// Reads the metrics that every image has.
+    pub fn shared_metrics(&self) -> Families {
+        let sources = &self.sources;
+        let mut all = Families::default();
+        add_build_info(&sources.process, &mut all);
+        add_process(sources.lifecycle.started_at(), &mut all);
+        sources.health.add_metrics(&mut all);
+        self.add_log_and_requests(&mut all);
+        locks::add_metrics(&mut all);
+        sources.store.add_metrics(&mut all);
+        sources.network.add_metrics(&mut all);
+        all
+    }
+
+    /// The answer of `/metrics`, for the connection of `slot`.
+    pub(crate) async fn answer(
+        self: &Arc<Self>,
+        slot: Slot,
+        format: Format,
+    ) -> Result<Bytes, Problem> {
+        let page = Arc::clone(self);
+        let render = move || page.render(format).into_bytes();
+        self.pages[format as usize].page(slot, render).await
+    }
+
+    /// Renders the shared metrics, then those of the image.
+    fn render(&self, format: Format) -> String {
+        let mut text = self.shared_metrics().text();
+        text.extend(self.of_image.text());
+        let mut page = String::from_utf8_lossy(&text).into_owned();
+        if let Some(program) = self.sources.wrapped.get() {
+            page = program.merge_metrics(page);
+        }
+        format.convert(page)
+    }
+
+    fn add_log_and_requests(&self, all: &mut Families) {
+        let MetricSources { reloader, logs, .. } = &self.sources;
+        let labelled = |(label, count)| ([label], count);
+        all.counters(
+            "mgmt_reloads_total",
+            &["outcome"],
+            "Attempts to reload the configuration, by outcome: success or failure",
+            reloader.counts().map(labelled),
+        );
+        let events = logs.ring.events().into_iter().map(labelled);
+        all.counters(
+            "mgmt_log_events_total",
+            &["level"],
+            "Log lines of the process, by level",
+            events,
+        );
+        all.counter(
+        "mgmt_log_lost_total",
+        "Log lines that were lost, because standard error was read too slowly or the disk was full",
+        logs.lost(),
+    );
+        all.counter(
+            "mgmt_log_dropped_total",
+            "Log lines that clients of /mgmt/v1/logs missed, because they read too slowly",
+            logs.ring.dropped.load(Ordering::Relaxed),
+        );
+        let requests = [
+            (["probe"], &self.requests.probe),
+            (["admin"], &self.requests.admin),
+        ];
+        all.counters(
+            "mgmt_http_requests_total",
+            &["listener"],
+            "HTTP requests to the management interface, by port: probe or admin",
+            requests,
+        );
+    }
+}
+
+fn add_build_info(process: &ProcessInfo, all: &mut Families) {
+    let build = [process.image.name, process.image.version, process.git];
+    all.gauges(
+        "build_info",
+        &["image", "version", "git"],
+        "Always 1. The labels name the image, its version and the Git commit that it was built from",
+        [(build, 1.0)],
+    );
+}
+
+fn add_process(started_at: SystemTime, all: &mut Families) {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // The command name in the second field may contain spaces, so split only the text after it.
+    let fields: Vec<u64> = stat
+        .rsplit(')')
+        .next()
+        .unwrap_or_default()
+        .split_whitespace()
+        .map(|field| field.parse().unwrap_or(0))
+        .collect();
+    // proc_pid_stat(5) numbers the fields from 1, and field 3 is the first one after the command name.
+    let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0);
+    let cpu =
+        (field(14) + field(15)).number() / rustix::param::clock_ticks_per_second().max(1).number();
+    let page_bytes = rustix::param::page_size() as u64;
+    all.counter(
+        "process_cpu_seconds_total",
+        "Total user and system CPU time spent, in seconds",
+        cpu,
+    );
+    all.gauge(
+        "process_resident_memory_bytes",
+        "Resident memory size in bytes",
+        field(24) * page_bytes,
+    );
+    all.gauge(
+        "process_virtual_memory_bytes",
+        "Virtual memory size in bytes",
+        field(23),
+    );
+    all.gauge(
+        "process_open_fds",
+        "Number of open file descriptors",
+        open_files(),
+    );
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    let limit = limit.map_or(f64::INFINITY, Number::number);
+    all.gauge(
+        "process_max_fds",
+        "Maximum number of open file descriptors",
+        limit,
+    );
+    all.gauge(
+        "process_threads",
+        "Number of threads in the process",
+        field(20),
+    );
+    let start = started_at
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs_f64();
+    all.gauge(
+        "process_start_time_seconds",
+        "Start time of the process since the Unix epoch, in seconds",
+        start,
+    );
+}
+
+fn open_files() -> u64 {
+    const FOLDER: &str = "/proc/self/fd";
+    // Since Linux 6.2 the size of this folder is the number of its entries; older kernels report 0. Prefer the size,
+    // because listing ten thousand entries takes milliseconds.
+    match std::fs::metadata(FOLDER).map_or(0, |folder| folder.len()) {
+        // Do not count the descriptor that is open for reading the folder.
+        0 => std::fs::read_dir(FOLDER).map_or(0, |files| files.count() as u64 - 1),
+        files => files,
+    }
+}

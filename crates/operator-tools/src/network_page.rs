@@ -1,0 +1,89 @@
+//! Reports the network traffic of the process, for `/mgmt/v1/network` and `/metrics`.
+
+use std::sync::{Arc, Mutex};
+
+use axum::body::Bytes;
+use http_server::{Pages, Problem, Slot};
+use serde_json::json;
+use telemetry::{Families, Traffic, TrafficSource, lock, traffic};
+
+use crate::wrapped::WrappedProgram;
+
+/// The traffic counters of the image, and the connections of its processes.
+pub struct NetworkPage {
+    source: Mutex<Option<Arc<dyn TrafficSource>>>,
+    wrapped: Arc<WrappedProgram>,
+    pages: Pages,
+}
+
+impl NetworkPage {
+    /// Creates a page without counters of the image.
+    #[must_use]
+    pub fn new(wrapped: Arc<WrappedProgram>) -> Self {
+        Self {
+            source: Mutex::default(),
+            wrapped,
+            pages: Pages::default(),
+        }
+    }
+
+    /// Sets the source of the image's counters.
+    pub fn set_source(&self, source: Arc<dyn TrafficSource>) {
+        *lock(&self.source) = Some(source);
+    }
+
+    /// The answer of `/mgmt/v1/network`, for the connection of `slot`.
+    pub(crate) async fn answer(&self, slot: Slot) -> Result<Bytes, Problem> {
+        let source = lock(&self.source).clone();
+        let wrapped = Arc::clone(&self.wrapped);
+        let render = move || {
+            let report = traffic::report(source.as_deref(), &wrapped.processes());
+            json!(report).to_string().into_bytes()
+        };
+        self.pages.page(slot, render).await
+    }
+
+    pub(crate) fn add_metrics(&self, all: &mut Families) {
+        let source = lock(&self.source).clone();
+        let traffic = source.map(|source| source.snapshot()).unwrap_or_default();
+        add_traffic(&traffic, all);
+    }
+}
+
+fn add_traffic(traffic: &[Traffic], all: &mut Families) {
+    let labels = |it: &Traffic| [it.kind.as_str().to_owned(), it.name.clone()];
+    let each = |read: fn(&Traffic) -> u64| traffic.iter().map(move |it| (labels(it), read(it)));
+    let both = |read: fn(&Traffic) -> [u64; 2]| {
+        traffic.iter().flat_map(move |it| {
+            let [kind, name] = labels(it);
+            let [bytes_in, bytes_out] = read(it);
+            let labels = |direction: &str| [kind.clone(), name.clone(), direction.to_owned()];
+            [(labels("in"), bytes_in), (labels("out"), bytes_out)]
+        })
+    };
+    let label_names = &["kind", "name"];
+    let directed_label_names = &["kind", "name", "direction"];
+    all.gauges(
+        "net_connections_open",
+        label_names,
+        "Open connections of a listener, or to an upstream server",
+        each(|it| it.open),
+    );
+    all.counters(
+        "net_connections_total",
+        label_names,
+        "Connections that a listener accepted, or that were made to an upstream server",
+        each(|it| it.connections),
+    );
+    let bytes = both(|it| [it.bytes_in, it.bytes_out]);
+    let help = "Bytes received (in) and sent (out) by a listener, or in connections to an upstream \
+                server";
+    all.counters("net_bytes_total", directed_label_names, help, bytes);
+    let messages = both(|it| [it.messages_in, it.messages_out]);
+    let help = "Messages received (in) and sent (out), such as requests and replies, by a listener \
+                or in connections to an upstream server";
+    all.counters("net_messages_total", directed_label_names, help, messages);
+    let help = "Connections that were refused, reset or timed out, and messages that could not be \
+                served";
+    all.counters("net_errors_total", label_names, help, each(|it| it.errors));
+}

@@ -1,0 +1,50 @@
+//! Serves the page for people on the admin port.
+
+use axum::Router;
+use axum::response::{Redirect, Response};
+use axum::routing::get;
+use http_server::page::{self, File};
+
+use crate::parts::ApiParts;
+
+const INDEX: File = File::new("index.html", include_str!("page/index.html"));
+
+const FILES: [File; 12] = [
+    File::new("style.css", include_str!("page/style.css")),
+    File::new("actions.js", include_str!("page/actions.js")),
+    File::new("api.js", include_str!("page/api.js")),
+    File::new("charts.js", include_str!("page/charts.js")),
+    File::new("connection.js", include_str!("page/connection.js")),
+    File::new("facts.js", include_str!("page/facts.js")),
+    File::new("log-view.js", include_str!("page/log-view.js")),
+    File::new("log.js", include_str!("page/log.js")),
+    File::new("main.js", include_str!("page/main.js")),
+    File::new("metrics.js", include_str!("page/metrics.js")),
+    File::new("section.js", include_str!("page/section.js")),
+    File::new("status.js", include_str!("page/status.js")),
+];
+
+/// The styles and scripts of the page, and the paths that lead to it. The targets are relative, so that they also work
+/// behind a proxy that adds a prefix.
+///
+/// `sections` has the name and the text of the script of each tool. The page loads them through `tools.js`.
+pub(crate) fn routes(sections: &[(&'static str, &'static str)]) -> Router<ApiParts> {
+    let mut files = FILES.to_vec();
+    let mut imports = String::new();
+    for (name, script) in sections {
+        files.push(File::new(name, script));
+        imports.extend(["import './", name, "';\n"]);
+    }
+    // A file lives as long as the process, which builds these routes once.
+    files.push(File::new("tools.js", imports.leak()));
+
+    page::router("/mgmt/v1/ui", &files)
+        .route("/", get(async || Redirect::temporary("mgmt/v1/ui/")))
+        .route("/mgmt/v1/", get(async || Redirect::temporary("../v1")))
+        .route("/debug/pprof", get(async || Redirect::temporary("pprof/")))
+        .route("/mgmt/v1/ui", get(async || Redirect::temporary("ui/")))
+}
+
+pub(crate) async fn index() -> Response {
+    INDEX.answer()
+}

@@ -1,0 +1,72 @@
+//! The parts of the process that the endpoints use. Each handler names those that it needs.
+
+use std::sync::Arc;
+
+use axum::extract::FromRef;
+use http_server::Access;
+use lifecycle::{Health, Lifecycle, StateStore};
+use tokio_util::task::TaskTracker;
+
+use crate::config_page::ConfigPage;
+use crate::fact_sources::FactSources;
+use crate::image_calls::ImageCalls;
+use crate::inspect::Inspector;
+use crate::log_readers::LogReaders;
+use crate::metrics_page::MetricsPage;
+use crate::network_page::NetworkPage;
+use crate::process_info::ProcessInfo;
+use crate::replicate::Replicator;
+
+/// The state of the routers: one reference to each part.
+#[derive(Clone)]
+#[expect(
+    missing_docs,
+    reason = "each field is the part that its type describes"
+)]
+pub struct ApiParts {
+    pub access: Arc<Access>,
+    pub config: Arc<ConfigPage>,
+    pub facts: Arc<FactSources>,
+    pub health: Arc<Health>,
+    pub image_calls: Arc<ImageCalls>,
+    pub inspector: Arc<Inspector>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub logs: Arc<LogReaders>,
+    pub metrics: Arc<MetricsPage>,
+    pub network: Arc<NetworkPage>,
+    pub process: Arc<ProcessInfo>,
+    /// `None` unless `--replicate` is set.
+    pub replicator: Option<Arc<Replicator>>,
+    pub store: Arc<StateStore>,
+    /// Runs the work that goes on when its client disconnects.
+    pub tasks: TaskTracker,
+}
+
+/// The extractor that gives a handler one part.
+pub(crate) type Part<T> = axum::extract::State<Arc<T>>;
+
+/// Lets handlers extract these fields by their types.
+macro_rules! extractable {
+    ($($field:ident: $part:ty,)*) => {$(
+        impl FromRef<ApiParts> for $part {
+            fn from_ref(parts: &ApiParts) -> Self {
+                parts.$field.clone()
+            }
+        }
+    )*};
+}
+
+extractable! {
+    access: Arc<Access>,
+    config: Arc<ConfigPage>,
+    health: Arc<Health>,
+    image_calls: Arc<ImageCalls>,
+    inspector: Arc<Inspector>,
+    lifecycle: Arc<Lifecycle>,
+    logs: Arc<LogReaders>,
+    metrics: Arc<MetricsPage>,
+    network: Arc<NetworkPage>,
+    replicator: Option<Arc<Replicator>>,
+    store: Arc<StateStore>,
+    tasks: TaskTracker,
+}

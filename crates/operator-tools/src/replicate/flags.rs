@@ -1,0 +1,189 @@
+//! The flags that let an image ask for replicas.
+
+use std::path::PathBuf;
+
+use clap::{Arg, ArgMatches, value_parser};
+use replicas::{ApiServer, Kind, is_name};
+use settings::secret::redact_one;
+use settings::{ConfigError, Effective, Environment, Secret};
+
+const DOCKER_SOCKET: &str = "/var/run/docker.sock";
+const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const EXPECTED: &str = "the URL of a webhook, docker:CONTAINER, kubernetes:deployment/NAME or \
+                        kubernetes:statefulset/NAME; a namespace may follow kubernetes:, as in \
+                        kubernetes:shop/deployment/web";
+
+/// The platform that starts replicas, and their highest number.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub(super) executor: Executor,
+    pub(super) max: u64,
+}
+
+/// The platform that starts replicas.
+#[derive(Clone, Debug)]
+pub(super) enum Executor {
+    Webhook {
+        url: Secret,
+        secret_file: Option<PathBuf>,
+    },
+    Kubernetes {
+        server: ApiServer,
+        namespace: Option<String>,
+        kind: Kind,
+        name: String,
+    },
+    Docker {
+        container: String,
+        socket: PathBuf,
+    },
+}
+
+/// The flags. `flag` makes one from its name, the name of its value and its help.
+pub fn arguments(flag: impl Fn(&'static str, &'static str, &'static str) -> Arg) -> [Arg; 4] {
+    [
+        flag(
+            "replicate",
+            "PLATFORM",
+            "Platform that `ctl replicate` asks for replicas: the URL of a webhook, docker:CONTAINER, or \
+             kubernetes:deployment/NAME. Without this flag, the process never starts replicas",
+        ),
+        flag(
+            "replicate-max",
+            "COUNT",
+            "Highest number of replicas that `ctl replicate` may ask for",
+        )
+        .value_parser(value_parser!(u64).range(1..))
+        .default_value("10"),
+        flag(
+            "replicate-api",
+            "ADDRESS",
+            "Socket of the Docker Engine, or URL of the Kubernetes API server, for --replicate. Default: \
+             /var/run/docker.sock, or the server of the pod",
+        ),
+        flag(
+            "replicate-secret-file",
+            "FILE",
+            "File with the secret that signs requests to the webhook of --replicate",
+        )
+        .value_parser(value_parser!(PathBuf)),
+    ]
+}
+
+impl Settings {
+    /// Whether the value of `--replicate` must be hidden. The path or the query of a webhook often is a secret.
+    pub fn is_secret(&self) -> bool {
+        matches!(self.executor, Executor::Webhook { .. })
+    }
+
+    /// Reads the flags; `None` without `--replicate`.
+    ///
+    /// # Errors
+    /// `--replicate` names no known platform, or the file with the secret cannot be read.
+    pub fn collect(
+        matches: &ArgMatches,
+        effective: &Effective,
+        env: &dyn Environment,
+    ) -> Result<Option<Self>, ConfigError> {
+        let Some(text) = matches.get_one::<String>("replicate") else {
+            return Ok(None);
+        };
+        let api = matches
+            .get_one::<String>("replicate-api")
+            .map(String::as_str);
+        let secret_file = matches.get_one::<PathBuf>("replicate-secret-file");
+        if let Some(path) = secret_file
+            && let Err(error) = Secret::read(path)
+        {
+            let message = format!(
+                "reading {}: {error}",
+                redact_one(&path.display().to_string())
+            );
+            return Err(ConfigError::message(
+                effective.location("replicate-secret-file"),
+                message,
+            ));
+        }
+
+        let (scheme, target) = text.split_once(':').unwrap_or_default();
+        let executor = match scheme.to_ascii_lowercase().as_str() {
+            "http" | "https" if reqwest::Url::parse(text).is_ok() => Some(Executor::Webhook {
+                url: text.clone().into(),
+                secret_file: secret_file.cloned(),
+            }),
+            "docker" if is_name(target) => {
+                let socket = api.unwrap_or(DOCKER_SOCKET);
+                Some(Executor::Docker {
+                    container: target.to_owned(),
+                    socket: socket.strip_prefix("unix://").unwrap_or(socket).into(),
+                })
+            }
+            "kubernetes" => kubernetes(
+                target,
+                api.map_or_else(|| server_of_pod(env), str::to_owned),
+            ),
+            _ => None,
+        };
+        let wrong = || {
+            ConfigError::new(
+                effective.location("replicate"),
+                None,
+                &redact_one(text),
+                EXPECTED,
+            )
+        };
+        Ok(Some(Self {
+            executor: executor.ok_or_else(wrong)?,
+            max: matches.get_one("replicate-max").copied().unwrap_or(1),
+        }))
+    }
+}
+
+/// Reads `KIND/NAME` or `NAMESPACE/KIND/NAME`.
+fn kubernetes(target: &str, url: String) -> Option<Executor> {
+    let parts: Vec<&str> = target.split('/').collect();
+    let (namespace, kind, name) = match parts[..] {
+        [kind, name] => (None, kind, name),
+        [namespace, kind, name] => (Some(namespace.to_owned()), kind, name),
+        _ => return None,
+    };
+    let kind = match kind.to_ascii_lowercase().as_str() {
+        "deployment" | "deployments" | "deploy" => Kind::Deployment,
+        "statefulset" | "statefulsets" | "sts" => Kind::StatefulSet,
+        _ => return None,
+    };
+    parts
+        .iter()
+        .all(|part| is_name(part))
+        .then(|| Executor::Kubernetes {
+            server: ApiServer {
+                url,
+                service_account: SERVICE_ACCOUNT.into(),
+            },
+            namespace,
+            kind,
+            name: name.to_owned(),
+        })
+}
+
+/// The URL of the API server that Kubernetes gives to each container.
+fn server_of_pod(env: &dyn Environment) -> String {
+    let port = env
+        .get("KUBERNETES_SERVICE_PORT")
+        .unwrap_or_else(|| "443".to_owned());
+    match env.get("KUBERNETES_SERVICE_HOST") {
+        Some(host) if host.contains(':') => format!("https://[{host}]:{port}"),
+        Some(host) => format!("https://{host}:{port}"),
+        None => "https://kubernetes.default.svc".to_owned(),
+    }
+}
+
+impl Executor {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Webhook { .. } => "webhook",
+            Self::Kubernetes { .. } => "kubernetes",
+            Self::Docker { .. } => "docker",
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The tools that every image has. The module of a tool has its admin calls, its commands of `ctl` and its section of
+//! the page. To add a tool, write such a module and name it in [`TOOLS`]. `locks` is a short example.
+//!
+//! `ctl` may be newer or older than the process, so the types that both use follow these rules:
+//!
+//! - An answer has `#[serde(default)]`, ignores unknown members, and has texts instead of enums that may grow. The
+//!   scripts of the page read the same members, so a member is never renamed.
+//! - The server refuses unknown members in a request body. So `ctl` leaves out a member that has no value.
+
+use axum::Json;
+use http_server::{AdminCall, Endpoint, Problem};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::client::CtlCommand;
+use crate::parts::ApiParts;
+
+mod charts;
+mod config;
+mod index;
+mod lifecycle;
+mod locks;
+mod log;
+mod login;
+mod network;
+mod profile;
+mod quit;
+pub(crate) mod reload;
+mod replicate;
+mod state;
+mod status;
+mod support_bundle;
+mod threads;
+
+/// All tools, in the order in which help texts and the list of endpoints show them.
+pub(crate) const TOOLS: &[Tool] = &[
+    index::TOOL,
+    status::TOOL,
+    config::TOOL,
+    charts::TOOL,
+    log::TOOL,
+    threads::TOOL,
+    profile::TOOL,
+    locks::TOOL,
+    network::TOOL,
+    lifecycle::TOOL,
+    state::TOOL,
+    replicate::TOOL,
+    login::TOOL,
+    quit::TOOL,
+    support_bundle::TOOL,
+];
+
+type Call = AdminCall<ApiParts>;
+
+/// The admin calls, `ctl` commands and page script of one tool for operators.
+pub(crate) struct Tool {
+    pub(crate) calls: &'static [Call],
+    /// The paths whose calls may take longer than the usual time limit.
+    pub(crate) slow_paths: &'static [&'static str],
+    pub(crate) commands: &'static [CtlCommand],
+    /// The names that `/mgmt/v1/info` lists in every image.
+    capabilities: &'static [&'static str],
+    /// The file name and the text of a script that adds a section to the page.
+    pub(crate) section: Option<(&'static str, &'static str)>,
+}
+
+impl Tool {
+    const EMPTY: Self = Self {
+        calls: &[],
+        slow_paths: &[],
+        commands: &[],
+        capabilities: &[],
+        section: None,
+    };
+}
+
+/// The endpoints that the admin port serves beside the probes.
+pub fn admin_endpoints() -> Vec<Endpoint> {
+    let calls = TOOLS.iter().flat_map(|tool| tool.calls);
+    calls.map(Call::endpoint).collect()
+}
+
+/// The capabilities of every image, in alphabetical order.
+fn capabilities() -> Vec<&'static str> {
+    let mut names = Vec::new();
+    for tool in TOOLS {
+        names.extend_from_slice(tool.capabilities);
+    }
+    names.sort_unstable();
+    names
+}
+
+/// Turns a typed answer into JSON, with its members in alphabetical order.
+fn json_answer(answer: &impl Serialize) -> Json<Value> {
+    Json(json!(answer))
+}
+
+/// Reads the JSON body of a request. An empty body counts as `{}`. `example` shows a valid body in the error.
+fn json_body<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Problem> {
+    let body = match body.trim_ascii() {
+        b"" => b"{}",
+        body => body,
+    };
+    serde_json::from_slice(body).map_err(|error| {
+        Problem::bad_request(format!("expected a body such as {example}: {error}"))
+    })
+}

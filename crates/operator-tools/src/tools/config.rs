@@ -1,0 +1,61 @@
+//! Shows each setting in use, and where it was set.
+
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use axum::routing::on;
+use http_server::Scope::Read;
+use http_server::{Problem, Slot};
+use serde_json::Value;
+use settings::ConfigReport;
+
+use super::{Call, Tool};
+use crate::client::CtlCommand;
+use crate::client::text::{MISSING, or_dash, plain, row, table};
+use crate::config_page::ConfigPage;
+use crate::parts::Part;
+
+pub(super) const TOOL: Tool = Tool {
+    calls: &[Call::get(
+        "/mgmt/v1/config",
+        Read,
+        "Every setting in use and where it was set. Secrets are hidden",
+        |method| on(method, config),
+    )],
+    commands: &[CtlCommand {
+        name: "config",
+        describe: |command| {
+            command.about("Show every setting and where it was set. Secrets are hidden")
+        },
+        run: |ctl, _| Box::pin(ctl.show("config", config_text)),
+    }],
+    capabilities: &["config"],
+    section: Some(("config.js", include_str!("config.js"))),
+    ..Tool::EMPTY
+};
+
+async fn config(
+    State(config): Part<ConfigPage>,
+    Extension(slot): Extension<Slot>,
+) -> Result<impl IntoResponse, Problem> {
+    let page = config.answer(slot).await?;
+    Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
+}
+
+fn config_text(config: &ConfigReport) -> String {
+    let mut rows = vec![row(["SETTING", "SET BY", "VALUE"])];
+    for (name, entry) in &config.values {
+        let value = if entry.secret && entry.set == Some(true) {
+            "(hidden)".to_owned()
+        } else {
+            plain(entry.value.as_ref().unwrap_or(&Value::Null))
+        };
+        let source = match entry.line {
+            Some(line) => format!("{}:{line}", config.file.as_deref().unwrap_or(MISSING)),
+            None => or_dash(&entry.source).to_owned(),
+        };
+        rows.push(row([name, &source, &value]));
+    }
+    table(&rows)
+}

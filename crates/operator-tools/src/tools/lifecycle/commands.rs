@@ -1,0 +1,120 @@
+//! The commands of `ctl` that change the life of the process.
+
+use std::time::Duration;
+
+use axum::http::Method;
+use clap::{ArgMatches, Args, FromArgMatches};
+use lifecycle::LifecycleReport;
+use serde_json::{Value, json};
+use settings::duration;
+
+use super::{Pause, Preempt};
+use crate::client::text::or_dash;
+use crate::client::{Ctl, CtlCommand, Failure, note};
+use crate::tools::reload;
+
+pub(super) const ALL: &[CtlCommand] = &[
+    CtlCommand {
+        name: "drain",
+        describe: |command| {
+            command.about("Report not ready, take no new work, and finish the work under way. The process keeps running")
+        },
+        run: |ctl, _| Box::pin(change(ctl, "drain", json!({}))),
+    },
+    CtlCommand {
+        name: "undrain",
+        describe: |command| command.about("Accept work again after a drain"),
+        run: |ctl, _| Box::pin(change(ctl, "undrain", json!({}))),
+    },
+    CtlCommand {
+        name: "pause",
+        describe: PauseArgs::augment_args,
+        run: |ctl, matches| Box::pin(run_pause(ctl, matches)),
+    },
+    CtlCommand {
+        name: "resume",
+        describe: |command| command.about("End a pause early"),
+        run: |ctl, _| Box::pin(change(ctl, "resume", json!({}))),
+    },
+    CtlCommand {
+        name: "shutdown",
+        describe: |command| {
+            command.about("Make the process finish its work and exit, as after SIGTERM")
+        },
+        run: |ctl, _| Box::pin(change(ctl, "shutdown", json!({}))),
+    },
+    reload::COMMAND,
+    CtlCommand {
+        name: "preempt",
+        describe: PreemptArgs::augment_args,
+        run: |ctl, matches| Box::pin(run_preempt(ctl, matches)),
+    },
+];
+
+/// Start no new work for some time. The ports stay open
+#[derive(Args)]
+struct PauseArgs {
+    /// Resume after this time, at most 10m
+    #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = duration::parse)]
+    time: Duration,
+}
+
+async fn run_pause(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let PauseArgs { time } = PauseArgs::from_arg_matches(matches)?;
+    let body = Pause {
+        time: Some(duration::format(time)),
+    };
+    change(ctl, "pause", json!(body)).await
+}
+
+/// Make the process save its state, finish its work and exit before a deadline
+#[derive(Args)]
+struct PreemptArgs {
+    /// Time from now within which the process ends, such as 20s
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    deadline: Duration,
+    /// Why the process must end, for its log
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
+async fn run_preempt(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let PreemptArgs { deadline, reason } = PreemptArgs::from_arg_matches(matches)?;
+    let body = Preempt {
+        deadline: None,
+        deadline_ms: Some(duration::millis(deadline)),
+        reason,
+        by: None,
+    };
+    change(ctl, "preempt", json!(body)).await
+}
+
+async fn change(ctl: &Ctl<'_>, change: &str, body: Value) -> Result<(), Failure> {
+    let path = format!("lifecycle/{change}");
+    let answer = ctl.client.json(Method::POST, &path, Some(body)).await?;
+    let report: LifecycleReport = serde_json::from_value(answer.clone()).unwrap_or_default();
+    if let Some(effect) = effect(&report).filter(|_| !ctl.json) {
+        note(effect);
+    }
+    ctl.print(answer, lifecycle_text)
+}
+
+pub(in crate::tools) fn lifecycle_text(lifecycle: &LifecycleReport) -> String {
+    let state = or_dash(&lifecycle.state);
+    if let Some(seconds) = lifecycle.resumes_in_s {
+        return format!("{state}; resumes by itself in {seconds:.0}s");
+    }
+    match lifecycle.ends_within_s {
+        Some(seconds) => format!("{state}; the process ends within {seconds:.1}s"),
+        None => state.to_owned(),
+    }
+}
+
+/// Returns the image's description of the current pause or drain, if it has one.
+pub(in crate::tools) fn effect(lifecycle: &LifecycleReport) -> Option<&str> {
+    match lifecycle.state.as_str() {
+        "paused" => lifecycle.pause_effect.as_deref(),
+        "draining" if !lifecycle.exiting => lifecycle.drain_effect.as_deref(),
+        _ => None,
+    }
+}

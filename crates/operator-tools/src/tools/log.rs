@@ -1,0 +1,43 @@
+//! Shows the log of the process, and changes its level.
+
+use axum::routing::on;
+use http_server::Scope::{Operate, Read};
+
+use super::{Call, Tool};
+
+pub(super) mod level;
+mod lines;
+
+pub(super) const TOOL: Tool = Tool {
+    calls: &[
+        Call::get(
+            "/mgmt/v1/log-level",
+            Read,
+            "The log level in use, and the configured one",
+            |method| on(method, level::level),
+        ),
+        Call::put(
+            "/mgmt/v1/log-level",
+            Operate,
+            "Change the log level, for some time or until the next start: \
+         `{\"filter\":\"debug\",\"for\":\"10m\"}`",
+            |method| on(method, level::set_level),
+        ),
+        Call::delete(
+            "/mgmt/v1/log-level",
+            Operate,
+            "Return to the configured log level",
+            |method| on(method, level::reset_level),
+        ),
+        Call::get(
+            "/mgmt/v1/logs",
+            Read,
+            "The last log lines, as one JSON object a line or as server-sent events. \
+         `?tail=200&follow=1&filter=info` selects lines and waits for new ones",
+            |method| on(method, lines::logs),
+        ),
+    ],
+    commands: &[lines::COMMAND, level::COMMAND],
+    capabilities: &["log-level", "logs"],
+    ..Tool::EMPTY
+};

@@ -1,0 +1,107 @@
+//! Shows the traffic of listeners and upstream servers, and what the kernel measures of their connections.
+
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use axum::routing::on;
+use http_server::Scope::Read;
+use http_server::{Problem, Slot};
+use telemetry::traffic::NetworkReport;
+
+use super::{Call, Tool};
+use crate::client::CtlCommand;
+use crate::client::text::{count, milliseconds, row, table};
+use crate::network_page::NetworkPage;
+use crate::parts::Part;
+
+pub(super) const TOOL: Tool = Tool {
+    calls: &[Call::get(
+        "/mgmt/v1/network",
+        Read,
+        "Connections, bytes, messages, errors, round-trip times and retransmissions of each listener and \
+         each upstream server",
+        |method| on(method, network_counters),
+    )],
+    commands: &[CtlCommand {
+        name: "network",
+        describe: |command| {
+            command.about("Show connections, traffic, round-trip times and retransmissions")
+        },
+        run: |ctl, _| Box::pin(ctl.show("network", network_text)),
+    }],
+    capabilities: &["network"],
+    section: Some(("network.js", include_str!("network.js"))),
+    ..Tool::EMPTY
+};
+
+async fn network_counters(
+    State(network): Part<NetworkPage>,
+    Extension(slot): Extension<Slot>,
+) -> Result<impl IntoResponse, Problem> {
+    let page = network.answer(slot).await?;
+    Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
+}
+
+fn network_text(network: &NetworkReport) -> String {
+    let mut traffic = vec![row([
+        "KIND",
+        "NAME",
+        "ADDRESS",
+        "OPEN",
+        "CONNECTIONS",
+        "BYTES IN",
+        "BYTES OUT",
+        "MESSAGES IN",
+        "MESSAGES OUT",
+        "ERRORS",
+    ])];
+    for entry in &network.traffic {
+        traffic.push(vec![
+            entry.kind.clone(),
+            entry.name.clone(),
+            entry.address.clone(),
+            entry.open.to_string(),
+            entry.connections.to_string(),
+            entry.bytes_in.to_string(),
+            entry.bytes_out.to_string(),
+            entry.messages_in.to_string(),
+            entry.messages_out.to_string(),
+            entry.errors.to_string(),
+        ]);
+    }
+
+    let mut tcp = vec![row([
+        "KIND",
+        "ADDRESS",
+        "OPEN",
+        "ROUND TRIP",
+        "SLOWEST",
+        "RETRANSMISSIONS",
+    ])];
+    for group in &network.tcp {
+        tcp.push(vec![
+            group.kind.clone(),
+            group.address.clone(),
+            group.connections.to_string(),
+            milliseconds(group.rtt_us_median),
+            milliseconds(group.rtt_us_max),
+            group.retransmits.to_string(),
+        ]);
+    }
+    let tcp = network.tcp_error.clone().unwrap_or_else(|| table(&tcp));
+
+    let host = &network.host;
+    format!(
+        "Since the start:\n{}\n\nOpen TCP connections, as the kernel measures them:\n{tcp}\n\n\
+         In the whole network namespace, {} of {} TCP segments were retransmitted, and a listen queue overflowed {} times.",
+        if traffic.len() > 1 {
+            table(&traffic)
+        } else {
+            "this image counts no traffic of its own".to_owned()
+        },
+        count(host.retransmits),
+        count(host.segments_sent),
+        count(host.listen_overflows),
+    )
+}

@@ -1,0 +1,24 @@
+//! Shuts the process down at the path that other sidecars use for that.
+
+use axum::extract::State;
+use axum::routing::on;
+use http_server::Scope::Operate;
+use lifecycle::{Lifecycle, Request};
+
+use super::lifecycle::{Answer, ask};
+use super::{Call, Tool};
+use crate::parts::Part;
+
+pub(super) const TOOL: Tool = Tool {
+    calls: &[Call::post(
+        "/quitquitquit",
+        Operate,
+        "Same as `/mgmt/v1/lifecycle/shutdown`, without a header. Only this machine may ask",
+        |method| on(method, quit),
+    )],
+    ..Tool::EMPTY
+};
+
+async fn quit(State(lifecycle): Part<Lifecycle>) -> Answer {
+    ask(&lifecycle, Request::Shutdown)
+}

@@ -1,0 +1,75 @@
+//! Reads the configuration again. Only images that can do that serve the call, so it is not in the list of tools.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::Method;
+use axum::routing::on;
+use http_server::{AdminCall, Endpoint, Problem, Scope};
+use lifecycle::Reloader;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+use crate::client::{Ctl, CtlCommand, Failure};
+
+/// The endpoint of images that can read their configuration again.
+pub const RELOAD: Endpoint = RELOAD_CALL.endpoint();
+
+/// The call that serves [`RELOAD`].
+pub const RELOAD_CALL: AdminCall<Arc<Reloader>> = AdminCall::post(
+    "/mgmt/v1/reload",
+    Scope::Operate,
+    "Read the configuration again, with all files that it names. `?force=true` also accepts a change that is \
+     refused as too large",
+    |method| on(method, reload),
+);
+
+pub(super) const COMMAND: CtlCommand = CtlCommand {
+    name: "reload",
+    describe: |command| command.about("Read the configuration again, in images that can do that"),
+    run: |ctl, _| Box::pin(run_reload(ctl)),
+};
+
+/// The query of `POST /mgmt/v1/reload`.
+#[derive(Debug, Default, Deserialize)]
+struct ReloadQuery {
+    #[serde(default, deserialize_with = "flag_value")]
+    force: bool,
+}
+
+fn flag_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    settings::flag_value(&text).ok_or_else(|| D::Error::custom("expected true or false"))
+}
+
+async fn reload(
+    State(reloader): State<Arc<Reloader>>,
+    Query(ReloadQuery { force }): Query<ReloadQuery>,
+) -> Result<Json<Value>, Problem> {
+    let result = reloader.reload("request", force).await;
+    result.map(Json).map_err(Problem::unprocessable)
+}
+
+async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
+    match ctl.client.json(Method::POST, "reload", None).await {
+        Ok(answer) => ctl.print(answer, |report: &Value| {
+            format!("the configuration is reloaded: {report}")
+        }),
+        Err(Failure::Refused(_)) if lacks_endpoint(ctl, RELOAD.path).await => {
+            Err(Failure::Refused(
+                "this process cannot reload its configuration; restart it to apply a change"
+                    .to_owned(),
+            ))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Whether the admin interface answers, and does not list this path.
+async fn lacks_endpoint(ctl: &Ctl<'_>, path: &str) -> bool {
+    let list = ctl.get("/mgmt/v1").await.unwrap_or_default();
+    let endpoints = list["endpoints"].as_array();
+    endpoints.is_some_and(|all| all.iter().all(|endpoint| endpoint["path"] != path))
+}

@@ -1,0 +1,92 @@
+//! Asks the platform for a number of replicas.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{Method, StatusCode};
+use axum::routing::on;
+use clap::{ArgMatches, Args, FromArgMatches};
+use http_server::Problem;
+use http_server::Scope::Admin;
+use serde_json::{Value, json};
+
+use super::{Call, Tool, json_answer, json_body};
+use crate::client::text::or_dash;
+use crate::client::{Ctl, CtlCommand, Failure};
+use crate::replicate::Replicator;
+use crate::replicate::messages::{Replicas, Replicate};
+
+pub(super) const TOOL: Tool = Tool {
+    calls: &[Call::post(
+        "/mgmt/v1/replicate",
+        Admin,
+        "Ask the platform of `--replicate` for a number of replicas: `{\"replicas\":3}`. \
+         `\"dry_run\":true` changes nothing",
+        |method| on(method, replicate),
+    )],
+    // A request for replicas has its own time limit.
+    slow_paths: &["/mgmt/v1/replicate"],
+    commands: &[CtlCommand {
+        name: "replicate",
+        describe: ReplicateArgs::augment_args,
+        run: |ctl, matches| Box::pin(run_replicate(ctl, matches)),
+    }],
+    ..Tool::EMPTY
+};
+
+async fn replicate(
+    State(replicator): State<Option<Arc<Replicator>>>,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    let Some(replicator) = replicator else {
+        return Err(Problem::unsupported(
+            "this process may not start replicas; name the platform that starts them with --replicate",
+        ));
+    };
+    let request = json_body(&body, r#"{"replicas":3}"#)?;
+    let (status, answer) = replicator.replicate(request).await?;
+    Ok((status, json_answer(&answer)))
+}
+
+/// Ask the platform of --replicate for this number of containers
+#[derive(Args)]
+struct ReplicateArgs {
+    /// Number of containers, including this one
+    #[arg(value_name = "COUNT")]
+    count: u64,
+    /// Only check the request, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+async fn run_replicate(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let ReplicateArgs { count, dry_run } = ReplicateArgs::from_arg_matches(matches)?;
+    let body = json!(Replicate {
+        replicas: count,
+        reason: None,
+        dry_run
+    });
+    let answer = ctl
+        .client
+        .json(Method::POST, "replicate", Some(body))
+        .await?;
+    ctl.print(answer, replicas_text)
+}
+
+fn replicas_text(answer: &Replicas) -> String {
+    let verb = if answer.dry_run { "would ask" } else { "asked" };
+    let noun = if answer.to == 1 {
+        "replica"
+    } else {
+        "replicas"
+    };
+    let before = answer.from.map(|from| format!(" instead of {from}"));
+    format!(
+        "{verb} {} for {} {noun}{}",
+        or_dash(&answer.executor),
+        answer.to,
+        before.unwrap_or_default()
+    )
+}

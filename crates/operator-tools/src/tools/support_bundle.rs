@@ -1,0 +1,114 @@
+//! Collects what a bug report needs in one archive, for `ctl support-bundle`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::{ArgMatches, Args, FromArgMatches};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use reqwest::Method;
+
+use super::Tool;
+use crate::client::http::ANSWER_WITHIN;
+use crate::client::output::Output;
+use crate::client::{Ctl, CtlCommand, Failure, note};
+
+pub(super) const TOOL: Tool = Tool {
+    commands: &[CtlCommand {
+        name: "support-bundle",
+        describe: SupportBundleArgs::augment_args,
+        run: |ctl, matches| Box::pin(run_support_bundle(ctl, matches)),
+    }],
+    ..Tool::EMPTY
+};
+
+/// The files of the archive, and the paths from which they come. The saved state is left out, because it has the
+/// user's data.
+const FILES: [(&str, &str); 8] = [
+    ("status.json", "status"),
+    ("config.json", "config"),
+    ("metrics.txt", "/metrics"),
+    ("logs.ndjson", "logs?tail=100000"),
+    ("threads.txt", "threads?format=text"),
+    ("locks.json", "locks"),
+    ("network.json", "network"),
+    ("profile.pb.gz", "profile?seconds=2"),
+];
+
+/// Collect status, configuration, metrics, log, threads and a short profile in one archive, for a bug report
+#[derive(Args)]
+// The commands of an image are listed before this one.
+#[command(display_order = 100)]
+struct SupportBundleArgs {
+    /// The archive to write. The name - is the standard output. Default: IMAGE-support-TIME.tar.gz
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+async fn run_support_bundle(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let SupportBundleArgs { output } = SupportBundleArgs::from_arg_matches(matches)?;
+    write(ctl, output.as_deref()).await
+}
+
+/// Writes the archive. A part that cannot be had is named in the file `errors.txt`.
+async fn write(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
+    let now = SystemTime::now();
+    let time: String = telemetry::rfc3339(now)
+        .chars()
+        .filter(char::is_ascii_digit)
+        .take(14)
+        .collect();
+    let name = format!("{}-support-{time}", ctl.image.name);
+    let default_path = PathBuf::from(format!("{name}.tar.gz"));
+    let mut output = Output::create(path.unwrap_or(&default_path))?;
+
+    let mut files = Vec::new();
+    let mut errors = Vec::new();
+    for (file, endpoint) in FILES {
+        match fetch(ctl, endpoint).await {
+            Ok(content) => files.push((file, content)),
+            // Without the first answer, the process cannot be asked at all.
+            Err(failure) if files.is_empty() => return Err(failure),
+            Err(failure) => {
+                let error = format!("{file} is missing: {failure}\n");
+                note(error.trim_end());
+                errors.push(error);
+            }
+        }
+    }
+    if !errors.is_empty() {
+        files.push(("errors.txt", errors.concat().into_bytes()));
+    }
+
+    let archive = pack(&name, now, &files);
+    output.write(
+        &archive
+            .map_err(|error| Failure::Refused(format!("packing the archive failed: {error}")))?,
+    )?;
+    output.finish()
+}
+
+async fn fetch(ctl: &Ctl<'_>, endpoint: &str) -> Result<Vec<u8>, Failure> {
+    let request = ctl.client.request(Method::GET, endpoint);
+    let answer = ctl.client.send(request.timeout(ANSWER_WITHIN)).await?;
+    ctl.client.read(answer).await
+}
+
+fn pack(folder: &str, time: SystemTime, files: &[(&str, Vec<u8>)]) -> io::Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    for (name, content) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(
+            time.duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs(),
+        );
+        archive.append_data(&mut header, format!("{folder}/{name}"), &content[..])?;
+    }
+    archive.into_inner()?.finish()
+}

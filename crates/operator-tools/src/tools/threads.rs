@@ -1,0 +1,129 @@
+//! Shows the threads of the process and of a wrapped program, with their stacks.
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::header::ACCEPT;
+use axum::http::{HeaderMap, Method};
+use axum::response::{IntoResponse, Response};
+use axum::routing::on;
+use clap::{ArgMatches, Args, FromArgMatches};
+use http_server::Problem;
+use http_server::Scope::Read;
+use serde::Deserialize;
+use serde_json::Value;
+use settings::flag_value;
+use stacks::ThreadDump;
+
+use super::{Call, Tool};
+use crate::client::{Ctl, CtlCommand, Failure};
+use crate::inspect::{Inspector, text};
+use crate::parts::Part;
+
+pub(super) const TOOL: Tool = Tool {
+    calls: &[
+        Call::get(
+            "/mgmt/v1/threads",
+            Read,
+            "Each thread with its name, state, CPU time and stack. `?format=text` is for people, and \
+         `?stacks=0` leaves out the stacks",
+            |method| on(method, threads),
+        ),
+        Call::get(
+            "/debug/threads",
+            Read,
+            "Same as `/mgmt/v1/threads`",
+            |method| on(method, threads),
+        ),
+    ],
+    commands: &[CtlCommand {
+        name: "threads",
+        describe: ThreadsArgs::augment_args,
+        run: |ctl, matches| Box::pin(run_threads(ctl, matches)),
+    }],
+    capabilities: &["threads"],
+    section: Some(("threads.js", include_str!("threads.js"))),
+    ..Tool::EMPTY
+};
+
+/// Most processes of a wrapped program whose stacks are read. The tables of each take some megabytes.
+pub(super) const PROCESSES_MAX: usize = 16;
+
+/// The query of `/mgmt/v1/threads`.
+#[derive(Deserialize)]
+struct ThreadsQuery {
+    format: Option<String>,
+    stacks: Option<String>,
+    /// Whether the threads of a wrapped program get stacks too.
+    native: Option<String>,
+}
+
+async fn threads(
+    State(inspector): Part<Inspector>,
+    Query(query): Query<ThreadsQuery>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let as_text = match query.format.as_deref() {
+        // Browsers ask for `text/html` first.
+        None => headers
+            .get(ACCEPT)
+            .is_some_and(|it| it.as_bytes().starts_with(b"text/")),
+        Some("json") => false,
+        Some("text") => true,
+        Some(_) => return Err(Problem::bad_request("format: expected json or text")),
+    };
+    let with_stacks = query.stacks.as_deref().map_or(Some(true), flag_value);
+    let with_stacks = with_stacks.ok_or_else(|| Problem::bad_request("stacks: expected 1 or 0"))?;
+
+    let is_native = query.native.as_deref().map_or(Some(false), flag_value);
+    let is_native = is_native.ok_or_else(|| Problem::bad_request("native: expected 1 or 0"))?;
+
+    let mut threads = Vec::new();
+    for (index, pid) in inspector.wrapped_processes().await.into_iter().enumerate() {
+        // A process of the program may end at any time.
+        let dump = dump(&inspector, pid, is_native && index < PROCESSES_MAX).await;
+        threads.extend(dump.unwrap_or_default());
+    }
+    threads.extend(dump(&inspector, std::process::id(), with_stacks).await?);
+    if as_text {
+        return Ok(text::threads(&threads).into_response());
+    }
+    Ok(Json(threads).into_response())
+}
+
+async fn dump(
+    inspector: &Inspector,
+    pid: u32,
+    with_stacks: bool,
+) -> Result<Vec<ThreadDump>, Problem> {
+    if with_stacks {
+        return inspector.threads(pid).await;
+    }
+    let threads = tokio::task::spawn_blocking(move || stacks::threads(pid)).await;
+    let threads = threads.map_err(|error| Problem::internal(error.to_string()))?;
+    let threads = threads.map_err(|error| Problem::unsupported(error.to_string()))?;
+    Ok(threads.into_iter().map(ThreadDump::from).collect())
+}
+
+/// Show each thread with its CPU time and its stack
+#[derive(Args)]
+struct ThreadsArgs {
+    /// In container-init: also read the stacks of the program's machine code
+    #[arg(long)]
+    native: bool,
+    /// In container-init: send --dump-signal to the program, and show what it prints
+    #[arg(long, conflicts_with = "native")]
+    dump: bool,
+}
+
+async fn run_threads(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let ThreadsArgs { native, dump } = ThreadsArgs::from_arg_matches(matches)?;
+    if dump {
+        let answer = ctl.client.json(Method::POST, "threads/dump", None).await?;
+        return ctl.print(answer, |dump: &Value| {
+            dump["output"].as_str().unwrap_or_default().to_owned()
+        });
+    }
+    let path = format!("threads?native={native}");
+    ctl.show(&path, |threads: &Vec<_>| text::threads(threads))
+        .await
+}

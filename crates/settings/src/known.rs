@@ -1,0 +1,46 @@
+//! Finds out which keys a configuration file may have, by watching the code that reads it.
+//!
+//! `check --keys` turns this on. While the file is checked, every key that the image looks up is recorded, even if
+//! the file does not have it.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::mutex::lock;
+
+static RECORDING: AtomicBool = AtomicBool::new(false);
+static KEYS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// Starts to record the keys that the image looks up.
+pub fn record() {
+    RECORDING.store(true, Ordering::Relaxed);
+}
+
+/// Records the full path of a key, such as `pools[2].listen`.
+pub(crate) fn note(key: impl FnOnce() -> String) {
+    if RECORDING.load(Ordering::Relaxed) {
+        lock(&KEYS).insert(without_indices(&key()));
+    }
+}
+
+/// Returns the recorded keys, or `None` if [`record`] was not called.
+pub fn keys() -> Option<BTreeSet<String>> {
+    RECORDING
+        .load(Ordering::Relaxed)
+        .then(|| lock(&KEYS).clone())
+}
+
+/// Removes the indices from the path of a key: `routes[3].merge` becomes `routes[].merge`.
+fn without_indices(key: &str) -> String {
+    let mut text = String::with_capacity(key.len());
+    let mut in_index = false;
+    for character in key.chars() {
+        in_index &= character != ']';
+        if !in_index {
+            text.push(character);
+        }
+        in_index |= character == '[';
+    }
+    text
+}

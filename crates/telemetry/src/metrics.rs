@@ -1,0 +1,11 @@
+//! Collects metrics and writes them as a page for Prometheus.
+
+mod families;
+mod format;
+mod image;
+#[cfg(test)]
+mod tests;
+
+pub use families::{Families, Metric, Number, Sample};
+pub use format::Format;
+pub use image::ImageMetrics;

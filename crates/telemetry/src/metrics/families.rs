@@ -1,0 +1,197 @@
+//! Collects metrics. Each metric is declared in the same call that reports its value.
+
+use std::fmt::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A snapshot of metrics: the name, help text, labels and values of each.
+///
+/// There is no separate list of metrics. The documentation is generated from a snapshot of components that have
+/// counted nothing yet, which works because a metric without samples is still declared.
+#[derive(Debug, Default)]
+pub struct Families(Vec<(Metric, Vec<Sample>)>);
+
+/// The value of one series of a metric.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sample {
+    /// The values of the labels, in the order of [`Metric::labels`].
+    pub labels: Vec<String>,
+    /// The value.
+    pub value: f64,
+}
+
+/// The description of a metric, without its values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Metric {
+    /// Full name.
+    pub name: &'static str,
+    /// `counter`, `gauge` or `histogram`.
+    pub kind: &'static str,
+    /// Label names.
+    pub labels: &'static [&'static str],
+    /// Help text, without a full stop.
+    pub help: &'static str,
+}
+
+/// A type that can be the value of a sample.
+pub trait Number {
+    /// Converts the value to `f64`, the only type of number in Prometheus.
+    fn number(self) -> f64;
+}
+
+// === impl Families ===
+
+impl Families {
+    /// Adds a counter without labels.
+    pub fn counter(&mut self, name: &'static str, help: &'static str, value: impl Number) {
+        self.counters(name, &[], help, [([""; 0], value)]);
+    }
+
+    /// Adds a gauge without labels.
+    pub fn gauge(&mut self, name: &'static str, help: &'static str, value: impl Number) {
+        self.gauges(name, &[], help, [([""; 0], value)]);
+    }
+
+    /// Adds a counter with one sample for each set of label values.
+    pub fn counters<const N: usize>(
+        &mut self,
+        name: &'static str,
+        labels: &'static [&'static str; N],
+        help: &'static str,
+        samples: impl IntoIterator<Item = ([impl Into<String>; N], impl Number)>,
+    ) {
+        self.put(
+            Metric {
+                name,
+                kind: "counter",
+                labels,
+                help,
+            },
+            samples,
+        );
+    }
+
+    /// Adds a gauge with one sample for each set of label values.
+    pub fn gauges<const N: usize>(
+        &mut self,
+        name: &'static str,
+        labels: &'static [&'static str; N],
+        help: &'static str,
+        samples: impl IntoIterator<Item = ([impl Into<String>; N], impl Number)>,
+    ) {
+        self.put(
+            Metric {
+                name,
+                kind: "gauge",
+                labels,
+                help,
+            },
+            samples,
+        );
+    }
+
+    /// Adds a counter or a gauge that a [`Metric`] describes, with its samples.
+    pub fn put<const N: usize>(
+        &mut self,
+        metric: Metric,
+        samples: impl IntoIterator<Item = ([impl Into<String>; N], impl Number)>,
+    ) {
+        let samples = samples.into_iter().map(|(labels, value)| Sample {
+            labels: labels.map(Into::into).into(),
+            value: value.number(),
+        });
+        self.0.push((metric, samples.collect()));
+    }
+
+    /// The descriptions of all added metrics, for the documentation.
+    #[must_use]
+    pub fn declared(&self) -> Vec<Metric> {
+        self.0.iter().map(|(metric, _)| *metric).collect()
+    }
+
+    /// Each metric with its samples, in the order in which they were added.
+    pub fn iter(&self) -> impl Iterator<Item = (&Metric, &[Sample])> {
+        self.0
+            .iter()
+            .map(|(metric, samples)| (metric, samples.as_slice()))
+    }
+
+    /// Removes metrics without samples, and sorts the others by their names and their samples by their labels.
+    pub(super) fn sort(&mut self) {
+        self.0.retain(|(_, samples)| !samples.is_empty());
+        self.0.sort_unstable_by_key(|(metric, _)| metric.name);
+        for (_, samples) in &mut self.0 {
+            samples.sort_unstable_by(|a, b| a.labels.cmp(&b.labels));
+        }
+    }
+
+    /// Writes the metrics in Prometheus' text format, including metrics without samples.
+    pub fn text(&self) -> Vec<u8> {
+        let mut text = String::new();
+        for (metric, samples) in self.iter() {
+            let Metric { name, kind, .. } = metric;
+            let help = metric.help.replace('\\', r"\\").replace('\n', r"\n");
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+            for sample in samples {
+                text.push_str(name);
+                write_labels(metric.labels, &sample.labels, &mut text);
+                let _ = writeln!(text, " {}", sample.value);
+            }
+        }
+        text.into_bytes()
+    }
+}
+
+/// Appends labels as `{name="value",other="value"}`. A sample without labels gets no braces.
+fn write_labels(names: &[&str], values: &[String], text: &mut String) {
+    for (position, (name, value)) in names.iter().zip(values).enumerate() {
+        text.push(if position == 0 { '{' } else { ',' });
+        text.push_str(name);
+        text.push_str("=\"");
+        for character in value.chars() {
+            match character {
+                '\\' => text.push_str(r"\\"),
+                '"' => text.push_str(r#"\""#),
+                '\n' => text.push_str(r"\n"),
+                _ => text.push(character),
+            }
+        }
+        text.push('"');
+    }
+    if !values.is_empty() {
+        text.push('}');
+    }
+}
+
+// === impl Number ===
+
+impl Number for f64 {
+    fn number(self) -> f64 {
+        self
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "there are no other numbers")]
+impl Number for u64 {
+    fn number(self) -> f64 {
+        self as f64
+    }
+}
+
+impl Number for usize {
+    fn number(self) -> f64 {
+        (self as u64).number()
+    }
+}
+
+impl Number for bool {
+    fn number(self) -> f64 {
+        f64::from(u8::from(self))
+    }
+}
+
+impl Number for &AtomicU64 {
+    fn number(self) -> f64 {
+        self.load(Ordering::Relaxed).number()
+    }
+}

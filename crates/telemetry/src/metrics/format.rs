@@ -1,0 +1,115 @@
+//! Chooses and writes the format of the metrics page: Prometheus' text format or OpenMetrics.
+
+use std::collections::HashMap;
+use std::fmt::Write;
+
+use http::{HeaderMap, header};
+
+/// A format of the metrics page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Prometheus' text format, version 0.0.4.
+    Text,
+    /// OpenMetrics 1.0.
+    OpenMetrics,
+}
+
+// === impl Format ===
+
+impl Format {
+    /// The known format that `Accept` gives the highest weight `q`, and the first one among equals. A weight of 0
+    /// means that the client does not accept the format (RFC 9110, 12.4.2).
+    pub fn of(headers: &HeaderMap) -> Self {
+        let accept = headers
+            .get_all(header::ACCEPT)
+            .iter()
+            .filter_map(|value| value.to_str().ok());
+
+        let mut best = Self::Text;
+        let mut highest = 0.0;
+        for range in accept.flat_map(|value| value.split(',')) {
+            let (kind, parameters) = range.split_once(';').unwrap_or((range, ""));
+            let format = match kind.trim().to_ascii_lowercase().as_str() {
+                "application/openmetrics-text" => Self::OpenMetrics,
+                "text/plain" => Self::Text,
+                _ => continue,
+            };
+            let weight = weight(parameters);
+            if weight > highest {
+                best = format;
+                highest = weight;
+            }
+        }
+        best
+    }
+
+    /// The value of the header `Content-Type` for this format.
+    pub fn content_type(self) -> &'static str {
+        match self {
+            Self::Text => "text/plain; version=0.0.4; charset=utf-8",
+            Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+        }
+    }
+
+    /// Converts a page from Prometheus' text format to this format.
+    ///
+    /// Both formats have the same samples. In OpenMetrics, the name of a counter's family lacks the ending
+    /// `_total` of its samples, help texts escape quotes, and the last line is `# EOF`.
+    ///
+    /// A counter whose family would get the name of another metric, as `x_total` beside a gauge `x`, keeps its full
+    /// name and gets the type `unknown`. Strict parsers refuse a page in which a name appears twice.
+    pub fn convert(self, text: String) -> String {
+        if self == Self::Text {
+            return text;
+        }
+
+        let mut types = HashMap::new();
+        for line in text.lines() {
+            if let Some((name, kind)) = line
+                .strip_prefix("# TYPE ")
+                .and_then(|line| line.split_once(' '))
+            {
+                types.insert(name, kind);
+            }
+        }
+
+        let mut page = String::with_capacity(text.len() + 16);
+        for line in text.lines() {
+            let Some(comment) = line.strip_prefix("# ") else {
+                page.push_str(line);
+                page.push('\n');
+                continue;
+            };
+            let mut words = comment.splitn(3, ' ');
+            let keyword = words.next().unwrap_or_default();
+            let name = words.next().unwrap_or_default();
+            let rest = words.next().unwrap_or_default();
+
+            let is_counter = types.get(name) == Some(&"counter");
+            let stem = name
+                .strip_suffix("_total")
+                .filter(|stem| is_counter && !types.contains_key(stem));
+            let family = stem.unwrap_or(name);
+            let rest = match keyword {
+                "TYPE" if is_counter && stem.is_none() => "unknown".to_owned(),
+                "TYPE" if rest == "untyped" => "unknown".to_owned(),
+                _ => rest.replace('"', "\\\""),
+            };
+            // Writing to a string cannot fail.
+            let _ = writeln!(page, "# {keyword} {family} {rest}");
+        }
+        page.push_str("# EOF\n");
+        page
+    }
+}
+
+/// The parameter `q` of a media range, which is 1 by default.
+fn weight(parameters: &str) -> f32 {
+    let mut pairs = parameters
+        .split(';')
+        .filter_map(|parameter| parameter.split_once('='));
+    let weight = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case("q"));
+    weight
+        .and_then(|(_, value)| value.trim().parse().ok())
+        .unwrap_or(1.0)
+}

@@ -1,0 +1,180 @@
+//! Combines the traffic counters of an image with what the kernel knows of its connections.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Traffic, TrafficSource, tcp};
+
+/// The answer of `/mgmt/v1/network`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct NetworkReport {
+    /// The counters of the image.
+    pub traffic: Vec<TrafficReport>,
+    /// The open TCP connections, as the kernel measures them.
+    pub tcp: Vec<TcpReport>,
+    /// Why `tcp` is empty, if the kernel has refused to list the connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tcp_error: Option<String>,
+    /// The counters of the whole network namespace.
+    pub host: HostCounters,
+}
+
+/// The counters of one listener or upstream server. [`Traffic`] describes each of them.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+#[expect(missing_docs, reason = "the fields are those of `Traffic`")]
+pub struct TrafficReport {
+    pub kind: String,
+    pub name: String,
+    pub address: String,
+    pub open: u64,
+    pub connections: u64,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+    pub messages_in: u64,
+    pub messages_out: u64,
+    pub errors: u64,
+    /// The open connections that have this address.
+    pub tcp: Option<TcpReport>,
+}
+
+/// The open connections of one listener, or to one upstream server.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct TcpReport {
+    /// `listener` or `upstream`.
+    pub kind: String,
+    /// The address of the listener or of the upstream server.
+    pub address: String,
+    /// The number of connections.
+    pub connections: u64,
+    /// The median of the connections' smoothed round-trip times, in microseconds.
+    pub rtt_us_median: u64,
+    /// The longest of these times.
+    pub rtt_us_max: u64,
+    /// Segments that these connections have sent again.
+    pub retransmits: u64,
+}
+
+/// TCP counters of all processes in this network namespace. A counter that the kernel does not show is `None`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct HostCounters {
+    /// How often the queue of a listener was full.
+    pub listen_overflows: Option<u64>,
+    /// Connection attempts that listeners have dropped for any reason.
+    pub listen_drops: Option<u64>,
+    /// Segments that were sent again during a handshake.
+    pub syn_retransmits: Option<u64>,
+    /// How often the retransmission timer has expired.
+    pub timeouts: Option<u64>,
+    /// Segments that were sent.
+    pub segments_sent: Option<u64>,
+    /// Segments that were sent again.
+    pub retransmits: Option<u64>,
+}
+
+/// Reads the counters of the image, and the connections of this process and of `other_processes`.
+#[must_use]
+pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> NetworkReport {
+    let traffic = source.map(TrafficSource::snapshot).unwrap_or_default();
+    let resolved = source
+        .map(TrafficSource::resolved_addresses)
+        .unwrap_or_default();
+    let groups = tcp::groups(other_processes);
+    let tcp_error = groups.as_ref().err().map(|error| {
+        format!("the kernel does not tell round-trip times and retransmissions: {error}")
+    });
+    let groups = groups.unwrap_or_default();
+
+    let with_tcp = |traffic: Traffic| {
+        let address = resolved.get(&traffic.address).copied();
+        let address = address.or_else(|| socket_address(&traffic.address));
+        let group = address.and_then(|address| {
+            groups
+                .iter()
+                .find(|group| group.is_of(traffic.kind, address))
+        });
+        TrafficReport::new(traffic, group.map(tcp::Group::report))
+    };
+    NetworkReport {
+        traffic: traffic.into_iter().map(with_tcp).collect(),
+        tcp: groups.iter().map(tcp::Group::report).collect(),
+        tcp_error,
+        host: host_counters(),
+    }
+}
+
+impl TrafficReport {
+    fn new(traffic: Traffic, tcp: Option<TcpReport>) -> Self {
+        let Traffic {
+            kind,
+            name,
+            address,
+            open,
+            connections,
+            bytes_in,
+            bytes_out,
+            messages_in,
+            messages_out,
+            errors,
+        } = traffic;
+        Self {
+            kind: kind.as_str().to_owned(),
+            name,
+            address,
+            open,
+            connections,
+            bytes_in,
+            bytes_out,
+            messages_in,
+            messages_out,
+            errors,
+            tcp,
+        }
+    }
+}
+
+/// Reads `IP:PORT`, also within a URL.
+fn socket_address(text: &str) -> Option<SocketAddr> {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    rest.split('/').next()?.parse().ok()
+}
+
+fn host_counters() -> HostCounters {
+    let snmp = std::fs::read_to_string("/proc/net/snmp").unwrap_or_default();
+    let netstat = std::fs::read_to_string("/proc/net/netstat").unwrap_or_default();
+    let read = |name| counter(&netstat, "TcpExt:", name);
+    HostCounters {
+        listen_overflows: read("ListenOverflows"),
+        listen_drops: read("ListenDrops"),
+        syn_retransmits: read("TCPSynRetrans"),
+        timeouts: read("TCPTimeouts"),
+        segments_sent: counter(&snmp, "Tcp:", "OutSegs"),
+        retransmits: counter(&snmp, "Tcp:", "RetransSegs"),
+    }
+}
+
+/// Finds a counter in the text of `/proc/net/netstat`, where each group has a line of names and a line of values.
+fn counter(text: &str, group: &str, name: &str) -> Option<u64> {
+    let mut lines = text.lines().filter(|line| line.starts_with(group));
+    let names = lines.next()?;
+    let values = lines.next()?;
+    let index = names.split_whitespace().position(|word| word == name)?;
+    values.split_whitespace().nth(index)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_a_counter_by_its_header() {
+        let text = "TcpExt: A ListenOverflows B\nTcpExt: 1 7 3\nIpExt: X\nIpExt: 9\n";
+        assert_eq!(counter(text, "TcpExt:", "ListenOverflows"), Some(7));
+        assert_eq!(counter(text, "TcpExt:", "Missing"), None);
+        assert_eq!(counter("", "TcpExt:", "A"), None);
+    }
+}

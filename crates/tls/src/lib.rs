@@ -1,0 +1,147 @@
+//! Sets up TLS for all clients and servers, with `rustls` and `ring`.
+//!
+//! [`Setup`] makes the configuration of a client or a server, and [`Verifier`] decides which servers a client trusts.
+//! [`in_words`] and its neighbours explain failed handshakes. The crate `keystore` reads the key stores of Java.
+
+#![forbid(unsafe_code)]
+
+mod errors;
+mod verifier;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{
+    ClientConfig, Error, RootCertStore, ServerConfig, SupportedCipherSuite,
+    SupportedProtocolVersion,
+};
+
+pub use errors::{distrusts, in_words, speaks_no_tls};
+pub use verifier::{NameCheck, Verifier};
+
+/// The certificate with which one side of a connection proves who it is.
+#[derive(Debug)]
+pub struct Identity {
+    /// The own certificate, followed by those of intermediate authorities.
+    pub chain: Vec<CertificateDer<'static>>,
+    /// The private key of the own certificate.
+    pub key: PrivateKeyDer<'static>,
+}
+
+/// The protocol versions and cipher suites that connections may use. By default, these are all that `rustls` has.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The versions of TLS.
+    pub versions: Vec<&'static SupportedProtocolVersion>,
+    /// The cipher suites, beginning with the preferred one.
+    pub cipher_suites: Vec<SupportedCipherSuite>,
+}
+
+// === impl Setup ===
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self {
+            versions: rustls::DEFAULT_VERSIONS.to_vec(),
+            cipher_suites: ring::DEFAULT_CIPHER_SUITES.to_vec(),
+        }
+    }
+}
+
+impl Setup {
+    /// Configures a client. It shows `identity` to servers that ask for a certificate.
+    ///
+    /// # Errors
+    /// No cipher suite fits a version, or the key cannot be used with its certificate.
+    pub fn client(
+        &self,
+        verifier: Verifier,
+        identity: Option<Identity>,
+    ) -> Result<ClientConfig, Error> {
+        let builder = ClientConfig::builder_with_provider(self.provider())
+            .with_protocol_versions(&self.versions)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        match identity {
+            Some(Identity { chain, key }) => builder.with_client_auth_cert(chain, key),
+            None => Ok(builder.with_no_client_auth()),
+        }
+    }
+
+    /// Configures a server that accepts all clients.
+    ///
+    /// # Errors
+    /// See [`Setup::client`].
+    pub fn server(&self, identity: Identity) -> Result<ServerConfig, Error> {
+        self.server_with(identity, WebPkiClientVerifier::no_client_auth())
+    }
+
+    /// Configures a server that accepts only clients with a certificate from one of these authorities.
+    ///
+    /// # Errors
+    /// There is no authority. See also [`Setup::client`].
+    pub fn mutual_server(
+        &self,
+        identity: Identity,
+        authorities: RootCertStore,
+    ) -> Result<ServerConfig, Error> {
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), self.provider())
+                .build()
+                .map_err(|error| Error::General(error.to_string()))?;
+        self.server_with(identity, verifier)
+    }
+
+    fn server_with(
+        &self,
+        identity: Identity,
+        verifier: Arc<dyn ClientCertVerifier>,
+    ) -> Result<ServerConfig, Error> {
+        ServerConfig::builder_with_provider(self.provider())
+            .with_protocol_versions(&self.versions)?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(identity.chain, identity.key)
+    }
+
+    fn provider(&self) -> Arc<CryptoProvider> {
+        Arc::new(CryptoProvider {
+            cipher_suites: self.cipher_suites.clone(),
+            ..ring::default_provider()
+        })
+    }
+}
+
+/// Chooses `ring` for libraries that make their own configurations, such as `reqwest` and `kube`.
+pub fn install_provider() {
+    // This fails only if the process has a provider already, which can be used too.
+    let _ = ring::default_provider().install_default();
+}
+
+/// Reads all certificates of a PEM file.
+///
+/// # Errors
+/// The file cannot be read, or a section of it is damaged.
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
+    CertificateDer::pem_file_iter(path)?.collect()
+}
+
+/// Reads the first private key of a PEM file.
+///
+/// # Errors
+/// The file cannot be read, or has no private key.
+pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, pem::Error> {
+    PrivateKeyDer::from_pem_file(path)
+}
+
+/// Makes authorities of certificates. Certificates that `rustls` cannot read are left out.
+#[must_use]
+pub fn authorities(certificates: &[CertificateDer<'static>]) -> RootCertStore {
+    let mut authorities = RootCertStore::empty();
+    authorities.add_parsable_certificates(certificates.iter().cloned());
+    authorities
+}
