@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, PipeReader, Write};
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 
@@ -11,13 +12,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::{signals, strict, wait};
+use crate::{process_tree, signals, skip, wait};
 
 /// How many lines from the end of a process's log are printed if the test fails.
 const LOG_TAIL_LINES: usize = 40;
 
-/// A running process. It is killed when this value is dropped. If the test has failed, the end of the
-/// log is printed then.
+/// A running process. It is killed with all its descendants when this value is dropped. If the test has
+/// failed, the end of the log is printed then.
 #[derive(Debug)]
 pub struct Child {
     process: process::Child,
@@ -41,6 +42,19 @@ struct State {
     /// Whether reading is paused. The pipe then fills, as with a log collector that hangs.
     is_paused: bool,
     ended: bool,
+}
+
+/// The binary that a test runs: the built one, or that of the same name in the folder `TEST_BINARIES` if this variable
+/// is set. So tests can run with the binaries of a release.
+#[must_use]
+pub fn program_under_test(built: &Path) -> PathBuf {
+    match (std::env::var_os("TEST_BINARIES"), built.file_name()) {
+        (Some(folder), Some(name)) => {
+            let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+            root.join(folder).join(name)
+        }
+        _ => built.to_owned(),
+    }
 }
 
 /// Creates a command with an empty environment. SIGHUP, SIGINT, SIGQUIT and SIGTERM have their default
@@ -92,14 +106,13 @@ impl Child {
     ///
     /// # Panics
     /// The command cannot be started. Or this user may not create namespaces, and the test must not be
-    /// skipped; see [`strict`].
+    /// skipped; see [`skip::because`].
     #[must_use]
     pub fn start_contained(command: &Command) -> Option<Self> {
         let wrapper = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
         let mut attempt = through(&wrapper, &self::command("true", &[""; 0]));
         if !attempt.status().unwrap().success() {
-            assert!(!strict(), "only root can create namespaces");
-            println!("skipped: only root can create namespaces");
+            skip::because("only root can create namespaces");
             return None;
         }
 
@@ -303,8 +316,10 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        // Both fail only if the process has ended already.
-        let _ = self.process.kill();
+        if self.process.try_wait().is_ok_and(|status| status.is_none()) {
+            process_tree::kill_all(Pid::from_raw(self.process.id().cast_signed()));
+        }
+        // This fails only if the process was reaped already.
         let _ = self.process.wait();
         if std::thread::panicking() {
             self.read_log();

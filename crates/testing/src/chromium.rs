@@ -5,10 +5,11 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{strict, wait};
+use crate::{process_tree, skip, wait};
 
 /// Connects the DevTools protocol of the browser, which uses the descriptors 3 and 4, to its standard
 /// input and output.
@@ -34,16 +35,12 @@ impl Browser {
     /// skipped.
     ///
     /// # Panics
-    /// No Chromium is installed, and the test must not be skipped; see [`strict`].
+    /// No Chromium is installed, and the test must not be skipped; see [`skip::because`].
     #[must_use]
     pub fn open(url: &str) -> Option<Self> {
         let is_installed = Command::new("chromium").arg("--version").output().is_ok();
         if !is_installed {
-            assert!(
-                !strict(),
-                "chromium is not installed; run `cargo xtask setup`"
-            );
-            println!("skipped: chromium is not installed");
+            skip::because("chromium is not installed; run `cargo xtask setup`");
             return None;
         }
 
@@ -290,8 +287,9 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // The processes of the browser end with the first one.
-        let _ = self.process.kill();
+        if self.process.try_wait().is_ok_and(|status| status.is_none()) {
+            process_tree::kill_all(Pid::from_raw(self.process.id().cast_signed()));
+        }
         let _ = self.process.wait();
     }
 }

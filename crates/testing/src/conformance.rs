@@ -1,6 +1,9 @@
 //! Tests that every image must pass. They start an image as users do, disturb it, and check how it
 //! behaves.
 //!
+//! Each case runs where it can fail. Cases that depend on the code of an image run once for each image. Cases about
+//! the crate `management` alone run only with its example program; see [`crate::management_conformance!`].
+//!
 //! An image says in its `tests/it/management.rs` how it is started, and [`crate::conformance!`] makes a
 //! test of each case:
 //!
@@ -16,7 +19,9 @@ mod drain;
 mod health;
 mod inspect;
 mod instance;
+mod limits;
 mod log;
+mod neighbours;
 mod offered;
 mod page;
 mod pages;
@@ -43,18 +48,26 @@ pub use doors::{
 };
 pub use drain::{drains_in_a_row, undrain_while_a_port_is_taken};
 pub use health::{
-    health_check_finds_the_process, health_check_of_haproxy, log_that_stands_still,
-    thread_that_stands_still,
+    blocked_log_thread, blocked_thread, default_time_until_a_blocked_thread_is_noticed,
+    health_check_finds_the_process, health_check_of_haproxy,
 };
 pub use inspect::{
     network_has_round_trip_times, profile_beside_a_debugger, profile_that_is_given_up,
     profiles_under_load, threads_have_stacks,
 };
 use instance::Instance;
+pub use limits::{
+    every_route_at_the_limit_of_descriptors, every_route_at_the_limit_of_processes,
+    every_route_without_optional_calls, start_under_low_limits,
+};
 pub use log::{log_file_at_its_size_limit, log_that_is_read_again, log_that_nobody_reads};
+pub use neighbours::{
+    commands_stay_in_their_container, named_port_that_is_taken,
+    names_are_found_without_modules_of_the_system,
+};
 pub use offered::interface_offered_by_released_versions;
 pub use page::page_in_a_browser;
-pub use pages::{log_filter_that_is_none, metrics_as_prometheus_wants_them, readme_is_fresh};
+pub use pages::{invalid_log_filter, metrics_as_prometheus_wants_them, readme_is_fresh};
 pub use pause::{pause_that_ends_by_itself, preemption_shortens_the_grace};
 pub use reload::configuration_that_is_read_again;
 pub use replicate::{replicas_from_a_webhook, replicas_from_kubernetes};
@@ -64,7 +77,10 @@ pub use sending::{
     stop_while_a_body_is_received, stop_while_an_answer_is_sent, stop_while_nobody_reads_an_answer,
     stop_while_requests_are_unread, stop_while_the_log_is_followed,
 };
-pub use shutdown::{forced_shutdown, idle_shutdown_in_kubernetes, late_client_before_the_drain};
+pub use shutdown::{
+    default_pre_drain_in_kubernetes, forced_shutdown, idle_shutdown_in_kubernetes,
+    late_client_before_the_drain,
+};
 pub use signals::{
     signal_at_any_stage_of_the_start, signal_to_process_1, signal_while_a_name_is_looked_up,
 };
@@ -116,78 +132,93 @@ pub struct Port {
 }
 
 impl Subject {
-    /// Replaces the program by the binary of the same name in the folder `TEST_BINARIES`, if that variable is set. So
-    /// the shared tests can run with the binaries of a release.
+    /// Replaces the program as [`crate::child::program_under_test`] says.
     #[must_use]
     pub fn or_built_in_folder(mut self) -> Self {
-        if let (Some(folder), Some(name)) =
-            (std::env::var_os("TEST_BINARIES"), self.program.file_name())
-        {
-            self.program = Path::new(env!("CARGO_MANIFEST_DIR"))
-                .join("../..")
-                .join(folder)
-                .join(name);
-        }
+        self.program = crate::child::program_under_test(&self.program);
         self
     }
 }
 
-/// Makes all shared tests for a [`Subject`].
+/// Makes the tests that only depend on the crate `management`, and those that its example program must pass as any
+/// image does.
 #[macro_export]
-macro_rules! conformance {
+macro_rules! management_conformance {
     ($subject:expr) => {
+        $crate::conformance! { @every_program $subject }
         $crate::conformance! { $subject;
             admin_socket_on_a_file
             browser_on_another_machine
+            commands_stay_in_their_container
+            ctl_commands_and_exit_codes
+            default_pre_drain_in_kubernetes
+            default_time_until_a_blocked_thread_is_noticed
+            headers_of_the_admin_port
+            health_check_of_haproxy
+            invalid_log_filter
+            log_that_is_read_again
+            blocked_log_thread
+            profile_beside_a_debugger
+            profile_that_is_given_up
+            replicas_from_a_webhook
+            replicas_from_kubernetes
+            stop_while_a_body_is_received
+            stop_while_nobody_reads_an_answer
+            stop_while_the_log_is_followed
+            support_bundle
+            token_file_that_becomes_a_pipe
+            tokens_have_scopes
+        }
+    };
+}
+
+/// Makes the tests that every image must pass for a [`Subject`], or only the cases that follow a semicolon.
+#[macro_export]
+macro_rules! conformance {
+    (@every_program $subject:expr) => {
+        $crate::conformance! { $subject;
             configuration_that_is_read_again
             crowd_on_every_port
-            ctl_commands_and_exit_codes
             ctl_finds_the_process
             drains_in_a_row
+            every_route_at_the_limit_of_descriptors
+            every_route_at_the_limit_of_processes
+            every_route_without_optional_calls
             forced_shutdown
-            headers_of_the_admin_port
             health_check_finds_the_process
-            health_check_of_haproxy
             idle_shutdown_in_kubernetes
-            interface_offered_by_released_versions
             late_client_before_the_drain
             log_file_at_its_size_limit
-            log_filter_that_is_none
-            log_that_is_read_again
             log_that_nobody_reads
-            log_that_stands_still
             metrics_as_prometheus_wants_them
             more_connections_than_64_files
             more_than_1024_files
+            named_port_that_is_taken
+            names_are_found_without_modules_of_the_system
             network_has_round_trip_times
             pause_that_ends_by_itself
             preemption_shortens_the_grace
             process_at_rest
-            profile_beside_a_debugger
-            profile_that_is_given_up
             profiles_under_load
             readme_is_fresh
-            replicas_from_a_webhook
-            replicas_from_kubernetes
             secrets_in_force_are_not_shown
             secrets_refused_are_not_shown
             signal_at_any_stage_of_the_start
             signal_to_process_1
             signal_while_a_name_is_looked_up
+            start_under_low_limits
             state_after_a_kill_and_after_damage
             state_that_is_saved_and_restored
-            stop_while_a_body_is_received
             stop_while_an_answer_is_sent
-            stop_while_nobody_reads_an_answer
             stop_while_requests_are_unread
-            stop_while_the_log_is_followed
-            support_bundle
-            thread_that_stands_still
+            blocked_thread
             threads_have_stacks
-            token_file_that_becomes_a_pipe
-            tokens_have_scopes
             undrain_while_a_port_is_taken
         }
+    };
+    ($subject:expr) => {
+        $crate::conformance! { @every_program $subject }
+        $crate::conformance! { $subject; interface_offered_by_released_versions }
     };
     ($subject:expr; $($case:ident)+) => {
         $(

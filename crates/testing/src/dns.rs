@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use tempfile::TempDir;
 
-use crate::{Rng, child, strict};
+use crate::{Rng, child, skip};
 
 /// Record type of an IPv4 address (RFC 1035).
 const A: u8 = 1;
@@ -37,7 +37,7 @@ impl NameServer {
     /// test is then skipped.
     ///
     /// # Panics
-    /// The user lacks these rights, and the test must not be skipped; see [`strict`].
+    /// The user lacks these rights, and the test must not be skipped; see [`skip::because`].
     pub fn start(rng: &mut Rng) -> Option<Self> {
         let [a, b, c] = std::array::from_fn(|_| 1 + rng.below(250) as u8);
         let address = Ipv4Addr::new(127, a, b, c);
@@ -48,8 +48,7 @@ impl NameServer {
         let unshared = Command::new("unshare").args(["-m", "true"]).status();
         let can_unshare = unshared.is_ok_and(|status| status.success());
         let (Ok((udp, tcp)), true) = (bound, can_unshare) else {
-            assert!(!strict(), "only root can use port 53 and mount namespaces");
-            println!("skipped: only root can use port 53 and mount namespaces");
+            skip::because("only root can use port 53 and mount namespaces");
             return None;
         };
 

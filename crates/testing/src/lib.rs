@@ -13,12 +13,17 @@
 pub mod cache;
 pub mod child;
 pub mod chromium;
+pub mod config_errors;
+pub mod config_map;
 pub mod conformance;
 pub mod dns;
 pub mod freeze;
 pub mod http;
+pub mod java;
+pub mod limits;
 pub mod offered;
 pub mod port;
+pub mod process_tree;
 pub mod promtool;
 pub mod proxy;
 pub mod python;
@@ -29,6 +34,8 @@ pub mod rng;
 pub mod seaweed;
 pub mod server;
 mod signals;
+pub mod skip;
+pub mod transcript;
 pub mod wait;
 
 pub use child::Child;
@@ -36,14 +43,15 @@ pub use nix::sys::signal::Signal;
 pub use port::{free_address, free_port, free_ports};
 pub use rng::Rng;
 
-/// Whether a test must fail if the machine lacks something that it needs. This is so in continuous
-/// integration (`CI=true`). Elsewhere such a test is skipped.
+/// The folder for tools that are downloaded once for a user, such as Python packages. `cargo clean` leaves it alone.
+///
+/// # Panics
+/// The user has no home directory.
 #[must_use]
-pub fn strict() -> bool {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "this variable decides whether a skipped test is an error"
-    )]
-    let ci = std::env::var("CI");
-    ci.is_ok_and(|value| value == "true")
+pub fn cache_folder() -> std::path::PathBuf {
+    let caches = match std::env::var_os("XDG_CACHE_HOME") {
+        Some(folder) if !folder.is_empty() => folder.into(),
+        _ => std::env::home_dir().unwrap().join(".cache"),
+    };
+    caches.join("container-patterns")
 }

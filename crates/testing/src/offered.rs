@@ -2,7 +2,7 @@
 //!
 //! Each list is a file in `images/IMAGE/tests/offered/`. Users' scripts, files or dashboards may rely on
 //! every line of it. A test makes the same list from today's program, and fails if a stored line is
-//! missing. `cargo xtask offered` adds new lines.
+//! missing, or if a new line is not stored yet. `cargo xtask offered` adds new lines.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,8 @@ use crate::child;
 
 /// Variable with which `cargo xtask offered` asks the tests to store new lines.
 const ADD: &str = "OFFERED_ADD";
+/// Beginning of the lines about members of JSON documents.
+const JSON: &str = "json ";
 
 /// Everything that today's program offers.
 #[derive(Debug)]
@@ -32,7 +34,7 @@ impl Offered {
     /// The program's path has no file name.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
-        let program = program.into();
+        let program = child::program_under_test(&program.into());
         let image = program.file_name().unwrap();
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../../images")
@@ -45,8 +47,13 @@ impl Offered {
         }
     }
 
-    /// The folder with the lists and the sample files of this image. It does not exist if the program
-    /// is not an image.
+    /// The program whose offers are listed.
+    #[must_use]
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
+    /// The folder with the lists and the sample files of this image.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
@@ -77,6 +84,48 @@ impl Offered {
         }
     }
 
+    /// Adds the flags, variables and subcommands that a program shows when it is called with `words` and `-h`, and
+    /// those of the subcommands. `name` is how the list calls the command, such as `ctl state`.
+    ///
+    /// # Panics
+    /// The program shows no help.
+    pub fn add_help(&mut self, name: &str, program: &Path, words: &[&str]) {
+        let output = child::command(program, words).arg("-h").output().unwrap();
+        assert!(output.status.success(), "{name} -h: {output:?}");
+        let help = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+
+        let mut is_in_commands = false;
+        for line in help.lines() {
+            let Some(entry) = line.strip_prefix("  ").map(str::trim_start) else {
+                is_in_commands = line == "Commands:";
+                continue;
+            };
+            let (usage, meaning) = entry.split_once("  ").unwrap_or((entry, ""));
+            if is_in_commands && usage != "help" {
+                let subcommand = format!("{name} {usage}");
+                self.add(format!("command {subcommand}"));
+                self.add_help(&subcommand, program, &[words, &[usage]].concat());
+            } else if usage.starts_with('-') {
+                self.add_flag(name, usage, meaning);
+            }
+        }
+    }
+
+    /// Adds a flag that a help shows as `-o, --output <FILE>`, with the variable that its meaning names.
+    fn add_flag(&mut self, command: &str, usage: &str, meaning: &str) {
+        let words = usage.split([',', ' ']).filter(|word| !word.is_empty());
+        let (flags, values): (Vec<&str>, Vec<&str>) = words.partition(|word| word.starts_with('-'));
+        let value = if values.is_empty() { "" } else { " VALUE" };
+        for flag in flags {
+            self.add(format!("flag {command} {flag}{value}"));
+        }
+
+        if let Some((_, rest)) = meaning.split_once("[variable: ") {
+            let variable = rest.split(['=', ']']).next().unwrap_or(rest);
+            self.add(format!("variable {variable}"));
+        }
+    }
+
     /// Adds the exit code of a command. `when` describes the situation, such as "the file is missing".
     ///
     /// # Panics
@@ -93,7 +142,7 @@ impl Offered {
         let mut members = BTreeSet::new();
         collect_members("", document, &mut members);
         for member in members {
-            self.add(format!("json {source} {member}"));
+            self.add(format!("{JSON}{source} {member}"));
         }
     }
 
@@ -112,40 +161,66 @@ impl Offered {
         }
     }
 
+    /// Whether each stored member was added that belongs to a JSON document whose source begins with this prefix.
+    #[must_use]
+    pub fn has_stored_json(&self, list: &str, source_prefix: &str) -> bool {
+        let prefix = format!("{JSON}{source_prefix}");
+        let stored = self.stored(list);
+        let mut missing = stored.difference(&self.lines);
+        !missing.any(|line| line.starts_with(&prefix))
+    }
+
     /// Compares with the stored list of this name.
     ///
     /// # Panics
-    /// A stored line is missing today.
+    /// The list does not exist, a stored line is missing today, or a new line is not stored.
     pub fn compare(self, list: &str) {
-        let add = std::env::var_os(ADD).is_some();
-
         let path = self.folder.join(list);
-        if !self.folder.exists() && !add {
-            // The image is new: there is no released version yet.
-            return;
-        }
-        let stored = std::fs::read_to_string(&path).unwrap_or_default();
-        let stored: BTreeSet<String> = stored.lines().map(str::to_owned).collect();
-        if add {
-            let all: String = stored
-                .union(&self.lines)
-                .map(|line| format!("{line}\n"))
-                .collect();
+        let mut stored = self.stored(list);
+        if std::env::var_os(ADD).is_some() {
+            stored.extend(self.lines.iter().cloned());
+            let text: String = stored.iter().map(|line| format!("{line}\n")).collect();
             std::fs::create_dir_all(&self.folder).unwrap();
-            std::fs::write(&path, all).unwrap();
+            std::fs::write(&path, text).unwrap();
         }
+        if let Err(difference) = check(&stored, &self.lines) {
+            panic!("{}: {difference}", path.display());
+        }
+    }
 
-        assert!(!stored.is_empty() || add, "{} is empty", path.display());
-        let missing: Vec<&String> = stored.difference(&self.lines).collect();
-        assert!(
-            missing.is_empty(),
-            "users may rely on what released versions offered, and these are missing: {missing:#?}"
-        );
+    /// The lines of a stored list; none if the file is missing.
+    fn stored(&self, list: &str) -> BTreeSet<String> {
+        let text = std::fs::read_to_string(self.folder.join(list)).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
     }
 
     fn run(&self, arguments: &[&str]) -> Output {
         child::command(&self.program, arguments).output().unwrap()
     }
+}
+
+/// Compares a stored list with that of today's program.
+fn check(stored: &BTreeSet<String>, today: &BTreeSet<String>) -> Result<(), String> {
+    if stored.is_empty() {
+        return Err("the list is missing or empty; `cargo xtask offered` writes it".to_owned());
+    }
+
+    let missing: Vec<&String> = stored.difference(today).collect();
+    if !missing.is_empty() {
+        return Err(format!(
+            "users may rely on what released versions offered, and these are missing: {missing:#?}"
+        ));
+    }
+
+    // Some members are only in some answers, such as the error of a health check.
+    let mut new: Vec<&String> = today.difference(stored).collect();
+    new.retain(|line| !line.starts_with(JSON));
+    if !new.is_empty() {
+        return Err(format!(
+            "the list lacks new lines; `cargo xtask offered` adds them: {new:#?}"
+        ));
+    }
+    Ok(())
 }
 
 /// Adds the path of each member, such as `items[].state`.
@@ -174,5 +249,29 @@ fn collect_members(parent: &str, value: &Value, members: &mut BTreeSet<String>) 
             }
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(lines: &[&str]) -> BTreeSet<String> {
+        lines.iter().map(|&line| line.to_owned()).collect()
+    }
+
+    #[test]
+    fn a_missing_list_a_lost_line_and_a_line_that_is_not_stored_fail() {
+        let today = list(&["flag --a", "json / b"]);
+        for (stored, error) in [
+            (&[][..], "the list is missing"),
+            (&["flag --a", "flag --gone"], "flag --gone"),
+            (&["flag --a", "json / gone"], "json / gone"),
+            (&["json / b"], "the list lacks new lines"),
+        ] {
+            let difference = check(&list(stored), &today).unwrap_err();
+            assert!(difference.contains(error), "{stored:?}: {difference}");
+        }
+        assert_eq!(check(&list(&["flag --a"]), &today), Ok(()));
     }
 }

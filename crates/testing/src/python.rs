@@ -1,67 +1,96 @@
 //! Installs Python packages for tests that compare an image with other programs.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::strict;
+use crate::skip;
 
 /// Package with Prometheus' client library for Python, whose parser of `OpenMetrics` is strict.
 pub const PROMETHEUS_CLIENT: &str = "prometheus_client==0.27.0";
 
+/// Packages with which ordinary applications use Redis. Celery's kombu needs `packaging`, but does not say so.
+pub const REDIS_APPLICATIONS: &str = "celery==5.7.0 django==5.2.20 \
+     kombu==5.7.0 packaging==26.4 python-redis-lock==4.0.1 redis==8.2.1 rq==3.1.0";
+
+/// Arguments of pip. Python compiles the few modules that a test uses when it imports them.
+const INSTALL: [&str; 4] = [
+    "install",
+    "--quiet",
+    "--disable-pip-version-check",
+    "--no-compile",
+];
+
 /// Returns the folder with the programs of a virtual environment that has this package; `python` is one
-/// of them. The environment is created on first use and stays in the target folder. Returns `None` if
+/// of them. The environment is created on first use and stays in [`crate::cache_folder`]. Returns `None` if
 /// the package cannot be installed, for example without a network; the test is then skipped.
 ///
 /// # Panics
-/// The package cannot be installed, and the test must not be skipped; see [`strict`].
+/// The package cannot be installed, and the test must not be skipped; see [`skip::because`].
 #[must_use]
 pub fn programs(package: &str) -> Option<PathBuf> {
     match install(package) {
         Ok(programs) => Some(programs),
         Err(reason) => {
-            assert!(!strict(), "{package}: {reason}");
-            println!("skipped: {package} could not be installed: {reason}");
+            skip::because(format!("{package} could not be installed: {reason}"));
             None
         }
     }
 }
 
 /// Creates a virtual environment with a package, unless it exists. Returns its folder of programs.
-fn install(package: &str) -> Result<PathBuf, String> {
-    // The running test is `TARGET/PROFILE/deps/NAME`.
-    let program = std::env::current_exe().unwrap();
-    let root = program.ancestors().nth(3).unwrap().join("tmp/python");
+/// Several packages for one environment are separated by spaces.
+///
+/// # Errors
+/// Python or the index of packages is not available.
+///
+/// # Panics
+/// The cache folder cannot be written.
+pub fn install(package: &str) -> Result<PathBuf, String> {
     let name = package.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    let environment = root.join(&name);
-    fs::create_dir_all(&root).unwrap();
-    // Other tests, also in other processes, may install the same package at this moment.
-    let lock = File::create(root.join(name + ".lock")).unwrap();
-    lock.lock().unwrap();
-    let done = environment.join("done");
-    if !done.exists() {
-        // An interrupted run may have left an incomplete environment.
-        let _ = fs::remove_dir_all(&environment);
+    // To give each environment a `pip` of its own would take longer than to install most packages.
+    let installer = once("pip", |environment| {
         checked(
             Command::new("python3")
                 .args(["-m", "venv"])
-                .arg(&environment),
+                .arg(environment),
         )?;
-        let pip = [
-            "-m",
-            "pip",
-            "install",
-            "--quiet",
-            "--disable-pip-version-check",
-        ];
-        checked(
-            Command::new(environment.join("bin/python"))
-                .args(pip)
-                .arg(package),
-        )?;
+        // The option `--python` needs version 22.3.
+        let mut pip = Command::new(environment.join("bin/pip"));
+        checked(pip.args(INSTALL).arg("pip>=22.3"))
+    })?;
+
+    let environment = once(&name, |environment| {
+        let mut venv = Command::new("python3");
+        checked(venv.args(["-m", "venv", "--without-pip"]).arg(environment))?;
+        let mut pip = Command::new(installer.join("bin/pip"));
+        pip.arg("--python").arg(environment);
+        checked(pip.args(INSTALL).args(package.split(' ')))
+    })?;
+    Ok(environment.join("bin"))
+}
+
+/// Lets `create` make the environment of this name, unless that was done before. Returns its folder.
+fn once(
+    name: &str,
+    create: impl FnOnce(&Path) -> Result<Output, String>,
+) -> Result<PathBuf, String> {
+    let root = crate::cache_folder().join("python");
+    fs::create_dir_all(&root).unwrap();
+    // Tests in other processes may need the same environment at this moment.
+    let lock = File::create(root.join(format!("{name}.lock"))).unwrap();
+    lock.lock().unwrap();
+
+    let environment = root.join(name);
+    let done = environment.join("done");
+    // The link to Python is broken if that version was removed from the machine.
+    if !done.exists() || !environment.join("bin/python").exists() {
+        // An interrupted run may have left an incomplete environment.
+        let _ = fs::remove_dir_all(&environment);
+        create(&environment)?;
         fs::write(&done, "").unwrap();
     }
-    Ok(environment.join("bin"))
+    Ok(environment)
 }
 
 /// Runs a command and waits for its end.

@@ -29,10 +29,18 @@ pub struct Example {
 #[must_use]
 pub fn examples(program: &str) -> Vec<Example> {
     let image = Path::new(program).file_name().unwrap();
+    examples_of_page(&format!("images/{}/README.md", image.display()))
+}
+
+/// The examples of a page, whose path begins at the root of the repository.
+///
+/// # Panics
+/// The page is missing, or has no example.
+#[must_use]
+pub fn examples_of_page(page: &str) -> Vec<Example> {
     let readme = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../images")
-        .join(image)
-        .join("README.md");
+        .join("../..")
+        .join(page);
     let text = std::fs::read_to_string(&readme).unwrap();
 
     let examples = parse(&text);

@@ -25,6 +25,19 @@ pub fn seeds(count: u64) -> Range<u64> {
     first..first.saturating_add(count)
 }
 
+/// The size of a test: `quick` in ordinary runs, and `thorough` if `TEST_SEEDS` is set, as `cargo xtask soak` does.
+///
+/// # Panics
+/// The variable is not a number.
+#[must_use]
+pub fn amount<T>(quick: T, thorough: T) -> T {
+    if variable(SEEDS).is_some() {
+        thorough
+    } else {
+        quick
+    }
+}
+
 fn variable(name: &str) -> Option<u64> {
     #[expect(
         clippy::disallowed_methods,

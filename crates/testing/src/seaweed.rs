@@ -31,6 +31,7 @@ pub fn start(folder: &Path) -> Option<(Child, u16)> {
         "-filer",
         "-s3",
         "-volume.max=100",
+        "-master.telemetry=false",
     ]);
     command.arg(format!("-dir={}", folder.display()));
     command.arg(format!("-s3.config={}", identities.display()));

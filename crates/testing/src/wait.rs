@@ -4,7 +4,10 @@ use std::time::{Duration, Instant};
 
 /// Time limit for every condition. A machine that is busy with other work needs a large part of it.
 pub const LONGEST: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(3);
+/// Shortest and longest pause between two checks. Pauses grow, so that a long wait leaves the processors to other
+/// tests.
+const PAUSE_MIN: Duration = Duration::from_millis(3);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Waits until a condition is true. `what` completes the message "waited 60s until …".
 ///
@@ -36,7 +39,7 @@ pub fn came(mut holds: impl FnMut() -> bool) -> bool {
         if start.elapsed() > LONGEST {
             return false;
         }
-        std::thread::park_timeout(PAUSE);
+        std::thread::park_timeout((start.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
     }
     true
 }

@@ -5,7 +5,7 @@ mod ask;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Tally;
-use super::replies::{Check, Known, Want, check};
+use super::replies::{Check, ExpectedReply, KeyState, check};
 
 /// Which requests a client sends, and which replies it accepts.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,10 +41,10 @@ pub struct Client {
     /// Number of bytes of `outbox` that have been sent.
     pub sent: usize,
     /// Expected replies that have not arrived yet, in their order.
-    pub wants: VecDeque<Want>,
+    pub wants: VecDeque<ExpectedReply>,
     /// Received bytes of an incomplete reply.
     got: Vec<u8>,
-    keys: BTreeMap<String, Known>,
+    keys: BTreeMap<String, KeyState>,
     version: u32,
     requests: u32,
     resp3: bool,
@@ -128,7 +128,10 @@ impl Client {
     /// an empty reply has arrived too.
     pub fn settle(&mut self) {
         while let Some(want) = self.wants.front() {
-            let silent = matches!(want, Want::Silence | Want::Meta { quiet: true, .. });
+            let silent = matches!(
+                want,
+                ExpectedReply::Silence | ExpectedReply::Meta { quiet: true, .. }
+            );
             if !silent || !self.got.is_empty() {
                 return;
             }
@@ -139,8 +142,10 @@ impl Client {
     /// Whether an expected reply may contain a large value.
     pub(super) fn expects_large(&self) -> bool {
         self.wants.iter().any(|want| match want {
-            Want::Value(known) => known.large,
-            Want::Array(known) | Want::Values(known) => known.iter().any(|known| known.large),
+            ExpectedReply::Value(known) => known.large,
+            ExpectedReply::Array(known) | ExpectedReply::Values(known) => {
+                known.iter().any(|known| known.large)
+            }
             _ => false,
         })
     }

@@ -19,7 +19,7 @@ const FAILURES: [&str; 11] = [
 
 /// The state of a key when a request reads it. A reply is checked against this state.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct KeyState {
     /// The key as the request names it.
     pub(super) key: String,
     /// Version of the latest value; 0 if the key was never written.
@@ -32,17 +32,17 @@ pub struct Known {
 
 /// The reply that a request must get.
 #[derive(Clone, Debug)]
-pub enum Want {
+pub enum ExpectedReply {
     /// Redis: a bulk string with the value.
-    Value(Known),
+    Value(KeyState),
     /// Redis: an array of bulk strings with the values.
-    Array(Vec<Known>),
+    Array(Vec<KeyState>),
     /// memcached: the values that exist, then `END`.
-    Values(Vec<Known>),
+    Values(Vec<KeyState>),
     /// A reply of memcached's meta protocol: `VA` with the value, or `EN` if the key has no value.
     Meta {
         /// The state of the key.
-        known: Known,
+        known: KeyState,
         /// Whether a missing value gets no reply instead of `EN`.
         quiet: bool,
     },
@@ -92,10 +92,10 @@ pub(super) fn value(base: &str, version: u32, length: usize) -> Vec<u8> {
 }
 
 /// Compares the bytes after the previous reply with the expected reply.
-pub(super) fn check(want: &Want, got: &[u8], setting: &Setting) -> Check {
+pub(super) fn check(want: &ExpectedReply, got: &[u8], setting: &Setting) -> Check {
     let (texts, local) = match want {
-        Want::Text { texts, local } => (&texts[..], *local),
-        Want::Hello(head) => return hello(head, got),
+        ExpectedReply::Text { texts, local } => (&texts[..], *local),
+        ExpectedReply::Hello(head) => return hello(head, got),
         _ => (&[][..], false),
     };
     if let Some(text) = texts.iter().find(|text| agrees(text.as_bytes(), got)) {
@@ -112,13 +112,13 @@ pub(super) fn check(want: &Want, got: &[u8], setting: &Setting) -> Check {
         return failure;
     }
     let checked = match want {
-        Want::Value(known) => bulk(known, got, setting),
-        Want::Array(known) => array(known, got, setting),
-        Want::Values(known) => values(known, got, setting),
-        Want::Meta { known, quiet } => meta(known, *quiet, got, setting),
+        ExpectedReply::Value(known) => bulk(known, got, setting),
+        ExpectedReply::Array(known) => array(known, got, setting),
+        ExpectedReply::Values(known) => values(known, got, setting),
+        ExpectedReply::Meta { known, quiet } => meta(known, *quiet, got, setting),
         // An empty reply has arrived. The bytes belong to the next one.
-        Want::Silence => Ok(Some(0)),
-        Want::Text { .. } | Want::Hello(_) => Err("another text".to_owned()),
+        ExpectedReply::Silence => Ok(Some(0)),
+        ExpectedReply::Text { .. } | ExpectedReply::Hello(_) => Err("another text".to_owned()),
     };
     match checked {
         Ok(Some(length)) => Check::Good(length),
@@ -173,9 +173,9 @@ fn begins_with(parts: [&str; 3], mut got: &[u8]) -> Option<bool> {
     Some(true)
 }
 
-// === impl Known ===
+// === impl KeyState ===
 
-impl Known {
+impl KeyState {
     /// Checks whether a reply may have this value; `None` is a missing value. `forgets` also permits
     /// missing and older values.
     fn allows(&self, stored: Option<&[u8]>, forgets: bool) -> Result<(), String> {
@@ -239,7 +239,7 @@ fn line(got: &[u8]) -> Option<(String, usize)> {
 
 /// Checks a bulk string of Redis. A simulated server sends the key, `=`, and then the value, or `-` if
 /// the key has no value.
-fn bulk(known: &Known, got: &[u8], setting: &Setting) -> Checked {
+fn bulk(known: &KeyState, got: &[u8], setting: &Setting) -> Checked {
     let Some((head, next)) = line(got) else {
         return Ok(None);
     };
@@ -261,7 +261,7 @@ fn bulk(known: &Known, got: &[u8], setting: &Setting) -> Checked {
 }
 
 /// Checks an array of Redis with the values of several keys.
-fn array(known: &[Known], got: &[u8], setting: &Setting) -> Checked {
+fn array(known: &[KeyState], got: &[u8], setting: &Setting) -> Checked {
     let Some((head, mut at)) = line(got) else {
         return Ok(None);
     };
@@ -278,7 +278,7 @@ fn array(known: &[Known], got: &[u8], setting: &Setting) -> Checked {
 }
 
 /// Checks the reply of memcached to a request that reads several keys. Keys without a value are left out.
-fn values(known: &[Known], got: &[u8], setting: &Setting) -> Checked {
+fn values(known: &[KeyState], got: &[u8], setting: &Setting) -> Checked {
     let mut at = 0;
     let mut known = known.iter();
     loop {
@@ -311,7 +311,7 @@ fn values(known: &[Known], got: &[u8], setting: &Setting) -> Checked {
 }
 
 /// Checks the reply of memcached's meta protocol to a request that reads one key.
-fn meta(known: &Known, quiet: bool, got: &[u8], setting: &Setting) -> Checked {
+fn meta(known: &KeyState, quiet: bool, got: &[u8], setting: &Setting) -> Checked {
     let Some((head, next)) = line(got) else {
         return Ok(None);
     };

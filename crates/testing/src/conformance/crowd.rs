@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -26,8 +27,6 @@ const SILENT: [&str; 4] = [""; 4];
 const HEAD: &str = "GET /livez HTTP/1.1\r\nX-Slow: ";
 /// Number of requests that a client sends if it does not read the responses.
 const PIPELINED: usize = 20;
-/// Time limit for connecting to a port that accepts no further clients.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two bytes of a slow client.
 const BYTE_EVERY: Duration = Duration::from_millis(20);
 /// How many lines an image may log about a crowd on one port.
@@ -47,7 +46,7 @@ struct Crowd {
 /// The image does not behave like this, or logs too many lines.
 pub fn crowd_on_every_port(subject: &Subject) {
     let instance = subject.instance();
-    let child = instance.start();
+    let child = start(&instance, instance.command());
     withstand_crowds(&instance, &child, CROWD, &RUDE);
 }
 
@@ -70,6 +69,15 @@ pub fn more_connections_than_64_files(subject: &Subject) {
     with_files(subject, 64, 64, 100);
 }
 
+/// Starts the image so that it never closes a connection only because it is slow. A client that had to wait for that
+/// is then left hanging, however fast the machine is.
+fn start(instance: &Instance, mut command: Command) -> Child {
+    command.env("TEST_HEADER_TIMEOUT", "1h");
+    let child = Child::start(command);
+    instance.until_ready();
+    child
+}
+
 /// The program under container-init inherits the limit, and must get the one that the container was given.
 fn keeps_limit(subject: &Subject) -> bool {
     subject.program.ends_with("container-init")
@@ -78,8 +86,10 @@ fn keeps_limit(subject: &Subject) -> bool {
 fn with_files(subject: &Subject, soft: u32, hard: u32, count: usize) {
     let instance = subject.instance();
     let limit = format!("--nofile={soft}:{hard}");
-    let child = Child::start(child::through(&["prlimit", &limit], &instance.command()));
-    instance.until_ready();
+    let child = start(
+        &instance,
+        child::through(&["prlimit", &limit], &instance.command()),
+    );
     let expected = if keeps_limit(subject) { soft } else { hard };
     assert_eq!(
         instance.metric("process_max_fds"),
@@ -127,10 +137,10 @@ fn withstand_crowds(instance: &Instance, child: &Child, count: usize, requests: 
 // === impl Crowd ===
 
 impl Crowd {
-    /// Connects `count` clients, or fewer if the port accepts no more. They send `requests` in turn.
+    /// Connects `count` clients, which send `requests` in turn.
     fn connect(at: SocketAddr, count: usize, requests: &[&str; 4]) -> Self {
-        let connect = |_| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).ok();
-        let mut clients: Vec<TcpStream> = (0..count).map_while(connect).collect();
+        let connect = |_| TcpStream::connect_timeout(&at, wait::LONGEST).unwrap();
+        let mut clients: Vec<TcpStream> = (0..count).map(connect).collect();
         for (client, request) in clients.iter_mut().zip(requests.iter().cycle()) {
             client.set_nonblocking(true).unwrap();
             let is_complete = request.ends_with('\n');

@@ -16,6 +16,7 @@ pub fn ctl_commands_and_exit_codes(subject: &Subject) {
     let _child = instance.start();
     for (words, text, member) in [
         ("status", "running", "/lifecycle/state"),
+        ("status", "host ", "/service/level"),
         ("config", "admin-addr", "/values/grace"),
         (
             "logs --tail 1000",

@@ -70,12 +70,21 @@ pub fn drains_in_a_row(subject: &Subject) {
         let slow_thread = threads
             .get(round % (threads.len() + 1))
             .and_then(Frozen::unless_ended);
-        drain(&instance);
-        assert_eq!(
-            instance.change("/mgmt/v1/lifecycle/undrain", "").status,
-            202
-        );
-        drop(slow_thread);
+        std::thread::scope(|scope| {
+            let (finished, is_finished) = std::sync::mpsc::channel();
+            let instance = &instance;
+            scope.spawn(move || {
+                drain(instance);
+                assert_eq!(
+                    instance.change("/mgmt/v1/lifecycle/undrain", "").status,
+                    202
+                );
+                let _ = finished.send(());
+            });
+            // The thread may have been stopped while it held a lock that the drain needs.
+            let _ = is_finished.recv_timeout(std::time::Duration::from_secs(2));
+            drop(slow_thread);
+        });
         assert_serves(&instance);
     }
 }

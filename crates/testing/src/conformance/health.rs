@@ -2,17 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use super::Subject;
+use super::{Instance, Subject};
 use crate::freeze::{Frozen, Thread, main_thread, threads};
 use crate::{Child, child, http, wait};
 
 /// Threads of every image that may be blocked without making the process unhealthy. `management` checks
 /// the others and cannot check itself. If `log` is blocked, lines are lost, but everything else works.
-/// `tokio-rt-worker` is also the name of tokio's threads for blocking calls, which start and end all the
-/// time.
+/// `tokio-rt-worker` is also the name of tokio's threads for blocking calls, which may wait for any time.
 const RESTING: [&str; 3] = ["management", "log", "tokio-rt-worker"];
-/// How long a thread may be blocked until `/livez` fails.
-const NOTICED_WITHIN: Duration = Duration::from_secs(11);
+/// How long a thread may be blocked until `/livez` fails, as the manual says.
+const DEFAULT_STALL: Duration = Duration::from_secs(10);
+/// The same for tests that shorten this time. Idle threads show activity every 2 seconds.
+const SHORT_STALL: Duration = Duration::from_secs(3);
 /// The name by which these tests know the first thread of a process.
 const MAIN: &str = "main";
 
@@ -57,12 +58,12 @@ pub fn health_check_of_haproxy(subject: &Subject) {
     assert_eq!(statuses("GET"), [200, 200, 503, 200]);
 }
 
-/// If any thread is blocked, `/livez`, `/readyz` and `healthcheck` fail within 11 seconds, and `/livez` names
-/// the thread. The thread dump names its functions. When the thread continues, they succeed again.
+/// If any thread is blocked, `/livez`, `/readyz` and `healthcheck` fail, and `/livez` names the thread.
+/// The thread dump names its functions. When the thread continues, they succeed again.
 ///
 /// # Panics
 /// A health check gives another result for one of the threads.
-pub fn thread_that_stands_still(subject: &Subject) {
+pub fn blocked_thread(subject: &Subject) {
     let child = subject.instance().start();
     // A new thread has the name of the process until it sets its own name.
     let process = std::fs::read_to_string(format!("/proc/{}/comm", child.pid())).unwrap();
@@ -75,8 +76,7 @@ pub fn thread_that_stands_still(subject: &Subject) {
     let rests = |name: &str| {
         RESTING.contains(&name) || subject.resting.iter().any(|(resting, _)| *resting == name)
     };
-    // It takes ten seconds until a blocked thread is noticed, so all threads are tested at the same time,
-    // each in its own process.
+    // Most of the time is spent waiting, so all threads are tested at the same time, each in its own process.
     let checked = names.iter().filter(|name| !rests(name));
     let wrong = std::thread::scope(|scope| {
         let tests: Vec<_> = checked
@@ -90,15 +90,38 @@ pub fn thread_that_stands_still(subject: &Subject) {
     assert!(wrong.is_empty(), "of {names:?}:\n{}", wrong.join("\n"));
 }
 
+/// By default, `/livez` fails when a thread has been blocked for 10 seconds: not much earlier, and no later.
+///
+/// # Panics
+/// `/livez` fails at another time.
+pub fn default_time_until_a_blocked_thread_is_noticed(subject: &Subject) {
+    let instance = subject.instance();
+    let start = Instant::now();
+    let child = instance.start();
+    let _frozen = Frozen::new(&finished_main_thread(&instance, &child));
+
+    // The interface samples the threads once a second. The time counts from an answer to the start of a request, so a
+    // slow machine cannot make the test fail.
+    instance.status("/livez");
+    let deadline = Instant::now() + DEFAULT_STALL + Duration::from_secs(1);
+    wait::until("/livez fails", || {
+        let is_late = Instant::now() > deadline;
+        let is_noticed = instance.status("/livez") == Some(503);
+        assert!(is_noticed || !is_late, "/livez still passes");
+        is_noticed
+    });
+    assert!(start.elapsed() >= DEFAULT_STALL, "/livez fails too early");
+}
+
 /// If the thread that writes the log is blocked, the image works as before.
 ///
 /// # Panics
 /// A health check fails.
-pub fn log_that_stands_still(subject: &Subject) {
+pub fn blocked_log_thread(subject: &Subject) {
     let instance = subject.instance();
     let child = instance.start();
     let frozen = Frozen::new(&find(&child, "log"));
-    super::log::log_much(&instance);
+    super::log::overflow_log(&instance);
     assert_eq!(instance.failed_probes(), [""; 0]);
     drop(frozen);
 }
@@ -106,34 +129,23 @@ pub fn log_that_stands_still(subject: &Subject) {
 /// Stops one thread and checks what the health checks say.
 fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
     let instance = subject.instance();
-    let child = instance.start();
+    let mut command = instance.command();
+    command.env("TEST_LIVE_STALL", format!("{}s", SHORT_STALL.as_secs()));
+    let child = Child::start(command);
+    instance.until_ready();
     let thread = match name {
-        MAIN => {
-            wait::until("the main thread has finished its start", || {
-                let series = r#"mgmt_heartbeat_age_seconds{name="main"}"#;
-                instance.metric(series).is_some()
-            });
-            main_thread(&child)
-        }
+        MAIN => finished_main_thread(&instance, &child),
         _ => find(&child, name),
     };
     let frozen = Frozen::new(&thread);
-    // The time counts from an answer to the start of a request, so a slow machine cannot make the test fail.
-    instance.status("/livez");
-    let deadline = Instant::now() + NOTICED_WITHIN;
-    let mut is_noticed = false;
-    wait::until("/livez fails, or its time is over", || {
-        let is_late = Instant::now() > deadline;
-        is_noticed = instance.status("/livez") == Some(503);
-        is_noticed || is_late
+    let is_noticed = wait::came(|| {
+        let livez = http::get(instance.probe, "/livez").unwrap();
+        livez.status == 503 && livez.text().contains(name)
     });
     if !is_noticed {
-        return Err(format!(
-            "/livez did not notice in time that {name} is blocked"
-        ));
+        return Err(format!("/livez did not notice that {name} is blocked"));
     }
 
-    let livez = http::get(instance.probe, "/livez").unwrap().text();
     let readyz = instance.status("/readyz");
     let health_check = instance.health_check().status.code();
     let dump = instance.threads();
@@ -146,13 +158,22 @@ fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
         instance.failed_probes().is_empty()
     });
 
-    if livez.contains(name) && readyz == Some(503) && health_check == Some(1) {
+    if readyz == Some(503) && health_check == Some(1) {
         Ok(())
     } else {
         Err(format!(
-            "{name} is blocked: readyz {readyz:?}, healthcheck {health_check:?}, livez {livez}"
+            "{name} is blocked: readyz {readyz:?}, healthcheck {health_check:?}"
         ))
     }
+}
+
+/// Waits until the first thread of the process has finished its start.
+fn finished_main_thread(instance: &Instance, child: &Child) -> Thread {
+    wait::until("the main thread has finished its start", || {
+        let series = r#"mgmt_heartbeat_age_seconds{name="main"}"#;
+        instance.metric(series).is_some()
+    });
+    main_thread(child)
 }
 
 /// Waits until the process has a thread with this name.

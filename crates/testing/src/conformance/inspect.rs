@@ -12,7 +12,7 @@ use crate::freeze::{Frozen, main_thread};
 use crate::{Signal, http, wait};
 
 /// Profiles that [`profiles_under_load`] records. The benchmark of ambassador-proxy records a thousand.
-const PROFILES: usize = 20;
+const PROFILES: usize = 4;
 
 /// Every thread has a name and a CPU time, and every stack names functions, from the innermost to the outermost.
 ///

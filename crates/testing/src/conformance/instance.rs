@@ -4,17 +4,12 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::{Port, Setup, Subject};
 use crate::http::{self, Answer};
 use crate::{Child, child, free_address, wait};
-
-/// How long a client waits for a response. This is longer than the timeout of usual health checks. The
-/// images close slow connections only after a longer time, so such a limit cannot help a waiting client.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A configuration with its own folder and ports. Several processes can be started with it, one after
 /// the other.
@@ -35,7 +30,7 @@ pub(super) enum Visit {
     Served,
     /// The connection was refused, or closed without the right response.
     Refused,
-    /// There was no response within [`PATIENCE`].
+    /// There was no response within [`wait::LONGEST`].
     LeftHanging,
 }
 
@@ -98,9 +93,9 @@ impl Instance {
         self.probe(path).ok().map(|answer| answer.status)
     }
 
-    /// Requests a path of the probe port, with a timeout as health checks have.
+    /// Requests a path of the probe port.
     fn probe(&self, path: &str) -> std::io::Result<Answer> {
-        let stream = http::connect(self.probe, PATIENCE)?;
+        let stream = http::connect(self.probe, wait::LONGEST)?;
         http::exchange(stream, &http::request("GET", path, &[], ""))
     }
 
@@ -123,6 +118,7 @@ impl Instance {
     pub(super) fn health_check(&self) -> Output {
         let probe = self.probe.to_string();
         child::command(&self.program, &["--probe-addr", &probe, "healthcheck"])
+            .env("TEST_HEALTHCHECK_TIMEOUT", "1m")
             .output()
             .unwrap()
     }
@@ -179,7 +175,7 @@ impl Port {
 
     /// Sends the request, and returns whether the right response came.
     fn exchange(&self) -> std::io::Result<bool> {
-        let mut stream = http::connect(self.at, PATIENCE)?;
+        let mut stream = http::connect(self.at, wait::LONGEST)?;
         stream.write_all(self.ask.as_bytes())?;
         if self.answer.is_empty() {
             stream.shutdown(Shutdown::Write)?;

@@ -14,7 +14,7 @@ pub fn log_that_nobody_reads(subject: &Subject) {
     let instance = subject.instance();
     let mut child = Child::start_unread(instance.command());
     instance.until_ready();
-    log_much(&instance);
+    overflow_log(&instance);
     assert_eq!(instance.failed_probes(), [""; 0]);
     for port in instance.ports() {
         assert_eq!(
@@ -42,7 +42,7 @@ pub fn log_that_is_read_again(subject: &Subject) {
     let instance = subject.instance();
     let mut child = Child::start_unread(instance.command());
     instance.until_ready();
-    log_much(&instance);
+    overflow_log(&instance);
     child.read_log();
     wait::until("a line says how many were lost", || {
         child.log().iter().any(|line| reports_lost_lines(line))
@@ -84,7 +84,7 @@ pub fn log_file_at_its_size_limit(subject: &Subject) {
 
 /// Makes the image log more than its buffer and the pipe can hold. The admin interface logs each request
 /// with its path.
-pub(super) fn log_much(instance: &Instance) {
+pub(super) fn overflow_log(instance: &Instance) {
     let unknown_path = format!("/{}", "x".repeat(15_000));
     for _ in 0..120 {
         assert_eq!(instance.change(&unknown_path, "").status, 404);

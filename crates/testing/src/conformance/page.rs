@@ -47,6 +47,9 @@ fn shows_state_and_charts(browser: &mut Browser, instance: &Instance) {
     let info = &status(instance)["info"];
     until_text(browser, "image", info["image"].as_str().unwrap());
     until_text(browser, "version", info["version"].as_str().unwrap());
+    let host = info["host"].as_str().unwrap();
+    until_text(browser, "host", host);
+    browser.until(&format!("document.title.startsWith({})", json!(host)));
 
     until_text(browser, "charts", "MiB");
     browser.until(
@@ -59,6 +62,11 @@ fn pauses_by_keyboard(browser: &mut Browser, instance: &Instance) {
     browser.tab_to(&by_id("pause-time"));
     browser.press("End");
     browser.click(&by_id("pause"));
+    if status(instance)["lifecycle"]["pause_effect"].is_string() {
+        until_text(browser, "question[open]", "SIGSTOP");
+        assert_eq!(status(instance)["lifecycle"]["state"], "running");
+        browser.click("document.querySelector('#question [value=yes]')");
+    }
     until_text(browser, "state", "Paused");
     let seconds = status(instance)["lifecycle"]["resumes_in_s"].as_f64();
     assert!(seconds > Some(300.0), "{seconds:?}");

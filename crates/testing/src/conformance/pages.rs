@@ -77,7 +77,7 @@ pub fn readme_is_fresh(subject: &Subject) {
 ///
 /// # Panics
 /// The response has another status.
-pub fn log_filter_that_is_none(subject: &Subject) {
+pub fn invalid_log_filter(subject: &Subject) {
     let instance = subject.instance();
     let _child = instance.start();
     let answer = http::get(instance.admin, "/mgmt/v1/logs?filter=%%").unwrap();

@@ -17,7 +17,9 @@ pub fn configuration_that_is_read_again(subject: &Subject) {
     let list = http::get(instance.admin, "/mgmt/v1").unwrap().json();
     let endpoints = list["endpoints"].as_array().unwrap();
     if !endpoints.iter().any(|endpoint| endpoint["path"] == RELOAD) {
-        println!("skipped: the image does not read its configuration again");
+        // An image that cannot reload must not report success.
+        assert!(instance.change(RELOAD, "").status >= 400);
+        super::ctl::assert_failure(&instance.ctl("reload"), 1, "cannot reload");
         return;
     }
 

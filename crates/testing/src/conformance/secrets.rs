@@ -3,6 +3,7 @@
 use std::process::{Command, Output};
 
 use super::{CANARY, Instance, Subject};
+use crate::rng::amount;
 use crate::{child, http};
 
 /// The part of [`CANARY`] that is the same in every encoding.
@@ -56,13 +57,19 @@ pub fn secrets_refused_are_not_shown(subject: &Subject) {
         .skip(1)
         .filter_map(|rest| rest.split([']', '=']).next());
     let mut wrong = Vec::new();
-    for variable in names {
-        for url in URLS {
+    for (number, variable) in names.enumerate() {
+        // Each URL costs two processes, so ordinary runs try other URLs with each variable.
+        let urls = URLS.iter().cycle().skip(number);
+        for url in urls.take(amount(2, URLS.len())) {
             let mut by_variable = child::command(&instance.program, &["check"]);
             by_variable.env(variable, url);
             let flag = format!("--{}={url}", flag(&instance, variable));
             let by_flag = child::command(&instance.program, &[&flag, "check"]);
-            wrong.extend([by_variable, by_flag].into_iter().filter_map(shown));
+            wrong.extend(
+                [by_variable, by_flag]
+                    .into_iter()
+                    .filter_map(output_with_secret),
+            );
         }
     }
     assert!(
@@ -80,7 +87,7 @@ fn flag(instance: &Instance, variable: &str) -> String {
 }
 
 /// Runs a command, and returns its output if it contains the secret.
-fn shown(mut command: Command) -> Option<String> {
+fn output_with_secret(mut command: Command) -> Option<String> {
     let Output { stdout, stderr, .. } = command.output().unwrap();
     let text = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
     text.contains(MARK).then_some(text)

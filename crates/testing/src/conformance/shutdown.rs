@@ -24,49 +24,61 @@ pub fn forced_shutdown(subject: &Subject) {
     println!("a forced shutdown took {:?}", start.elapsed());
 }
 
-/// In Kubernetes, an idle process ends soon after SIGTERM, with exit code 0. It does not wait until the
-/// time of `--grace` is over.
+/// In Kubernetes, an idle process ends after `--pre-drain`, with exit code 0. It does not wait until the time of
+/// `--grace` is over.
 ///
 /// # Panics
-/// The process ends in another way, or does not end in time.
+/// The process ends in another way, or does not end.
 pub fn idle_shutdown_in_kubernetes(subject: &Subject) {
+    let pre_drain = Duration::from_millis(200);
+    assert!(stop_in_kubernetes(subject, &["--pre-drain=200ms"]) >= pre_drain);
+}
+
+/// In Kubernetes, a process accepts work for 5 seconds after SIGTERM unless `--pre-drain` is set.
+///
+/// # Panics
+/// The process ends earlier, or in another way.
+pub fn default_pre_drain_in_kubernetes(subject: &Subject) {
+    assert!(stop_in_kubernetes(subject, &[]) >= Duration::from_secs(5));
+}
+
+/// Stops an idle process that runs as in a pod, and returns how long it took to end.
+fn stop_in_kubernetes(subject: &Subject, flags: &[&str]) -> Duration {
     let instance = subject.instance();
-    let mut command = instance.command_with(&["--grace", "1h"]);
+    let mut command = instance.command_with(&[&["--grace=1h"], flags].concat());
     command.env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
     let mut child = Child::start(command);
     instance.until_ready();
+
     let start = Instant::now();
     child.signal(Signal::SIGTERM);
     assert_eq!(child.end().code(), Some(0));
-    println!(
-        "an idle process in Kubernetes took {:?} to end",
-        start.elapsed()
-    );
+    start.elapsed()
 }
 
 /// Load balancers need time to notice that a process is not ready. A client that comes late in the time of
-/// `--pre-drain` is served on every port, even if no other client has come since the stop request.
+/// `--pre-drain` is served on every port, even if no other client has come since the stop request. A second signal
+/// ends this time.
 ///
 /// # Panics
 /// A port does not serve, or the process does not end with exit code 0.
 pub fn late_client_before_the_drain(subject: &Subject) {
-    const PRE_DRAIN: Duration = Duration::from_secs(6);
+    /// An image that took silence for the end of its work would have closed its ports after this time.
+    const SILENCE: Duration = Duration::from_secs(2);
     let instance = subject.instance();
-    let mut child = Child::start(instance.command_with(&["--pre-drain", "6s"]));
+    let mut child = Child::start(instance.command_with(&["--pre-drain=50m", "--grace=1h"]));
     instance.until_ready();
 
-    let start = Instant::now();
     child.signal(Signal::SIGTERM);
-    wait::until("half of the time is over, or the process has ended", || {
-        start.elapsed() > PRE_DRAIN / 2 || child.log_ended()
+    wait::until("the process is not ready", || {
+        instance.status("/readyz") == Some(503)
     });
-    let late = start.elapsed();
-    for port in &instance.setup.ports {
-        let visit = port.visit();
-        assert_eq!(visit, Visit::Served, "{} after {late:?}", port.name);
+    let start = Instant::now();
+    wait::until("the silence is over", || start.elapsed() > SILENCE);
+    for port in instance.ports() {
+        assert_eq!(port.visit(), Visit::Served, "{}", port.name);
     }
 
+    child.signal(Signal::SIGTERM);
     assert_eq!(child.end().code(), Some(0));
-    let lasted = start.elapsed();
-    assert!(lasted >= PRE_DRAIN, "the process ended after {lasted:?}");
 }

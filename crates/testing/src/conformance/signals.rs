@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::time::Instant;
 
 use super::Subject;
-use crate::{Child, Rng, Signal, child, strict, wait};
+use crate::{Child, Rng, Signal, child, skip, wait};
 
 const SIGNALS: [Signal; 2] = [Signal::SIGTERM, Signal::SIGINT];
 /// Shell script that replaces `/etc/resolv.conf` by the file in its first argument, and runs the command
@@ -96,8 +96,7 @@ pub fn signal_to_process_1(subject: &Subject) {
 pub fn signal_while_a_name_is_looked_up(subject: &Subject) {
     let instance = subject.instance_with("nobody.example");
     let Ok(dns_server) = UdpSocket::bind((instance.probe.ip(), 53)) else {
-        assert!(!strict(), "only root can use port 53");
-        return println!("skipped: only root can use port 53");
+        return skip::because("only root can use port 53");
     };
     dns_server.set_nonblocking(true).unwrap();
     let file = instance.folder.path().join("resolv.conf");

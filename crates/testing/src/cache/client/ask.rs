@@ -1,15 +1,15 @@
 //! Requests of a test client, and the replies that it expects.
 
 use super::{Client, Setting};
-use crate::cache::replies::{Known, Want, base, value};
+use crate::cache::replies::{ExpectedReply, KeyState, base, value};
 use crate::cache::request;
 
 /// Returns a random number below the given one. A simulation passes its own source of random numbers.
-type Dice<'d> = &'d mut dyn FnMut(usize) -> usize;
+type RandomSource<'d> = &'d mut dyn FnMut(usize) -> usize;
 
 impl Client {
     /// Adds a random request to `outbox`, and the reply that it must get to `wants`.
-    pub fn ask(&mut self, dice: Dice<'_>) {
+    pub fn ask(&mut self, dice: RandomSource<'_>) {
         if self.is_leaving {
             return;
         }
@@ -27,7 +27,7 @@ impl Client {
     }
 
     /// Returns one of the client's keys.
-    fn key(&mut self, dice: Dice<'_>) -> String {
+    fn key(&mut self, dice: RandomSource<'_>) -> String {
         self.requests += 1;
         let base = format!("{{c{}k{}}}", self.name, dice(6));
         if self.setting.simulated {
@@ -38,30 +38,30 @@ impl Client {
     }
 
     /// Returns up to `most` + 1 keys.
-    fn some_keys(&mut self, dice: Dice<'_>, most: usize) -> Vec<String> {
+    fn some_keys(&mut self, dice: RandomSource<'_>, most: usize) -> Vec<String> {
         let most = if self.setting.simulated { most } else { 3 };
         (0..=dice(most)).map(|_| self.key(dice)).collect()
     }
 
     /// The values that a reply for this key may contain.
-    fn known(&self, key: &str) -> Known {
-        let never = Known {
+    fn known(&self, key: &str) -> KeyState {
+        let never = KeyState {
             deleted: true,
-            ..Known::default()
+            ..KeyState::default()
         };
         let known = self.keys.get(base(key)).cloned().unwrap_or(never);
-        Known {
+        KeyState {
             key: key.to_owned(),
             ..known
         }
     }
 
-    fn all_known(&self, keys: &[String]) -> Vec<Known> {
+    fn all_known(&self, keys: &[String]) -> Vec<KeyState> {
         keys.iter().map(|key| self.known(key)).collect()
     }
 
     /// Returns a new value for a key, and remembers its version.
-    fn value(&mut self, dice: Dice<'_>, key: &str) -> Vec<u8> {
+    fn value(&mut self, dice: RandomSource<'_>, key: &str) -> Vec<u8> {
         self.version += 1;
         // Several such values in one reply of a real server must not make it a large reply.
         let medium = if self.setting.simulated {
@@ -90,7 +90,7 @@ impl Client {
 
     /// Expects exactly this reply from a server.
     fn expect(&mut self, text: String) {
-        self.wants.push_back(Want::Text {
+        self.wants.push_back(ExpectedReply::Text {
             texts: vec![text],
             local: false,
         });
@@ -98,7 +98,7 @@ impl Client {
 
     /// Expects exactly this reply from the proxy itself.
     pub(super) fn expect_local(&mut self, text: &str) {
-        self.wants.push_back(Want::Text {
+        self.wants.push_back(ExpectedReply::Text {
             texts: vec![text.to_owned()],
             local: true,
         });
@@ -119,7 +119,7 @@ impl Client {
         self.outbox.extend(request(words));
     }
 
-    fn ask_redis(&mut self, dice: Dice<'_>) {
+    fn ask_redis(&mut self, dice: RandomSource<'_>) {
         let key = self.key(dice);
         match dice(if self.setting.simulated { 12 } else { 10 }) {
             0..4 => {
@@ -129,12 +129,13 @@ impl Client {
             }
             4..7 => {
                 self.redis(&["GET", &key]);
-                self.wants.push_back(Want::Value(self.known(&key)));
+                self.wants.push_back(ExpectedReply::Value(self.known(&key)));
             }
             7 => {
                 let keys = self.some_keys(dice, 6);
                 self.redis(&[&["mGet".to_owned()], &keys[..]].concat());
-                self.wants.push_back(Want::Array(self.all_known(&keys)));
+                self.wants
+                    .push_back(ExpectedReply::Array(self.all_known(&keys)));
             }
             8 => {
                 let mut words = vec![b"MSET".to_vec()];
@@ -162,7 +163,7 @@ impl Client {
                 let texts = (least..=keys.len())
                     .map(|count| format!(":{count}\r\n"))
                     .collect();
-                self.wants.push_back(Want::Text {
+                self.wants.push_back(ExpectedReply::Text {
                     texts,
                     local: false,
                 });
@@ -183,7 +184,7 @@ impl Client {
     }
 
     /// Adds a request that the proxy answers itself or refuses, or that is rare.
-    fn ask_redis_oddity(&mut self, dice: Dice<'_>) {
+    fn ask_redis_oddity(&mut self, dice: RandomSource<'_>) {
         let key = self.key(dice);
         let number = self.requests.to_string();
         match dice(if self.setting.strict { 4 } else { 12 }) {
@@ -212,7 +213,7 @@ impl Client {
             }
             7 => {
                 self.redis(&["NOSUCH", &number]);
-                self.expect_local("-ERR unknown command 'NOSUCH'\r\n");
+                self.expect("-ERR unknown command 'NOSUCH'\r\n".to_owned());
             }
             8 => {
                 self.redis(&["GET"]);
@@ -222,7 +223,7 @@ impl Client {
                 self.resp3 = dice(2) == 0;
                 self.redis(&["HELLO", if self.resp3 { "3" } else { "2" }]);
                 self.wants
-                    .push_back(Want::Hello(if self.resp3 { "%7" } else { "*14" }));
+                    .push_back(ExpectedReply::Hello(if self.resp3 { "%7" } else { "*14" }));
             }
             10 if dice(4) == 0 => {
                 self.redis(&["QUIT"]);
@@ -238,7 +239,7 @@ impl Client {
         }
     }
 
-    fn ask_memcached(&mut self, dice: Dice<'_>) {
+    fn ask_memcached(&mut self, dice: RandomSource<'_>) {
         let key = self.key(dice);
         let Setting {
             simulated, strict, ..
@@ -279,7 +280,7 @@ impl Client {
                     self.expect_with("DELETED", &key);
                 } else if !silent {
                     let texts = vec!["DELETED\r\n".to_owned(), "NOT_FOUND\r\n".to_owned()];
-                    self.wants.push_back(Want::Text {
+                    self.wants.push_back(ExpectedReply::Text {
                         texts,
                         local: false,
                     });
@@ -297,7 +298,7 @@ impl Client {
                 let quiet = dice(2) == 0;
                 let known = self.known(&key);
                 self.line(&format!("mg {key} v k{}", if quiet { " q" } else { "" }));
-                self.wants.push_back(Want::Meta { known, quiet });
+                self.wants.push_back(ExpectedReply::Meta { known, quiet });
                 self.after_quiet(quiet);
             }
             11 | 12 => self.meta_set(dice, &key),
@@ -309,7 +310,7 @@ impl Client {
         }
     }
 
-    fn ask_memcached_oddity(&mut self, dice: Dice<'_>) {
+    fn ask_memcached_oddity(&mut self, dice: RandomSource<'_>) {
         let choice = dice(6);
         let (line, answer) = match choice {
             1 => ("nonsense", "ERROR"),
@@ -338,7 +339,7 @@ impl Client {
         self.is_leaving = answer.ends_with("chunk");
     }
 
-    fn meta_set(&mut self, dice: Dice<'_>, key: &str) {
+    fn meta_set(&mut self, dice: RandomSource<'_>, key: &str) {
         let quiet = dice(2) == 0;
         let value = self.value(dice, key);
         self.line(&format!(
@@ -349,7 +350,7 @@ impl Client {
         self.outbox.extend_from_slice(&value);
         self.line("");
         if quiet {
-            self.wants.push_back(Want::Silence);
+            self.wants.push_back(ExpectedReply::Silence);
         } else {
             self.expect(format!("HD k{key}\r\n"));
         }
@@ -368,7 +369,8 @@ impl Client {
     /// Adds a memcached request that reads keys.
     fn get(&mut self, command: &str, keys: &[String]) {
         self.line(&format!("{command} {}", keys.join(" ")));
-        self.wants.push_back(Want::Values(self.all_known(keys)));
+        self.wants
+            .push_back(ExpectedReply::Values(self.all_known(keys)));
     }
 
     /// Adds a line to `outbox`.

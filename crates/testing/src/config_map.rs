@@ -1,0 +1,28 @@
+//! Replaces files as Kubernetes does in the volume of a `ConfigMap` or a Secret.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+/// Writes files, given as name and text, into a new folder, and points the link `..data` in `folder` to it. Each file
+/// appears in `folder` as a link through `..data`.
+///
+/// # Panics
+/// A file cannot be written.
+pub fn mount(folder: &Path, files: &[(&str, &str)]) {
+    let version = tempfile::tempdir_in(folder).unwrap().keep();
+    for (name, text) in files {
+        fs::write(version.join(name), text).unwrap();
+    }
+
+    replace_link(folder, "..data", &version);
+    for (name, _) in files {
+        replace_link(folder, name, &Path::new("..data").join(name));
+    }
+}
+
+fn replace_link(folder: &Path, name: &str, target: &Path) {
+    let next = folder.join("..next");
+    symlink(target, &next).unwrap();
+    fs::rename(&next, folder.join(name)).unwrap();
+}
