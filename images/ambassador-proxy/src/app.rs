@@ -2,6 +2,7 @@
 
 mod background;
 mod offline;
+mod status;
 mod work;
 
 use std::net::SocketAddr;
@@ -15,7 +16,7 @@ use management::{
     Builder, ConfigError, Critical, Handle, Listener, LoadError, Loaded, Location, ReloadOn,
     Signal, Subcommand,
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::IMAGE;
 use crate::config::args::{self, Args};
@@ -24,11 +25,11 @@ use crate::reload::{reload, report_findings};
 use crate::stats_port::StatsPort;
 use crate::worker::Worker;
 use crate::workers::{ServedPool, Workers, WorkersConfig};
-use crate::{addresses, docs, health_check, metrics};
+use crate::{addresses, discovery, docs, health_check, metrics};
 use work::Work;
 
 /// How long the workers may still send replies after the shutdown has ended, before the process ends.
-const LAST_REPLIES_MAX: Duration = Duration::from_millis(900);
+const LAST_REPLIES_MAX: Duration = management::CLEANUP_TIME;
 
 /// Most connections to the statistics port. A further one replaces the one that has been idle for longest.
 const STATISTICS_CONNECTIONS_MAX: usize = 64;
@@ -114,7 +115,9 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     }
     let handle = builder.start()?;
     report_findings(&pools);
+    warn_of_high_memory_limit(args.memory_max);
     let runtime = handle.start_runtime("io", None)?;
+    let pools = runtime.block_on(discovery::prepare(pools, &[]));
     let known_addresses = runtime.block_on(addresses::look_ahead(&pools));
 
     let config = WorkersConfig {
@@ -143,6 +146,7 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
         "addresses",
         addresses::run(Arc::clone(&workers), args.dns_interval),
     );
+    handle.spawn("discovery", discovery::run(Arc::clone(&workers)));
     handle.spawn("health-check", health_check::run(Arc::clone(&workers)));
     if let Some(statistics) = statistics {
         handle.spawn("statistics", statistics.run());
@@ -156,6 +160,19 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
         let _ = std::fs::remove_file(pid_file);
     }
     Ok(ExitCode::from(reason.code()))
+}
+
+/// Warns if the container has too little memory for `--memory-max`. Buffers can take twice as much as their content.
+fn warn_of_high_memory_limit(memory_max: u64) {
+    let container_bytes = management::memory_bytes();
+    if memory_max > container_bytes / 2 {
+        warn!(
+            memory_max,
+            container_bytes,
+            "--memory-max is more than half of the container's memory, so the kernel may kill the proxy \
+             under load; lower the flag or leave it out"
+        );
+    }
 }
 
 /// Gives the management interface the metrics, the health check and the description of the pools.
@@ -172,6 +189,9 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
         );
     });
     handle.set_charts(&metrics::CHARTS);
+    handle.set_trouble_charts(&metrics::TROUBLE_CHARTS);
+    let source = Arc::clone(workers);
+    handle.add_facts(move |facts| status::describe(&source.pools(), facts));
     handle.set_network(Arc::<Workers>::clone(workers));
     handle.without_saved_state(NO_SAVED_STATE);
 
@@ -195,7 +215,6 @@ fn reload_on_changes(handle: &Handle, workers: &Arc<Workers>, args: &Args) {
     let moved_max = args.reload_moved_max;
     let triggers = ReloadOn {
         signal: Signal::Usr1,
-        look_every: args.watch_interval,
         ..ReloadOn::default()
     };
     handle.on_reload(triggers, config::load, move |loaded, force| {
@@ -215,10 +234,16 @@ fn pool_json(pool: &ServedPool) -> serde_json::Value {
     })
 }
 
-/// Health check `servers`: each pool must have a server that gets requests, and all servers must accept the login of
-/// their pool.
+/// Health check `servers`: each pool must have a server that gets requests, and know its primaries. All servers that
+/// get requests must work and accept the login of their pool.
 fn check_servers(workers: &Workers) -> Result<(), String> {
     for pool in workers.pools() {
+        if let Some(error) = pool.source.discovery_error() {
+            return Err(format!(
+                "no Sentinel or cluster node names the primaries of pool {}: {error}",
+                pool.conf.name
+            ));
+        }
         if !pool.health.servers.iter().any(|server| server.is_live()) {
             return Err(format!(
                 "all servers of pool {} are ejected after failures, so its requests fail",
@@ -230,6 +255,14 @@ fn check_servers(workers: &Workers) -> Result<(), String> {
                 "server {} refuses the password, user or database of pool {}, so requests to it fail",
                 server.label, pool.conf.name
             ));
+        }
+        for (server, link) in pool.servers().filter(|(server, _)| server.is_live()) {
+            if let Some(reason) = link.failure_reason() {
+                return Err(format!(
+                    "server {} of pool {} fails, and so do its requests: {reason}",
+                    server.label, pool.conf.name
+                ));
+            }
         }
     }
     Ok(())
@@ -249,7 +282,7 @@ fn bind_statistics(
     handle.add_listener(&listener);
     Ok(Some(StatsPort::new(
         Arc::clone(workers),
-        handle.registry().clone(),
+        handle.image_metrics().clone(),
         listener,
     )))
 }

@@ -1,16 +1,15 @@
-//! Generates the tables of the README: keys of a pool, commands, flags, routes and metrics.
+//! Generates the tables of the README: commands, flags, routes and metrics.
 
+use cache_protocol::commands::{self, Keyless, Route};
+use cache_protocol::keys::Layout;
 use management::docs::{MarkerError, readme, splice};
 
-use crate::config::POOL_KEYS;
 use crate::config::args::command;
-use crate::protocol::commands::{self, Route};
 use crate::{IMAGE, metrics};
 
 /// Replaces all generated tables in the text of the README.
 pub(crate) fn splice_all(text: &str) -> Result<String, MarkerError> {
-    let text = splice(text, "pool-keys", &pool_keys())?;
-    let text = splice(&text, "commands", &commands())?;
+    let text = splice(text, "commands", &commands())?;
     readme(
         &text,
         &IMAGE,
@@ -20,45 +19,42 @@ pub(crate) fn splice_all(text: &str) -> Result<String, MarkerError> {
     )
 }
 
-/// The table of the keys that a pool can have.
-fn pool_keys() -> String {
-    let mut table =
-        String::from("| Key | Default | In nutcracker | Meaning |\n| --- | --- | --- | --- |\n");
-    for key in POOL_KEYS {
-        let in_nutcracker = if key.extension { "no" } else { "yes" };
-        let default = if key.default.is_empty() {
-            String::new()
-        } else {
-            format!("`{}`", key.default)
-        };
-        table += &format!(
-            "| `{}` | {default} | {in_nutcracker} | {} |\n",
-            key.name, key.meaning
-        );
-    }
-    table
-}
-
 /// The table of all Redis commands, grouped by how the proxy handles them.
 fn commands() -> String {
     let treatment = |route| match route {
-        Route::Key(_) | Route::Scan => "sent to the server of the first key",
-        Route::Counted(_) => {
-            "sent to the server of the first key, which stands after the number of keys"
+        Route::Key(_) | Route::Scan => "sent to the server of the key or channel",
+        Route::Keys(Layout::Streams) => {
+            "sent to the server of the keys, with `BLOCK` on an own connection; refused if the keys are on different servers"
+        }
+        Route::Keys(_) => {
+            "sent to the server of the keys; refused if the keys are on different servers"
         }
         Route::SplitArray | Route::SplitSum | Route::SplitPairs => {
             "split: each server gets its keys, and the client gets one reply"
         }
         Route::Anywhere => "sent to one server, because any of them can reply",
-        Route::Streams => {
-            "sent to the server of the keys; refused if the keys are on different servers, or with `BLOCK`"
+        Route::Blocking(_) | Route::Watch => {
+            "sent to the server of the keys on an own connection; refused if the keys are on different servers"
         }
-        Route::Script => {
-            "`LOAD`, `EXISTS` and `FLUSH` are sent to all servers; other subcommands are refused"
+        Route::Subscribe(_) | Route::Unsubscribe(_) => {
+            "sent to the servers of the channels on own connections"
+        }
+        Route::Keyless(Keyless::Script) => {
+            "`LOAD`, `EXISTS` and `FLUSH` are sent to all servers; `KILL` and `DEBUG` are refused"
+        }
+        Route::Keyless(Keyless::Keys | Keyless::Count) => {
+            "sent to all servers; needs `keyspace_commands: true` if there are several"
+        }
+        Route::Keyless(Keyless::Flush) => "sent to all servers; needs `keyspace_commands: true`",
+        Route::Keyless(Keyless::PubSub) => {
+            "sent to the servers of the channels; `NUMSUB` is refused if they are on different servers"
+        }
+        Route::Keyless(Keyless::Function | Keyless::Wait | Keyless::Other) => {
+            "served if the pool has one server, except for `FUNCTION KILL`"
         }
         Route::ScanServers => "sent to one server after the other, as the cursor says",
         Route::Transaction => {
-            "begin and end a transaction, which is sent as a whole to the server of its keys; refused if the keys are on different servers"
+            "begin and end a transaction, which is sent as a whole to the server of its keys; keys on different servers need `split_transactions: true`"
         }
         Route::Local(_) => "answered by the proxy",
         Route::Refused(why) => why,

@@ -2,50 +2,46 @@
 //!
 //! The proxy replaces twemproxy (`nutcracker`), and accepts its configuration files and command line unchanged.
 //!
+//! The crate [`routing`] decides which bytes clients and servers get. This crate gives it sockets, threads and a clock.
+//!
 //! | module | job |
 //! | --- | --- |
 //! | [`app`] | starts the parts of the process and connects them |
-//! | [`config`] | command line and configuration file |
-//! | [`placement`] | finds the server that has a key |
-//! | [`protocol`] | finds the end of each request and reply |
-//! | `routing` | the core: decides which bytes clients and servers get |
+//! | `config` | command line and configuration file |
 //! | `worker`, `workers` | the threads that read and write for the core |
-//! | `ejection`, `health_check`, `addresses` | the state and the addresses of servers |
+//! | `health_check`, `addresses`, `server_link` | the state and the addresses of servers |
+//! | `access`, `session` | TLS and passwords for the servers, and the proxy's own questions to them |
+//! | `discovery`, `topology`, `source` | the primaries that Sentinels or a cluster name |
 //! | `reload` | loads a changed configuration file |
-//! | `counters`, `stats_port`, `metrics` | statistics in the formats of nutcracker and Prometheus |
+//! | `stats_port`, `metrics` | statistics in the formats of nutcracker and Prometheus |
 //! | `locate`, `docs` | the command `locate`, and the tables of the README |
 
-#![expect(
-    missing_docs,
-    reason = "items are only public for the tests of this image"
-)]
-
 pub mod app;
-pub mod config;
+mod config;
 
 mod locate;
-pub mod placement;
-pub mod protocol;
-mod routing;
 
 mod worker;
 mod workers;
 
+mod access;
 mod addresses;
-mod ejection;
+mod discovery;
 mod health_check;
 mod reload;
+mod server_link;
+mod session;
+mod source;
+mod topology;
 
-mod counters;
 mod metrics;
 mod stats_port;
 
 mod docs;
 
-#[cfg(any(test, feature = "simulation"))]
-pub use routing::simulation;
-
 use management::Image;
+
+pub use config::{Config, Pools, parse_pools};
 
 /// Name, version and ports of this image.
 pub const IMAGE: Image = Image {
@@ -59,4 +55,4 @@ pub const IMAGE: Image = Image {
 };
 
 /// The version of nutcracker that this proxy replaces.
-pub const NUTCRACKER_VERSION: &str = "0.5.0";
+const NUTCRACKER_VERSION: &str = "0.5.0";

@@ -2,15 +2,17 @@
 //!
 //! The result holds while no server is ejected. Only the running proxy knows which servers are.
 
+mod discovered;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 
+use routing::config::PoolConfig;
+use routing::placement::{Hash, Slot};
 use serde::Serialize;
 
-use crate::config::PoolConfig;
-use crate::placement::{Hash, Slot};
+pub(crate) use discovered::Discovered;
 
 /// The server of a key, and how it was found.
 #[derive(Clone, Debug, PartialEq, Serialize)]

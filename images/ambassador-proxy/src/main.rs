@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+// The proxy uses the system's allocator. mimalloc keeps freed buffers for a second, so that the process needed five
+// times as much memory as `--memory-max` (docs/decisions/0003-large-values.md).
 
 fn main() -> ExitCode {
     ambassador_proxy::app::main()

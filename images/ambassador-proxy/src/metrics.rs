@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
 use management::{Chart, Families, Metric, Traffic, TrafficKind, TrafficSource};
+use routing::counters::{Description, Descriptions, PoolStats, ServerStats, WorkerStats};
 
-use crate::counters::{Descriptions, PoolStats, ServerStats, WorkerStats};
 use crate::stats_port::{add_up, pool_values, server_values};
 use crate::worker::Handle;
 use crate::workers::{ServedPool, Workers};
@@ -26,22 +26,24 @@ const OLD_WORKER_NAMES: [&str; 9] = [
 const OLD_NAME: &str = "Old name of the metric without the second `proxy_`";
 
 /// The charts on the page for people.
-pub(crate) const CHARTS: [Chart; 5] = [
+pub(crate) const CHARTS: [Chart; 4] = [
     Chart::new(
         "Requests to servers",
         "ambassador_proxy_server_requests_total",
     ),
-    Chart::new(
-        "Failed requests",
-        "ambassador_proxy_pool_forward_error_total",
-    ),
     Chart::new("Clients", "ambassador_proxy_pool_client_connections"),
-    Chart::new("Servers in use", "ambassador_proxy_server_live"),
+    Chart::new("Servers not ejected", "ambassador_proxy_server_live"),
     Chart::new(
         "Buffered requests and replies",
         "ambassador_proxy_held_bytes",
     ),
 ];
+
+/// The charts that are red while requests fail.
+pub(crate) const TROUBLE_CHARTS: [Chart; 1] = [Chart::new(
+    "Failed requests",
+    "ambassador_proxy_pool_forward_error_total",
+)];
 
 /// All metrics, for the README.
 pub(crate) fn declared() -> Vec<Metric> {
@@ -81,7 +83,7 @@ pub(crate) fn read(
         let metric = Metric {
             name,
             help: OLD_NAME,
-            ..description.metric
+            ..metric_of(description)
         };
         families.put(
             metric,
@@ -95,6 +97,35 @@ pub(crate) fn read(
         "1 if the server gets requests, 0 while it is ejected because it failed too often",
         servers().map(|(_, _, server, labels)| (labels, server.is_live())),
     );
+    families.gauges(
+        "ambassador_proxy_server_failing",
+        &["pool", "server"],
+        "1 from a failed connection, a timeout or a refused login until the server works again, whether \
+         it is ejected or not; otherwise 0",
+        servers().map(|(pool, index, server, labels)| {
+            (labels, pool.links[index].is_failing() || server.refuses_login())
+        }),
+    );
+    families.gauges(
+        "ambassador_proxy_pool_own_connections",
+        &["pool"],
+        "Connections to servers that clients have for themselves, for WATCH, blocking commands and \
+         subscriptions",
+        pools.iter().map(|pool| {
+            (
+                [pool.conf.name.as_str()],
+                u64::from(pool.health.own_connections.load(Relaxed)),
+            )
+        }),
+    );
+    let discovering = pools.iter().filter(|pool| pool.conf.has_discovery());
+    families.gauges(
+        "ambassador_proxy_pool_discovery_failing",
+        &["pool"],
+        "1 while no Sentinel or cluster node names the primaries of the pool, so that a failover would \
+         not be followed; otherwise 0",
+        discovering.map(|pool| ([pool.conf.name.as_str()], pool.source.discovery_error().is_some())),
+    );
     families.gauge("ambassador_proxy_workers", "Worker threads", workers.len());
     families.gauge("ambassador_proxy_proxy_workers", OLD_NAME, workers.len());
     families.counter(
@@ -104,7 +135,7 @@ pub(crate) fn read(
     );
     let ejected_at = |server: &[u64]| {
         let mut columns = ServerStats::DESCRIPTIONS.iter().zip(server);
-        let column = columns.find(|(column, _)| column.metric.name.ends_with("ejected_at_seconds"));
+        let column = columns.find(|(column, _)| column.metric.ends_with("ejected_at_seconds"));
         column.map_or(0, |(_, microseconds)| *microseconds)
     };
     families.gauges(
@@ -123,14 +154,25 @@ fn add_table<const N: usize>(
 ) {
     for (column, description) in descriptions.iter().enumerate() {
         // The counters have times in µs, as in the statistics of nutcracker.
-        let unit = if description.metric.name.ends_with("_seconds") {
+        let unit = if description.metric.ends_with("_seconds") {
             1e6
         } else {
             1.0
         };
         let value = |values: &[u64]| values.get(column).map_or(0.0, |value| *value as f64 / unit);
         let samples = rows.iter().map(|(labels, values)| (*labels, value(values)));
-        families.put(description.metric, samples);
+        families.put(metric_of(description), samples);
+    }
+}
+
+/// The metric for a counter. Prometheus has no kind for timestamps, so they are gauges.
+fn metric_of(description: &Description) -> Metric {
+    let is_counter = description.kind == "counter";
+    Metric {
+        name: description.metric,
+        kind: if is_counter { "counter" } else { "gauge" },
+        labels: description.labels,
+        help: description.help,
     }
 }
 
@@ -143,7 +185,12 @@ impl TrafficSource for Workers {
                     .map(|it| (pool.conf.listen.to_string(), it)),
             );
             for server in &pool.health.servers {
-                addresses.extend(server.resolved().map(|it| (server.address.to_string(), it)));
+                addresses.extend(
+                    server
+                        .hooks
+                        .resolved()
+                        .map(|it| (server.address.to_string(), it)),
+                );
             }
         }
         addresses

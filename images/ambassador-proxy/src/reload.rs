@@ -7,10 +7,10 @@ use management::{Loaded, Reloaded};
 use serde_json::json;
 use tracing::{debug, warn};
 
-use crate::addresses;
 use crate::config::args::Args;
 use crate::config::{Config, Pools, lint};
 use crate::workers::Workers;
+use crate::{addresses, discovery};
 
 /// Reads the configuration file, and serves its pools instead of the present ones.
 ///
@@ -25,6 +25,7 @@ pub(crate) async fn reload(
     let path = loaded.shared.config.as_deref().unwrap_or(Path::new(""));
     let pools = Config::load(path).map_err(|error| error.to_string())?.pools;
     report_findings(&pools);
+    let pools = discovery::prepare(pools, &workers.pools()).await;
     // Without this, requests to servers with new host names would fail until the names are looked up.
     let known = addresses::look_ahead(&pools).await;
     let reload = tokio::task::spawn_blocking(move || {

@@ -13,26 +13,27 @@ use axum::extract::{Extension, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use management::{Listener, Pages, Problem, Slot};
-use prometheus::{Encoder, Registry, TextEncoder};
+use management::{ImageMetrics, Listener, Pages, Problem, Slot};
+use routing::counters::{Description, Descriptions, PoolStats, ServerStats};
 use serde_json::{Map, Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::NUTCRACKER_VERSION;
-use crate::counters::{Description, Descriptions, PoolStats, ServerStats};
 use crate::workers::{ServedPool, Workers};
 
 /// How long the proxy waits for an HTTP request before it sends the line.
 const HTTP_WAIT: Duration = Duration::from_millis(200);
 /// Longest duration of a connection.
 const CONNECTION_MAX: Duration = Duration::from_secs(10);
+/// The media type of the metrics page.
+const TEXT_FORMAT: &str = "text/plain; version=0.0.4";
 
 /// Serves the statistics of all workers.
 #[derive(Debug)]
 pub(crate) struct StatsPort {
     workers: Arc<Workers>,
-    registry: Registry,
+    metrics: ImageMetrics,
     listener: Listener,
     /// The last line of statistics, for clients that ask at the same time.
     lines: Pages,
@@ -44,15 +45,19 @@ pub(crate) struct StatsPort {
 }
 
 impl StatsPort {
-    /// Serves the statistics of `workers`, and the metrics of `registry` at `/metrics`.
-    pub(crate) fn new(workers: Arc<Workers>, registry: Registry, listener: Listener) -> StatsPort {
+    /// Serves the statistics of `workers`, and `metrics` at `/metrics`.
+    pub(crate) fn new(
+        workers: Arc<Workers>,
+        metrics: ImageMetrics,
+        listener: Listener,
+    ) -> StatsPort {
         let source = rustix::system::uname()
             .nodename()
             .to_string_lossy()
             .into_owned();
         StatsPort {
             workers,
-            registry,
+            metrics,
             listener,
             lines: Pages::default(),
             pages: Pages::default(),
@@ -147,15 +152,9 @@ async fn metrics(
     State(statistics): State<Arc<StatsPort>>,
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
-    let registry = statistics.registry.clone();
-    let text = move || {
-        let mut text = Vec::new();
-        // Writing to memory cannot fail, and the metrics are always valid.
-        let _ = TextEncoder::new().encode(&registry.gather(), &mut text);
-        text
-    };
-    let page = statistics.pages.page(slot, text).await?;
-    Ok(([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], Body::from(page)))
+    let metrics = statistics.metrics.clone();
+    let page = statistics.pages.page(slot, move || metrics.text()).await?;
+    Ok(([(CONTENT_TYPE, TEXT_FORMAT)], Body::from(page)))
 }
 
 /// Number of connections of clients and to servers.
@@ -188,7 +187,7 @@ pub(crate) fn server_values(pool: &ServedPool, index: usize) -> Vec<u64> {
         .iter()
         .position(|row| row.name == "server_ejected_at");
     if let Some(ejected) = ejected {
-        sum[ejected] = pool.health.servers[index].ejected_at_us();
+        sum[ejected] = pool.links[index].ejected_at_us();
     }
     sum
 }
@@ -232,8 +231,11 @@ pub(crate) fn describe() -> String {
     ];
     for (title, table) in tables {
         out += &format!("{title} stats:\n");
-        for Description { name, kind, metric } in table {
-            out += &format!("  {name:<20}\"{}\" ({kind})\n", metric.help);
+        for Description {
+            name, kind, help, ..
+        } in table
+        {
+            out += &format!("  {name:<20}\"{help}\" ({kind})\n");
         }
     }
     out

@@ -16,27 +16,29 @@ mod connection;
 mod control;
 mod linger;
 mod listener;
+mod opening;
+mod records;
 mod socket;
+mod tls;
+mod upstream;
 
+use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::{Duration, Instant, SystemTime};
 
-use management::Heartbeat;
-use mio::{Events, Interest, Poll, Token};
+use mio::{Events, Poll, Token};
+use routing::counters::WorkerStats;
+use routing::{Budget, Core};
 
 use accept::PoolListener;
 use coalesce::Coalescer;
-use connection::{Connection, insert, list_if_readable};
+use connection::{Connection, list_if_readable};
 pub(crate) use control::{Command, Handle};
 use linger::Lingering;
 pub(crate) use listener::{Listener, bind};
-use socket::Socket;
-
-use crate::config::Address;
-use crate::counters::WorkerStats;
-use crate::routing::{ConnectionState, Core, Failure};
+use opening::Opening;
 
 /// Size of the buffer for reading from sockets, in bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -46,6 +48,9 @@ const READS_PER_TURN: usize = 4;
 const GAUGES_INTERVAL_US: u64 = 100_000;
 /// How often the worker looks for idle clients during a shutdown, in µs.
 const IDLE_CHECK_INTERVAL_US: u64 = 50_000;
+/// Longest wait for events. `/livez` fails after 10 s without a heartbeat, and each wake-up of an idle worker costs
+/// CPU time.
+const SLEEP_MAX: Duration = Duration::from_secs(5);
 
 // The two lowest bits of a token say what kind of socket has an event. The other bits are its index.
 const KIND_CLIENT: usize = 0;
@@ -62,6 +67,8 @@ pub(crate) struct Worker {
     clients: Vec<Option<Connection>>,
     /// Sockets of connections to servers. Each has the same index as its connection in the core.
     upstreams: Vec<Option<Connection>>,
+    /// The state of the connections to servers that are not ready for requests yet, by their index.
+    openings: HashMap<u32, Opening>,
     listeners: Vec<Option<PoolListener>>,
     lingering: Lingering,
     /// Index in the core of each pool, in the order of the configuration.
@@ -72,6 +79,8 @@ pub(crate) struct Worker {
     unread_clients: Vec<u32>,
     /// Connections whose servers may have sent more than was read in the last turn.
     unread_upstreams: Vec<u32>,
+    /// Connections to servers that wait until the password file has changed.
+    waiting_logins: Vec<u32>,
     /// Memory for lists that the core fills. Empty between uses.
     spare_list: Vec<u32>,
     clock: Instant,
@@ -102,13 +111,13 @@ enum Phase {
 }
 
 impl Worker {
-    /// A worker without pools. `clock` is the clock of the process. The worker calls `heartbeat` at least as
-    /// often as [`Heartbeat::PAUSE_MAX`] demands.
+    /// A worker without pools. `clock` is the clock of the process. The worker calls `heartbeat` at least
+    /// every [`SLEEP_MAX`].
     ///
     /// # Errors
     /// The kernel cannot create an epoll instance.
     pub(crate) fn new(
-        bytes_max: usize,
+        budget: Budget,
         seed: u64,
         clock: Instant,
         heartbeat: Box<dyn Fn() + Send>,
@@ -120,9 +129,10 @@ impl Worker {
         let handle = Handle::new(sender, waker, Arc::clone(&stats));
         let worker = Worker {
             poll,
-            core: Core::new(Vec::new(), bytes_max, seed, Arc::clone(&stats)),
+            core: Core::new(Vec::new(), budget, seed, Arc::clone(&stats)),
             clients: Vec::new(),
             upstreams: Vec::new(),
+            openings: HashMap::new(),
             listeners: Vec::new(),
             lingering: Lingering::default(),
             pool_indices: Vec::new(),
@@ -130,6 +140,7 @@ impl Worker {
             read_buffer: vec![0; READ_BYTES].into_boxed_slice(),
             unread_clients: Vec::new(),
             unread_upstreams: Vec::new(),
+            waiting_logins: Vec::new(),
             spare_list: Vec::new(),
             clock,
             now_us: 0,
@@ -195,7 +206,7 @@ impl Worker {
         if self.is_shutting_down() {
             next_us = next_us.min(self.now_us + IDLE_CHECK_INTERVAL_US);
         }
-        if self.gauges_are_old {
+        if self.gauges_are_old || !self.waiting_logins.is_empty() {
             next_us = next_us.min(self.gauges_due_us);
         }
         for listener in self.listeners.iter().flatten() {
@@ -206,7 +217,7 @@ impl Worker {
         // The kernel waits for whole milliseconds. Rounding down would make the loop turn without a pause until
         // the task is due.
         let wait_ms = next_us.saturating_sub(now_us).div_ceil(1000);
-        Duration::from_micros(wait_ms.saturating_mul(1000)).min(Heartbeat::PAUSE_MAX)
+        Duration::from_micros(wait_ms.saturating_mul(1000)).min(SLEEP_MAX)
     }
 
     /// Reads everything that has arrived, handles timeouts, and writes all output.
@@ -246,9 +257,12 @@ impl Worker {
         if self.is_shutting_down() {
             self.close_idle_clients();
         }
+        let gauges_are_due = self.now_us >= self.gauges_due_us;
+        if gauges_are_due {
+            self.retry_logins();
+        }
         self.flush();
 
-        let gauges_are_due = self.now_us >= self.gauges_due_us;
         if gauges_are_due {
             self.refresh_gauges();
         }
@@ -309,56 +323,6 @@ impl Worker {
             }
         }
         list_if_readable(&mut self.clients, &mut self.unread_clients, index);
-    }
-
-    fn upstream_event(&mut self, index: u32, event: &mio::event::Event) {
-        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
-            return;
-        };
-        connection.handle_event(event);
-        match self.core.upstream_state(index) {
-            None | Some(ConnectionState::Down) => return,
-            Some(ConnectionState::Connecting) => {
-                if !(event.is_writable() || event.is_error() || event.is_read_closed()) {
-                    return;
-                }
-                match connection.socket.connected() {
-                    Ok(true) => self.core.upstream_up(index),
-                    Ok(false) => return,
-                    Err(error) => return self.core.upstream_failed(index, Failure::from(&error)),
-                }
-            }
-            Some(ConnectionState::Up) => {}
-        }
-        if event.is_writable() && !self.core.upstream_output(index).is_empty() {
-            self.flush_upstream(index);
-        }
-        self.read_upstream(index);
-    }
-
-    fn read_listed_upstream(&mut self, index: u32) {
-        if let Some(Some(connection)) = self.upstreams.get_mut(index as usize) {
-            connection.is_listed = false;
-            self.read_upstream(index);
-        }
-    }
-
-    fn read_upstream(&mut self, index: u32) {
-        for _ in 0..READS_PER_TURN {
-            let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
-                return;
-            };
-            if !connection.readable || !self.core.upstream_wants_read(index) {
-                return;
-            }
-            match connection.read(&mut self.read_buffer) {
-                Ok(0) => return self.core.upstream_failed(index, Failure::Closed),
-                Ok(length) => self.core.upstream_input(index, &self.read_buffer[..length]),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
-                Err(error) => return self.core.upstream_failed(index, Failure::from(&error)),
-            }
-        }
-        list_if_readable(&mut self.upstreams, &mut self.unread_upstreams, index);
     }
 
     // === Writing ===
@@ -435,69 +399,5 @@ impl Worker {
             }
             self.core.remove_client(index);
         }
-    }
-
-    /// Writes the requests for a server. Opens or closes the connection first if the core asks for that.
-    fn flush_upstream(&mut self, index: u32) {
-        if !self.core.has_upstream(index) {
-            return;
-        }
-        match self.core.upstream_state(index) {
-            None => {
-                if let Some(slot) = self.upstreams.get_mut(index as usize) {
-                    *slot = None;
-                }
-                return self.core.remove_upstream(index);
-            }
-            Some(ConnectionState::Down) => return self.connect(index),
-            Some(ConnectionState::Connecting) => return,
-            Some(ConnectionState::Up) => {}
-        }
-        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
-            return;
-        };
-        while connection.writable && !self.core.upstream_output(index).is_empty() {
-            match connection.write(self.core.upstream_output(index)) {
-                Ok(sent) => self.core.upstream_sent(index, sent),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
-                Err(error) => return self.core.upstream_failed(index, Failure::from(&error)),
-            }
-        }
-    }
-
-    /// Begins to connect to a server.
-    fn connect(&mut self, index: u32) {
-        let server = self.core.server(index);
-        let socket = match &server.address {
-            Address::Unix(path) => Socket::connect_unix(path),
-            Address::Tcp { .. } => match server.resolved() {
-                Some(address) => Socket::connect_tcp(address),
-                None => {
-                    server.ask_for_lookup();
-                    return self.core.upstream_failed(index, Failure::HostDown);
-                }
-            },
-        };
-        let registered = socket.and_then(|socket| self.register_upstream(index, socket));
-        match registered {
-            Ok(socket) => {
-                insert(&mut self.upstreams, index, Connection::new(socket, false));
-                self.core.upstream_connecting(index);
-            }
-            Err(error) => self.core.upstream_failed(index, Failure::from(&error)),
-        }
-    }
-
-    /// Adds the socket of a new connection to a server to epoll.
-    fn register_upstream(&self, index: u32, mut socket: Socket) -> io::Result<Socket> {
-        if !socket.is_spare() {
-            return Err(io::Error::other("too many open files"));
-        }
-        let token = Token((index as usize) << 2 | KIND_UPSTREAM);
-        let interest = Interest::READABLE | Interest::WRITABLE;
-        self.poll
-            .registry()
-            .register(&mut socket, token, interest)?;
-        Ok(socket)
     }
 }

@@ -8,12 +8,14 @@ use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use management::NamedMutex;
+use routing::config::{Listen, PoolConfig};
+use routing::counters::PoolCounters;
+use routing::ejection::{PoolHealth, Server};
+use routing::{Budget, PoolPlan};
 use tokio::sync::watch;
 
-use crate::config::{Listen, PoolConfig, Pools};
-use crate::counters::PoolCounters;
-use crate::ejection::{PoolHealth, Server};
-use crate::routing::PoolPlan;
+use crate::server_link::ServerLink;
+use crate::source::PoolSource;
 use crate::worker::{self, Command, Handle, Listener, Worker};
 
 /// Number of workers, and the memory that they may use.
@@ -28,12 +30,16 @@ pub(crate) struct WorkersConfig {
 /// A pool that the workers serve.
 #[derive(Clone, Debug)]
 pub(crate) struct ServedPool {
-    /// The pool as the configuration file describes it.
+    /// The pool as the configuration file describes it, with its passwords and the state of its discovery.
+    pub source: PoolSource,
+    /// The pool with the servers that get requests.
     pub conf: Arc<PoolConfig>,
     /// The IP address and port on which the pool listens. `None` for a Unix socket.
     pub bound_address: Option<SocketAddr>,
     /// Which servers are ejected.
     pub health: Arc<PoolHealth>,
+    /// The link to each server, in the order of the configuration.
+    pub links: Vec<Arc<ServerLink>>,
     /// The counters of each worker.
     pub counters: Vec<Arc<PoolCounters>>,
 }
@@ -94,7 +100,7 @@ pub(crate) struct Workers {
     /// The lock is held while commands are sent, so that a reload and a shutdown reach all workers in the same order.
     service: NamedMutex<Service>,
     clock: Instant,
-    /// Notified after each successful reload.
+    /// Notified after each successful reload, and after discovery has found other servers.
     pub reloaded: watch::Sender<()>,
 }
 
@@ -109,17 +115,17 @@ impl Workers {
     /// The address of a pool cannot be bound, or the kernel cannot create an epoll instance.
     pub(crate) fn bind(
         config: WorkersConfig,
-        pools: Pools,
+        pools: Vec<PoolSource>,
         prepare: impl Fn(&ServedPool),
         heartbeat: impl Fn(usize) -> Box<dyn Fn() + Send>,
     ) -> Result<(Workers, Vec<Worker>), ReloadError> {
         let clock = Instant::now();
-        let bytes_max = config.bytes_max / config.count;
+        let budgets = Budget::divide(config.bytes_max, config.count);
         let mut threads = Vec::with_capacity(config.count);
         let mut handles = Vec::with_capacity(config.count);
-        for index in 0..config.count {
+        for (index, budget) in budgets.into_iter().enumerate() {
             let seed = clock.elapsed().as_nanos() as u64 + index as u64 + 1;
-            let (worker, handle) = Worker::new(bytes_max, seed, clock, heartbeat(index))
+            let (worker, handle) = Worker::new(budget, seed, clock, heartbeat(index))
                 .map_err(ReloadError::EventQueue)?;
             threads.push(worker);
             handles.push(handle);
@@ -139,13 +145,23 @@ impl Workers {
         };
         let listeners = workers.bind_missing_listeners(&pools, &[])?;
         // The threads do not run yet. They will find the pools in their queues of commands.
-        let _ = workers.send_pools(pools, listeners, prepare);
+        let _ = workers.send_pools(&mut workers.service.lock(), pools, listeners, prepare);
         Ok((workers, threads))
     }
 
     /// The pools that are served.
     pub(crate) fn pools(&self) -> Vec<ServedPool> {
         self.service.lock().pools.clone()
+    }
+
+    /// The pool with this name, if it is served.
+    pub(crate) fn pool(&self, name: &str) -> Option<ServedPool> {
+        let service = self.service.lock();
+        service
+            .pools
+            .iter()
+            .find(|pool| pool.conf.name == name)
+            .cloned()
     }
 
     /// For each worker the handle that sends commands to it.
@@ -166,18 +182,19 @@ impl Workers {
     /// old pools are then still served.
     pub(crate) fn reload(
         &self,
-        pools: Pools,
+        pools: Vec<PoolSource>,
         moved_max: f64,
         prepare: impl Fn(&ServedPool),
     ) -> Result<ReloadReport, ReloadError> {
         let old_pools = self.pools();
         let mut report = ReloadReport::default();
-        for pool in &pools.0 {
+        for source in &pools {
+            let pool = &source.configured;
             let Some(old) = old_pools.iter().find(|old| old.conf.name == pool.name) else {
                 report.added.push(pool.name.clone());
                 continue;
             };
-            let share = old.conf.moved_share(pool);
+            let share = old.source.moved_share(source);
             if share > moved_max {
                 let pool = pool.name.clone();
                 return Err(ReloadError::MovesTooMuch {
@@ -189,13 +206,17 @@ impl Workers {
             report.moved_share.push((pool.name.clone(), share));
         }
         for old in &old_pools {
-            if pools.get(&old.conf.name).is_none() {
+            if pools
+                .iter()
+                .all(|pool| pool.configured.name != old.conf.name)
+            {
                 report.removed.push(old.conf.name.clone());
             }
         }
 
         let listeners = self.bind_missing_listeners(&pools, &old_pools)?;
-        for done in self.send_pools(pools, listeners, prepare) {
+        let receivers = self.send_pools(&mut self.service.lock(), pools, listeners, prepare);
+        for done in receivers {
             // An error means that the worker has stopped. The process then ends anyway.
             let _ = done.recv();
         }
@@ -203,15 +224,45 @@ impl Workers {
         Ok(report)
     }
 
+    /// Gives the workers the servers that discovery has found. `prepare` is called for each pool before a worker gets
+    /// it. Returns the servers that have left their pools.
+    pub(crate) fn apply_discovery(&self, prepare: impl Fn(&ServedPool)) -> Vec<Arc<Server>> {
+        let mut service = self.service.lock();
+        let old_pools = service.pools.clone();
+        let sources = old_pools.iter().map(|pool| pool.source.clone()).collect();
+        let listeners = old_pools.iter().map(|_| None).collect();
+        let _ = self.send_pools(&mut service, sources, listeners, prepare);
+
+        let mut removed = Vec::new();
+        for (old, new) in old_pools.iter().zip(&service.pools) {
+            for (server, link) in old.servers() {
+                if !new.links.iter().any(|kept| Arc::ptr_eq(kept, link)) {
+                    link.set_replaced();
+                    removed.push(Arc::clone(server));
+                }
+            }
+        }
+        self.reloaded.send_replace(());
+        removed
+    }
+
+    /// Closes all connections to a server that has stopped being a primary.
+    pub(crate) fn disconnect(&self, server: &Arc<Server>) {
+        for worker in &self.handles {
+            worker.send(Command::Disconnect(Arc::clone(server)));
+        }
+    }
+
     /// Binds the addresses of pools for which the workers have no listeners. Returns for each pool a listener for each
     /// worker, or `None` if the workers keep theirs.
     fn bind_missing_listeners(
         &self,
-        pools: &Pools,
+        pools: &[PoolSource],
         old_pools: &[ServedPool],
     ) -> Result<Vec<Option<Vec<Listener>>>, ReloadError> {
         let mut bound = Vec::new();
-        for pool in &pools.0 {
+        for source in pools {
+            let pool = &source.configured;
             let previous_user = old_pools.iter().find(|old| old.conf.listen == pool.listen);
             let keeps_listeners = previous_user.is_some_and(|old| {
                 old.conf.name == pool.name && old.conf.protocol == pool.protocol
@@ -237,21 +288,21 @@ impl Workers {
     /// During a shutdown, the workers get no listeners. If the shutdown is cancelled, `undrain` binds all addresses.
     fn send_pools(
         &self,
-        pools: Pools,
+        service: &mut Service,
+        pools: Vec<PoolSource>,
         listeners: Vec<Option<Vec<Listener>>>,
         prepare: impl Fn(&ServedPool),
     ) -> Vec<mpsc::Receiver<()>> {
-        let mut service = self.service.lock();
         let old_pools: HashMap<&str, &ServedPool> = service
             .pools
             .iter()
             .map(|pool| (pool.conf.name.as_str(), pool))
             .collect();
         let workers = self.config.count;
-        let mut new_pools = Vec::with_capacity(pools.0.len());
-        for (conf, listeners) in pools.0.into_iter().zip(&listeners) {
-            let old = old_pools.get(conf.name.as_str()).copied();
-            let mut pool = ServedPool::new(conf, old, workers);
+        let mut new_pools = Vec::with_capacity(pools.len());
+        for (source, listeners) in pools.into_iter().zip(&listeners) {
+            let old = old_pools.get(source.configured.name.as_str()).copied();
+            let mut pool = ServedPool::new(source, old, workers);
             if let Some(listeners) = listeners {
                 pool.bound_address = listeners.first().and_then(Listener::address);
             }
@@ -387,19 +438,39 @@ impl Drop for Workers {
 
 impl ServedPool {
     /// A pool with this configuration. The counters and the ejected servers of the `previous` configuration are kept.
-    fn new(conf: PoolConfig, previous: Option<&ServedPool>, workers: usize) -> ServedPool {
-        let health = PoolHealth::new(&conf, previous.map(|previous| &*previous.health));
+    fn new(source: PoolSource, previous: Option<&ServedPool>, workers: usize) -> ServedPool {
+        let conf = source.effective();
+        let mut links = Vec::with_capacity(conf.servers.len());
+        for server in &conf.servers {
+            let old_link = previous.and_then(|old| Some(&old.links[old.health.position(server)?]));
+            let link = match old_link {
+                Some(link) => Arc::clone(link),
+                None => Arc::new(ServerLink::new(&server.label, &source)),
+            };
+            link.set_source(&source);
+            links.push(link);
+        }
+        let old_health = previous.map(|previous| &*previous.health);
+        let health = PoolHealth::new(&conf, old_health, |index| links[index].clone());
+
         let mut counters = Vec::with_capacity(workers);
         for worker in 0..workers {
             let previous = previous.map(|pool| (&*pool.health, &*pool.counters[worker]));
             counters.push(Arc::new(PoolCounters::new(&health, previous)));
         }
         ServedPool {
+            source,
             conf: Arc::new(conf),
             bound_address: previous.and_then(|previous| previous.bound_address),
             health: Arc::new(health),
+            links,
             counters,
         }
+    }
+
+    /// Each server with its link, in the order of the configuration.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = (&Arc<Server>, &Arc<ServerLink>)> {
+        self.health.servers.iter().zip(&self.links)
     }
 }
 

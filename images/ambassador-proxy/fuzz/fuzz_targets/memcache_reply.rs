@@ -2,7 +2,7 @@
 //! the other bytes are cut into two pieces.
 #![no_main]
 
-use ambassador_proxy::protocol::differential;
+use cache_protocol::differential;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {

@@ -1,7 +1,7 @@
 //! Checks the scanner for memcached requests. The first byte of the input decides where the other bytes are cut.
 #![no_main]
 
-use ambassador_proxy::protocol::differential;
+use cache_protocol::differential;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {

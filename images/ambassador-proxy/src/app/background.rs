@@ -4,7 +4,10 @@
 //! exit code says whether it does. A fork would need unsafe code, and the child would not have the threads of its
 //! parent.
 
+use std::ffi::CString;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
@@ -14,6 +17,8 @@ use crate::config::args::Args;
 
 /// Line that the child writes to its standard output when it accepts connections.
 const READY_LINE: &str = "up";
+/// Path of the running program. This path also works after the file of the program was replaced or deleted.
+const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// Starts the child, and waits until it accepts connections or has ended.
 pub(super) fn start(pid_file: Option<&Path>) -> anyhow::Result<ExitCode> {
@@ -25,16 +30,16 @@ pub(super) fn start(pid_file: Option<&Path>) -> anyhow::Result<ExitCode> {
             directory.display()
         );
     }
-    let program = std::env::current_exe()
-        .context("the path of this program is unknown, so it cannot start in the background")?;
-    let mut child = Command::new(program)
-        .args(std::env::args_os().skip(1))
+    let mut arguments = std::env::args_os();
+    let mut child = Command::new(OWN_PROGRAM)
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments)
         .arg("--background")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
-        .context("cannot start the background process")?;
+        .context("cannot start the background process from /proc/self/exe")?;
 
     let mut line = String::new();
     if let Some(stdout) = child.stdout.take() {
@@ -60,6 +65,7 @@ pub(super) fn tell_parent(args: &Args) -> anyhow::Result<()> {
     if !args.background {
         return Ok(());
     }
+    take_name_of_command();
     rustix::process::setsid().context("cannot detach the background process from the terminal")?;
     let mut stdout = std::io::stdout();
     writeln!(stdout, "{READY_LINE}")?;
@@ -68,4 +74,14 @@ pub(super) fn tell_parent(args: &Args) -> anyhow::Result<()> {
     let null = std::fs::OpenOptions::new().write(true).open("/dev/null")?;
     rustix::stdio::dup2_stdout(null)?;
     Ok(())
+}
+
+/// Names the process after its command, so that `pidof` and init scripts find it. The kernel has named it `exe`.
+fn take_name_of_command() {
+    let command = std::env::args_os().next().unwrap_or_default();
+    let name = Path::new(&command).file_name().unwrap_or_default();
+    if let Ok(name) = CString::new(name.as_bytes()) {
+        // The proxy also works under the wrong name, if a seccomp filter refuses the call.
+        let _ = rustix::thread::set_name(&name);
+    }
 }

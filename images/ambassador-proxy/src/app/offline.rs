@@ -1,11 +1,13 @@
 //! Runs the commands that serve no clients: `check`, `locate`, `-t`, `-V` and `-D`.
 
+use std::fmt::Display;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::ArgMatches;
+use serde::Serialize;
 
 use crate::config::Config;
 use crate::config::args::Args;
@@ -63,14 +65,23 @@ pub(super) fn locate(matches: &ArgMatches, file: &Config) -> anyhow::Result<Exit
     })?;
     let mut out = std::io::stdout().lock();
     for key in matches.get_many::<String>("key").into_iter().flatten() {
-        let explanation = locate::locate(pool, key.as_bytes());
-        if matches.get_flag("json") {
-            writeln!(out, "{}", serde_json::to_string(&explanation)?)?;
+        let as_json = matches.get_flag("json");
+        let text = if pool.has_discovery() {
+            format(&locate::Discovered::new(pool, key.as_bytes()), as_json)?
         } else {
-            writeln!(out, "{explanation}")?;
-        }
+            format(&locate::locate(pool, key.as_bytes()), as_json)?
+        };
+        writeln!(out, "{text}")?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn format(value: &(impl Display + Serialize), as_json: bool) -> serde_json::Result<String> {
+    if as_json {
+        serde_json::to_string(value)
+    } else {
+        Ok(value.to_string())
+    }
 }
 
 /// Reports an invalid configuration file with the words and the exit code of nutcracker (`-t`).

@@ -1,7 +1,8 @@
 //! The command line: all flags of nutcracker, and those that only this proxy has.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, Command};
@@ -10,22 +11,30 @@ use management::{bytes, duration};
 use crate::{IMAGE, NUTCRACKER_VERSION};
 
 /// Default path of the configuration file, as for nutcracker in Debian.
-pub const CONFIG_FILE: &str = "/etc/nutcracker/nutcracker.yml";
+pub(crate) const CONFIG_FILE: &str = "/etc/nutcracker/nutcracker.yml";
+/// The place of the configuration file that the manual names for a container. If the file exists, it is the default.
+const CONFIG_FILE_OF_IMAGE: &str = "/etc/ambassador-proxy/nutcracker.yml";
 /// Most worker threads if `--workers` is not set. A sidecar should need few resources.
 const WORKERS_DEFAULT_MAX: usize = 4;
 /// Largest value of `--workers`.
 const WORKERS_MAX: usize = 64;
+const MIB: u64 = 1 << 20;
+/// Default of `--memory-max` if the container has enough memory.
+const MEMORY_DEFAULT_MAX: u64 = 512 * MIB;
+/// By default, requests and replies get one of so many parts of the container's memory. The other parts are for the
+/// program, its connections, unused room in buffers, and the buffers of the kernel.
+const MEMORY_PARTS: u64 = 4;
 
 /// The flags of this image. Their comments are the texts of `--help`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Number of worker threads. 0 means one for each CPU that the container may use, but at most 4
     #[arg(long, value_name = "N", default_value = "0", value_parser = workers)]
     pub workers: usize,
 
     /// Most memory for the requests and replies of all connections, in bytes or with a unit (K, M,
-    /// G). When it is used up, new requests get an error, and clients with large requests or replies
-    /// may be disconnected
+    /// G). When it is used up, large requests get an error, and clients that do not read their replies
+    /// are disconnected. With less than 2 GiB for the container, the default is a quarter of its memory
     #[arg(long, value_name = "BYTES", default_value = "512M", value_parser = bytes::within(1 << 20..=u64::MAX))]
     pub memory_max: u64,
 
@@ -33,11 +42,6 @@ pub struct Args {
     /// other servers. From 0 (none) to 1 (all)
     #[arg(long, value_name = "SHARE", default_value = "0.5", value_parser = share)]
     pub reload_moved_max: f64,
-
-    /// How often to check whether the configuration file has changed. A changed file is loaded
-    /// without a restart. 0s turns the check off
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration::parse)]
-    pub watch_interval: Duration,
 
     /// How often to look up the host names of the servers again. A value below 1s means 1s
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
@@ -98,7 +102,7 @@ pub struct Args {
 }
 
 /// The command line, with the flags and subcommands that all images have.
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let key = Arg::new("key")
         .required(true)
         .num_args(1..)
@@ -122,15 +126,35 @@ pub fn command() -> Command {
                 .visible_alias("conf-file")
                 .default_value(CONFIG_FILE)
         })
-        .subcommand(locate)
+        .mut_arg("watch-interval", |arg| arg.default_value("1s"))
+        .subcommand(locate.defer(|locate| management::help::show_only(locate, &["config"])))
         .subcommand(management::docs::subcommand())
         .after_help(format!(
             "All flags of nutcracker {NUTCRACKER_VERSION} (twemproxy) work here too, with the same meaning."
         ))
 }
 
+/// Like [`command`], with the defaults of `--memory-max` and `--config` that fit this container.
+pub(crate) fn command_for_container() -> Command {
+    static MEMORY_MAX: LazyLock<String> =
+        LazyLock::new(|| default_memory_max(management::memory_bytes()));
+    command().mut_args(|arg| match arg.get_long() {
+        Some("memory-max") => arg.default_value(MEMORY_MAX.as_str()),
+        Some("config") if Path::new(CONFIG_FILE_OF_IMAGE).exists() => {
+            arg.default_value(CONFIG_FILE_OF_IMAGE)
+        }
+        _ => arg,
+    })
+}
+
+/// The default of `--memory-max` in a container with so many bytes of memory.
+pub(super) fn default_memory_max(container_bytes: u64) -> String {
+    let bytes = (container_bytes / MEMORY_PARTS).clamp(MIB, MEMORY_DEFAULT_MAX);
+    format!("{}M", bytes / MIB)
+}
+
 /// Whether the command line has the flag `-t`. This also works if the rest of the command line is not valid.
-pub fn tests_conf() -> bool {
+pub(crate) fn tests_conf() -> bool {
     let matches = command()
         .ignore_errors(true)
         .try_get_matches_from(std::env::args_os());
@@ -139,7 +163,7 @@ pub fn tests_conf() -> bool {
 
 impl Args {
     /// Number of worker threads.
-    pub fn worker_count(&self) -> usize {
+    pub(crate) fn worker_count(&self) -> usize {
         match self.workers {
             0 => {
                 let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -150,7 +174,7 @@ impl Args {
     }
 
     /// The log level for the number in `--verbose`.
-    pub fn log_filter(&self) -> &'static str {
+    pub(crate) fn log_filter(&self) -> &'static str {
         match self.verbose {
             0..=3 => "error",
             4 => "warn",

@@ -11,11 +11,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use cache_protocol::Protocol;
+use routing::config::{Address, EjectMode, Listen, PoolConfig};
+use routing::placement::{Distribution, Hash};
 use sample::{Load, SAMPLE_KEYS, sample};
 use serde::Serialize;
-
-use super::{Address, EjectMode, Listen, PoolConfig, Protocol};
-use crate::placement::{Distribution, Hash};
 
 /// There is a warning if the busiest server gets more than so many times its share of the keys.
 const LOAD_RATIO_MAX: f64 = 1.4;
@@ -28,7 +28,7 @@ const CONNECTIONS_MAX: u64 = 256;
 /// How important a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Severity {
+pub(crate) enum Severity {
     /// The setting may be intended, but has an effect that is easy to overlook.
     Note,
     /// The setting is probably a mistake.
@@ -37,7 +37,7 @@ pub enum Severity {
 
 /// A setting of a pool that may not do what the user wants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// Name of the pool.
     pub pool: String,
     /// Line of the pool or the server in the file, from 1.
@@ -71,14 +71,16 @@ impl fmt::Display for Finding {
 }
 
 /// Finds all such settings of a pool. Warnings come first, and findings of the same severity are sorted by line.
-pub fn lint(pool: &PoolConfig) -> Vec<Finding> {
+pub(crate) fn lint(pool: &PoolConfig) -> Vec<Finding> {
     let mut linter = Linter {
         pool,
         findings: Vec::new(),
     };
-    linter.check_weights();
-    linter.check_hash();
-    linter.check_distribution();
+    if !pool.has_discovery() {
+        linter.check_weights();
+        linter.check_hash();
+        linter.check_distribution();
+    }
     linter.check_failures();
     linter.check_connections();
     linter.check_servers();
@@ -335,11 +337,17 @@ impl Linter<'_> {
         }
         let is_open = listen.is_some_and(|(_, host)| host == "0.0.0.0" || host == "::");
         if is_open && pool.redis_auth.is_none() {
-            self.note(format!(
+            let message = format!(
                 "the pool listens on {} without a password: every machine that can reach the port can \
                  read and change the data",
                 pool.listen
-            ));
+            );
+            // The servers want a login, which the proxy would do for any client.
+            if pool.server_password_file.is_some() {
+                self.warn(message);
+            } else {
+                self.note(message);
+            }
         }
     }
 
@@ -402,5 +410,5 @@ fn remaps(pool: &PoolConfig) -> bool {
 fn moved_by_loss(pool: &PoolConfig) -> f64 {
     let before = pool.placement();
     let live: Vec<bool> = (0..pool.servers.len()).map(|index| index != 0).collect();
-    crate::placement::moved_share(&before, &before.with_live(&live))
+    routing::placement::moved_share(&before, &before.with_live(&live))
 }

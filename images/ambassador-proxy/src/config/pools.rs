@@ -1,29 +1,28 @@
 //! Reads the pools and the settings of the process from a configuration file, and reports all problems in it.
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::Path;
 
+use cache_protocol::Protocol;
 use management::settings::yaml::{Key, Node, Value};
-use management::settings::{Field, FileSettings, one_of};
-use management::{ConfigError, Location, Secret};
+use management::settings::{Field, FileSettings, key_names};
+use management::{ConfigError, Location};
+use routing::config::{Listen, PoolConfig};
 
-use super::keys::POOL_KEYS;
-use super::values::{SERVER_FORM, duration, hash_tag, listen, number, server};
-use super::{Compat, Config, EjectMode, Listen, PoolConfig, Pools, Protocol};
-use crate::placement::{Distribution, Hash, KeyBytes, Rules};
+use super::keys::PoolKeys;
+use super::values::{SERVER_FORM, server, server_to_ask};
+use super::{Config, Pools, access, conflicts};
 
 /// The key in the configuration file under which the settings of the process stand. If it has `servers`, it is a pool
 /// with this name instead, as for nutcracker.
-pub const SETTINGS_KEY: &str = "ambassador-proxy";
-/// Smallest value of `request_max`, in bytes. A memcached command with a key of 250 bytes must fit.
-const REQUEST_MAX_MIN: u64 = 1 << 10;
+pub(super) const SETTINGS_KEY: &str = "ambassador-proxy";
 
 /// Reads the text of a configuration file. `path` is only used in messages.
 ///
 /// # Errors
 /// The file is not valid. The error has all problems, or only the first one if the text is not YAML.
 pub fn parse_pools(path: &Path, text: &str) -> Result<Config, ConfigError> {
-    let (root, problems) = Node::parse_lenient(path, text)?;
+    let (mut root, problems) = Node::parse_lenient(path, text)?;
+    quote_values_of_pools(&mut root);
     let settings = FileSettings {
         path: path.to_owned(),
         ..FileSettings::default()
@@ -57,6 +56,27 @@ pub fn parse_pools(path: &Path, text: &str) -> Result<Config, ConfigError> {
     })
 }
 
+/// Marks the values of pools as quoted, because nutcracker has no null: `redis_auth: ~` is a password.
+fn quote_values_of_pools(root: &mut Node) {
+    let Value::Map(top) = &mut root.value else {
+        return;
+    };
+    for (name, body) in &mut top.pairs {
+        let Value::Map(body) = &mut body.value else {
+            continue;
+        };
+        let has_servers = body.pairs.iter().any(|(key, _)| key.text == "servers");
+        if name.text == SETTINGS_KEY && !has_servers {
+            continue;
+        }
+        for (_, node) in &mut body.pairs {
+            if let Value::Scalar { plain, .. } = &mut node.value {
+                *plain = false;
+            }
+        }
+    }
+}
+
 /// Compares names as nutcracker does: by length, and then by bytes.
 fn nutcracker_order(a: &str, b: &str) -> std::cmp::Ordering {
     (a.len(), a.as_bytes()).cmp(&(b.len(), b.as_bytes()))
@@ -77,7 +97,7 @@ impl Reader {
                 .problems
                 .push(top.wrong("a mapping of pool names to pools"));
         };
-        let is_pool_key = |name: &Key| POOL_KEYS.iter().any(|known| known.name == name.text);
+        let is_pool_key = |name: &Key| key_names::<PoolKeys>().contains(&name.text.as_str());
         let mut has_unindented_keys = false;
         for (name, body) in top.entries().into_iter().flatten() {
             if is_pool_key(name) && has_unindented_keys {
@@ -121,21 +141,42 @@ impl Reader {
         if name.text.is_empty() {
             self.wrong(name.line, "", "an empty name", "the name of a pool");
         }
-        let mut pool = defaults(name);
+
+        // Each key is first read alone, so that the problems of all keys are found.
+        let known = key_names::<PoolKeys>();
+        let mut valid = Vec::new();
         for (key, value) in body.entries().into_iter().flatten() {
-            if key.text == "servers" {
-                self.servers(&mut pool, &value);
-            } else if !POOL_KEYS.iter().any(|known| known.name == key.text) {
-                let names: Vec<&str> = POOL_KEYS.iter().map(|known| known.name).collect();
-                self.problems.push(body.unknown(key, &names));
-            } else if value.written().is_none_or(str::is_empty) {
+            let key_name = key.text.as_str();
+            if !known.contains(&key_name) {
+                self.problems.push(body.unknown(key, known));
+            } else if !["servers", "tls"].contains(&key_name)
+                && value.written().is_none_or(str::is_empty)
+            {
                 self.problems.push(value.wrong("one value"));
+            } else if let Err(problem) = body.deserialize_keys::<PoolKeys>(&[key_name]) {
+                self.problems.push(problem);
             } else {
-                self.problems
-                    .extend(set(&mut pool, &key.text, &value).err());
+                valid.push(key_name);
             }
         }
+        let keys: PoolKeys = match body.deserialize_keys(&valid) {
+            Ok(keys) => keys,
+            Err(problem) => return self.problems.push(problem),
+        };
+
+        let servers = keys.servers.as_ref().map(|servers| servers.field(body));
+        let tls = keys.tls.as_ref().map(|tls| tls.field(body));
+        let mut pool = keys.into_pool(name.text.clone(), name.line);
+        if let Some(servers) = servers {
+            self.servers(&mut pool, &servers);
+        }
+        match tls.as_ref().map(access::tls) {
+            Some(Ok(settings)) => pool.tls = settings,
+            Some(Err(problem)) => self.problems.push(problem),
+            None => {}
+        }
         self.check(&pool, body, self.problems.len() == problems_before);
+        self.check_password_files(&pool, body);
         if self.problems.len() == problems_before {
             self.pools.push(pool);
         }
@@ -192,6 +233,10 @@ impl Reader {
                 self.problems.push(value.odd(found, expected));
             }
         }
+        if has_valid_keys {
+            self.problems.extend(conflicts::errors(pool, body));
+            self.warnings.extend(conflicts::warnings(pool, body));
+        }
         if let Some(value) = body.member("redis_db")
             && !redis
             && pool.redis_db > 0
@@ -199,6 +244,19 @@ impl Reader {
             let found = "a database number in a memcached pool, where it has no effect";
             self.warnings
                 .push(value.odd(found, "\"redis: true\" as well"));
+        }
+    }
+
+    fn check_password_files(&mut self, pool: &PoolConfig, body: &Field<'_>) {
+        let files = [
+            ("server_password_file", &pool.server_password_file),
+            ("sentinel_password_file", &pool.sentinel_password_file),
+        ];
+        for (key, path) in files {
+            if let Some(path) = path {
+                let result = access::check_password_file(&body.at(key), path);
+                self.problems.extend(result.err());
+            }
         }
     }
 
@@ -212,9 +270,14 @@ impl Reader {
                 .problems
                 .push(value.odd("an empty list", "at least one server"));
         }
+        let parse = if pool.has_discovery() {
+            server_to_ask
+        } else {
+            server
+        };
         for item in items {
             let read = match item.written() {
-                Some(_) => item.parse(|text| server(text, item.node().line)),
+                Some(_) => item.parse(|text| parse(text, item.node().line)),
                 None => Err(item.wrong(SERVER_FORM)),
             };
             match read {
@@ -300,92 +363,4 @@ fn overlap(a: &Listen, b: &Listen) -> Overlap {
         }
         _ => Overlap::None,
     }
-}
-
-/// A pool of which only the name is known, with the defaults for all keys.
-fn defaults(name: &Key) -> PoolConfig {
-    PoolConfig {
-        name: name.text.clone(),
-        line: name.line,
-        // Replaced when the key is read. A pool without this key is refused.
-        listen: Listen::Unix {
-            path: PathBuf::new(),
-            mode: None,
-        },
-        protocol: Protocol::Memcache,
-        rules: Rules::default(),
-        timeout: None,
-        backlog: 512,
-        client_connections: 0,
-        tcpkeepalive: false,
-        reuseport: false,
-        preconnect: false,
-        redis_auth: None,
-        redis_user: None,
-        redis_db: 0,
-        server_connections: 1,
-        auto_eject_hosts: false,
-        server_retry_timeout: Duration::from_secs(30),
-        server_failure_limit: 2,
-        servers: Vec::new(),
-        compat: Compat::Friendly,
-        eject_mode: EjectMode::Remap,
-        resp3: true,
-        flush_all: false,
-        request_max: 1 << 30,
-    }
-}
-
-/// Sets one key of a pool. As for nutcracker, the only booleans are `true` and `false`, not `yes` or `True`.
-fn set(pool: &mut PoolConfig, key: &str, value: &Field<'_>) -> Result<(), ConfigError> {
-    let written = || value.written().unwrap_or_default().to_owned();
-    let boolean = || value.choice(&[("true", true), ("false", false)]);
-    let number = |min| value.parse(|text| number(text, min));
-    let rules = &mut pool.rules;
-    match key {
-        "listen" => pool.listen = value.parse(listen)?,
-        "hash" => rules.hash = named(value, &Hash::NAMES)?,
-        "hash_tag" => rules.hash_tag = Some(value.parse(hash_tag)?),
-        "distribution" => rules.distribution = named(value, &Distribution::NAMES)?,
-        "key_bytes" => rules.key_bytes = named(value, &KeyBytes::NAMES)?,
-        "timeout" => pool.timeout = Some(value.parse(duration)?).filter(|limit| !limit.is_zero()),
-        "backlog" => pool.backlog = number(0)?,
-        "client_connections" => pool.client_connections = number(0)?,
-        "tcpkeepalive" => pool.tcpkeepalive = boolean()?,
-        "reuseport" => pool.reuseport = boolean()?,
-        "preconnect" => pool.preconnect = boolean()?,
-        "redis" => {
-            let protocols = [("true", Protocol::Redis), ("false", Protocol::Memcache)];
-            pool.protocol = value.choice(&protocols)?;
-        }
-        "redis_auth" => pool.redis_auth = Some(Secret::from(written())),
-        "redis_user" => pool.redis_user = Some(written()),
-        "redis_db" => pool.redis_db = number(0)?,
-        "server_connections" => pool.server_connections = number(1)?,
-        "auto_eject_hosts" => pool.auto_eject_hosts = boolean()?,
-        "server_retry_timeout" => pool.server_retry_timeout = value.parse(duration)?,
-        "server_failure_limit" => pool.server_failure_limit = number(0)?,
-        "compat" => {
-            let modes = [("strict", Compat::Strict), ("friendly", Compat::Friendly)];
-            pool.compat = value.choice(&modes)?;
-        }
-        "eject_mode" => {
-            let modes = [
-                ("remap", EjectMode::Remap),
-                ("fail_fast", EjectMode::FailFast),
-            ];
-            pool.eject_mode = value.choice(&modes)?;
-        }
-        "resp3" => pool.resp3 = boolean()?,
-        "flush_all" => pool.flush_all = boolean()?,
-        "request_max" => pool.request_max = value.bytes(REQUEST_MAX_MIN..=u64::MAX)?,
-        // The caller has checked that the key exists.
-        _ => {}
-    }
-    Ok(())
-}
-
-/// Reads a value that must be one of `names`.
-fn named<T: std::str::FromStr>(value: &Field<'_>, names: &[&str]) -> Result<T, ConfigError> {
-    value.parse(|text| text.parse().map_err(|_| one_of(text, names)))
 }

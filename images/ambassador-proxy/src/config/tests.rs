@@ -4,9 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use expect_test::expect;
-use management::settings::FileValue;
+use management::settings::{FileValue, key_names};
 use proptest::prelude::*;
+use routing::config::Listen;
 
+use super::keys::PoolKeys;
 use super::*;
 
 const HEAD: &str = "alpha:\n  listen: 127.0.0.1:6379\n";
@@ -26,7 +28,7 @@ fn refusal(text: &str) -> String {
 }
 
 #[test]
-fn defaults_are_nutcrackers() {
+fn defaults_are_those_of_nutcracker() {
     expect![[r#"
         PoolConfig {
             name: "alpha",
@@ -72,6 +74,17 @@ fn defaults_are_nutcrackers() {
             resp3: true,
             flush_all: false,
             request_max: 1073741824,
+            own_connections: 4096,
+            split_transactions: false,
+            keyspace_commands: false,
+            cluster: false,
+            slots: [],
+            sentinel: None,
+            sentinel_user: None,
+            sentinel_password_file: None,
+            tls: None,
+            server_user: None,
+            server_password_file: None,
         }
     "#]]
     .assert_debug_eq(&pool(""));
@@ -79,28 +92,26 @@ fn defaults_are_nutcrackers() {
 
 #[test]
 fn every_documented_key_is_read_and_its_default_changes_nothing() {
-    for key in POOL_KEYS {
-        if !["none", "required"].contains(&key.default) {
+    let keys = config_docs::keys::<PoolKeys>();
+    for key in &keys {
+        if let Some(default) = &key.default {
             let redis = "  redis: true\n";
             let written = match key.name {
                 "redis" => pool("  redis: false\n") == pool(""),
                 "flush_all" => pool("  flush_all: false\n") == pool(""),
                 name => {
-                    let line = format!("{redis}  {name}: {}\n", key.default);
+                    let line = format!("{redis}  {name}: {default}\n");
                     pool(&line) == pool(redis)
                 }
             };
-            assert!(written, "{}: {}", key.name, key.default);
+            assert!(written, "{}: {default}", key.name);
         }
         assert!(key.meaning.ends_with('.'), "{}", key.name);
     }
     let error = parse(&format!("{HEAD}  nonsense: 1\n{SERVERS}"))
         .unwrap_err()
         .to_string();
-    assert!(
-        POOL_KEYS.iter().all(|key| error.contains(key.name)),
-        "{error}"
-    );
+    assert!(keys.iter().all(|key| error.contains(key.name)), "{error}");
 }
 
 #[test]
@@ -217,7 +228,7 @@ fn wrong_values_are_named_with_file_line_and_key() {
         nutcracker.yml:7: alpha.server_connections: found `0`, expected a whole number from 1 to 2147483647
         nutcracker.yml:8: alpha.request_max: found `1Mbit`, expected a number of bytes of at least 1K, such as 65536, 64K or 64MiB
         nutcracker.yml:9: alpha.distribution: found `ketma`, expected one of ketama, modula, random; did you mean ketama?
-        nutcracker.yml:10: alpha: found `hsah`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, request_max; did you mean hash?
+        nutcracker.yml:10: alpha: found `hsah`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, request_max, own_connections, split_transactions, keyspace_commands, cluster, sentinel, sentinel_user, sentinel_password_file, server_user, server_password_file, tls; did you mean hash?
         nutcracker.yml:11: alpha.compat: found `lenient`, expected strict or friendly
         nutcracker.yml:12: alpha.redis_auth: found nothing, expected one value
         nutcracker.yml:15: alpha.servers[0]: found `h:6379`, expected host:port:weight or /path:weight, with an optional name after a space
@@ -229,7 +240,7 @@ fn wrong_values_are_named_with_file_line_and_key() {
 }
 
 #[test]
-fn wrong_structure_is_named() {
+fn errors_describe_a_wrong_structure() {
     expect!["nutcracker.yml:1: found no pool, expected at least one pool"].assert_eq(&refusal(""));
     expect!["nutcracker.yml:1: found `alpha`, expected a mapping of pool names to pools"]
         .assert_eq(&refusal("alpha\n"));
@@ -263,7 +274,7 @@ fn wrong_structure_is_named() {
 }
 
 #[test]
-fn contradictions_are_named() {
+fn errors_name_keys_that_contradict_each_other() {
     let heavy = "   - a:1:2147483647\n   - b:1:2147483647\n   - c:1:2147483647\n";
     expect![
         "nutcracker.yml:4: alpha.servers: found weights that add up to 6442450941, expected at most 4294967295"
@@ -291,7 +302,7 @@ fn contradictions_are_named() {
 }
 
 #[test]
-fn doubtful_files_are_warned_of() {
+fn doubtful_settings_cause_warnings() {
     let text = format!("{HEAD}  redis_db: 3\n{SERVERS}beta:\n  listen: 0.0.0.0:6379\n{SERVERS}");
     let warnings: Vec<String> = parse(&text)
         .unwrap()
@@ -307,7 +318,7 @@ fn doubtful_files_are_warned_of() {
 }
 
 #[test]
-fn hostile_yaml_costs_little() {
+fn yaml_bombs_and_deep_nesting_are_refused() {
     let mut bomb = String::from("a: &a [x, x, x, x, x, x, x, x, x, x]\n");
     for (from, to) in ["a", "b", "c", "d", "e", "f", "g"]
         .windows(2)
@@ -356,11 +367,20 @@ proptest! {
 
     #[test]
     fn no_value_makes_the_reader_panic(
-        key in 0..POOL_KEYS.len(),
+        key in 0..key_names::<PoolKeys>().len(),
         value in "[a-c:\\[\\]0-9/é .-]{0,30}",
     ) {
-        let key = POOL_KEYS[key].name;
+        let key = key_names::<PoolKeys>()[key];
         drop(parse(&format!("a:\n  {key}: {value:?}\n{SERVERS}")));
         drop(parse(&format!("{HEAD}  servers:\n   - {value:?}\n")));
     }
+}
+
+#[test]
+fn the_default_memory_limit_follows_the_container() {
+    let default_for = |mib: u64| args::default_memory_max(mib << 20);
+    assert_eq!(default_for(2), "1M");
+    assert_eq!(default_for(64), "16M");
+    assert_eq!(default_for(2048), "512M");
+    assert_eq!(default_for(1 << 30), "512M");
 }

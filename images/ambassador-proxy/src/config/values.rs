@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{Address, Listen, ServerConfig};
+use routing::config::{Address, Listen, ServerConfig};
 
 /// Longest path of a Unix socket that the kernel accepts, in bytes.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -130,6 +130,17 @@ pub(super) fn server(text: &str, line: u64) -> Result<ServerConfig, String> {
         weight,
         line,
     })
+}
+
+/// Reads a Sentinel, or a node of a cluster, for which the weight may be left out.
+pub(super) fn server_to_ask(text: &str, line: u64) -> Result<ServerConfig, String> {
+    let with_weight = match text.rsplit_once(' ') {
+        Some((address, name)) => format!("{address}:1 {name}"),
+        None => format!("{text}:1"),
+    };
+    server(text, line)
+        .or_else(|_| server(&with_weight, line))
+        .map_err(|_| "host:port with a port from 1 to 65535".to_owned())
 }
 
 /// Reads the address of a server. Also returns the label that the server has without a name.

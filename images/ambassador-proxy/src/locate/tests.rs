@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use expect_test::expect;
+use routing::config::PoolConfig;
 
-use super::locate;
+use super::{Discovered, locate};
 
 fn explain(keys: &str, key: &[u8]) -> super::Explanation {
     let text = format!("alpha:\n  listen: 127.0.0.1:6379\n  redis: true\n{keys}");
@@ -16,7 +17,7 @@ const HOSTS: &str = "  servers:\n   - 10.0.0.1:6379:1\n   - 10.0.0.2:6379:1\n   
     - 10.0.0.10:6379:1\n   - 10.0.0.3:6380:1\n";
 
 #[test]
-fn ketama_names_the_point() {
+fn ketama_explanation_names_the_point_on_the_ring() {
     let explanation = explain(&format!("  hash_tag: \"{{}}\"\n{HOSTS}"), b"session:{foo}");
     expect![[r#"
         key      "session:{foo}"
@@ -70,7 +71,7 @@ fn a_hash_beyond_the_last_point_wraps() {
             .slot(placement.rules().hash(key.as_bytes()));
         matches!(
             slot,
-            Some(crate::placement::Slot::Point { wrapped: true, .. })
+            Some(routing::placement::Slot::Point { wrapped: true, .. })
         )
     };
     let key = (0..100_000).map(|id| format!("k{id}")).find(wraps).unwrap();
@@ -86,7 +87,7 @@ fn a_hash_beyond_the_last_point_wraps() {
 }
 
 #[test]
-fn modula_names_the_remainder() {
+fn modula_explanation_names_the_remainder() {
     let keys = format!("  distribution: modula\n  hash: murmur\n{HOSTS}");
     expect![[r#"
         key      "key:2"
@@ -99,7 +100,7 @@ fn modula_names_the_remainder() {
 }
 
 #[test]
-fn other_answers_need_no_hash() {
+fn explanations_without_a_choice_by_key_show_no_hash() {
     expect![[r#"
         key      "�\n"
         pool     alpha
@@ -111,4 +112,24 @@ fn other_answers_need_no_hash() {
         pool     alpha
         why      random: each request goes to any of the 4 servers, whatever its key"#]]
     .assert_eq(&explain(&format!("  distribution: random\n{HOSTS}"), b"").to_string());
+}
+
+#[test]
+fn slots_are_those_of_cluster_keyslot() {
+    let pool = PoolConfig {
+        cluster: true,
+        ..PoolConfig::default()
+    };
+    for (key, slot) in [
+        ("foo", 12182),
+        ("x{foo}y", 12182),
+        ("123456789", 12739),
+        ("", 0),
+    ] {
+        assert_eq!(
+            Discovered::new(&pool, key.as_bytes()).slot,
+            Some(slot),
+            "{key}"
+        );
+    }
 }

@@ -1,6 +1,6 @@
 //! Accepts new clients.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 
 use mio::{Interest, Token};
 

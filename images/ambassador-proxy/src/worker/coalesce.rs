@@ -102,14 +102,14 @@ mod tests {
     }
 
     #[test]
-    fn pauses_in_a_crowd_the_shorter_the_busier() {
+    fn the_pause_for_many_clients_shrinks_as_the_worker_gets_busier() {
         let pauses =
             [10, 55, 70, 80, 85, 95].map(|busy| steady(busy).pause_length(50, 1).as_micros());
         assert_eq!(pauses, [50, 50, 35, 20, 0, 0]);
     }
 
     #[test]
-    fn does_not_delay_few_clients_or_sparse_messages_or_many_at_once() {
+    fn there_is_no_pause_for_few_clients_sparse_messages_or_large_batches() {
         let coalescer = steady(50);
         assert_eq!(coalescer.pause_length(7, 1), Duration::ZERO);
         assert_eq!(coalescer.pause_length(50, 4), Duration::ZERO);

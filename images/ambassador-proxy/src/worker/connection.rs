@@ -3,9 +3,13 @@
 //! Epoll reports only changes (edge-triggered). So the worker remembers that a socket is readable until a read has
 //! taken everything, and that it is writable until a write was incomplete.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
+
+use routing::Failure;
 
 use super::socket::Socket;
+use super::tls::Tls;
+use crate::access::ServerError;
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -18,6 +22,8 @@ pub(super) struct Connection {
     pub(super) is_listed: bool,
     /// Whether the peer has closed its side. Epoll reports nothing more, so the worker reads until the end.
     peer_has_closed: bool,
+    /// `None` for clients, and for servers without TLS.
+    pub(super) tls: Option<Box<Tls>>,
 }
 
 impl Connection {
@@ -29,6 +35,7 @@ impl Connection {
             writable: ready,
             is_listed: false,
             peer_has_closed: false,
+            tls: None,
         }
     }
 
@@ -59,6 +66,74 @@ impl Connection {
         let result = uninterrupted(|| self.socket.write(bytes));
         self.writable = matches!(&result, Ok(length) if *length == bytes.len());
         result
+    }
+
+    /// Reads once from a server, and passes what it has sent to `deliver`. `buffer` is memory for reading.
+    #[inline]
+    pub(super) fn receive(
+        &mut self,
+        buffer: &mut [u8],
+        mut deliver: impl FnMut(&[u8]),
+    ) -> Result<(), ServerError> {
+        let bytes = match self.read(buffer) {
+            Ok(0) => return Err(Failure::Closed.into()),
+            Ok(length) => &buffer[..length],
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        match &mut self.tls {
+            Some(tls) => tls.decrypt(bytes, deliver),
+            None => {
+                deliver(bytes);
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes the first of `bytes` to a server, and returns how many. `None` if the next write has to wait for an
+    /// event; it must then begin with the same bytes. `buffer` is memory for reading.
+    #[inline]
+    pub(super) fn send(
+        &mut self,
+        bytes: &[u8],
+        buffer: &mut [u8],
+    ) -> Result<Option<usize>, ServerError> {
+        let result = match &mut self.tls {
+            Some(tls) => {
+                let result = tls.write(&mut self.socket, bytes);
+                self.writable = result.is_ok();
+                result
+            }
+            None => self.write(bytes),
+        };
+        match result {
+            Ok(sent) => Ok(Some(sent)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
+            Err(error) => Err(self.explain_write_error(error, buffer)),
+        }
+    }
+
+    /// Looks for a TLS alert that says why the server has closed the connection.
+    #[cold]
+    pub(super) fn explain_write_error(
+        &mut self,
+        error: io::Error,
+        buffer: &mut [u8],
+    ) -> ServerError {
+        if self.tls.is_some()
+            && let Err(alert) = self.receive(buffer, |_| {})
+            && alert.detail.is_some()
+        {
+            return alert;
+        }
+        error.into()
+    }
+
+    /// Closes a connection to a server.
+    pub(super) fn close(mut self) {
+        if let Some(tls) = &mut self.tls {
+            tls.close(&mut self.socket);
+        }
     }
 }
 

@@ -4,17 +4,21 @@ use std::io;
 use std::sync::{Arc, mpsc};
 
 use mio::Token;
+use routing::PoolPlan;
+use routing::counters::WorkerStats;
+use routing::ejection::Server;
 
 use super::accept::PoolListener;
 use super::listener::Listener;
 use super::{IDLE_CHECK_INTERVAL_US, KIND_LISTENER, Phase, Worker};
-use crate::counters::WorkerStats;
-use crate::ejection::Server;
-use crate::routing::PoolPlan;
 
 /// During a shutdown, a client that has sent nothing for so long is disconnected, in µs. Most idle connections belong
 /// to connection pools, which would keep them open until the grace is over.
 const IDLE_US: u64 = 5_000_000;
+const _: () = assert!(
+    IDLE_US < 9_000_000,
+    "Docker kills a process ten seconds after SIGTERM"
+);
 
 #[derive(Debug)]
 pub(crate) enum Command {
@@ -27,6 +31,8 @@ pub(crate) enum Command {
     },
     /// The address of this server has changed. Connections to the old address finish their requests and close.
     LeaveAddress(Arc<Server>),
+    /// This server has stopped being a primary. Close all connections to it, also if requests wait for replies.
+    Disconnect(Arc<Server>),
     /// Hold the requests of all clients. New clients are still accepted.
     Pause,
     /// Handle the requests that were held.
@@ -82,6 +88,7 @@ impl Worker {
                     let _ = done.send(());
                 }
                 Command::LeaveAddress(server) => self.core.leave_address(&server),
+                Command::Disconnect(server) => self.disconnect(&server),
                 Command::Pause => self.core.hold_requests(),
                 Command::Resume => {
                     self.core.release_requests();

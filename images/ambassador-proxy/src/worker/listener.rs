@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use mio::{Interest, Registry, Token};
+use routing::config::{Listen, PoolConfig};
 use socket2::{Domain, SockRef, Type};
 
 use super::socket::Socket;
-use crate::config::{Listen, PoolConfig};
 
 /// A socket on which one worker accepts clients.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! A TCP or Unix socket with the same functions for both.
 
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -8,6 +8,8 @@ use std::path::Path;
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token};
 use socket2::SockRef;
+
+use crate::session::keep_alive;
 
 #[derive(Debug)]
 pub(crate) enum Socket {
@@ -20,6 +22,7 @@ impl Socket {
     pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<Socket> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
+        keep_alive(&stream)?;
         Ok(Socket::Tcp(stream))
     }
 
@@ -79,13 +82,26 @@ impl Socket {
             Socket::Unix(stream) => stream.read(buffer),
         }
     }
+}
 
+impl Write for Socket {
     #[inline]
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Socket::Tcp(stream) => stream.write(bytes),
             Socket::Unix(stream) => stream.write(bytes),
         }
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            Socket::Tcp(stream) => stream.write_vectored(parts),
+            Socket::Unix(stream) => stream.write_vectored(parts),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -14,14 +14,15 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use ambassador_proxy::config::{Protocol, parse_pools};
-use ambassador_proxy::protocol::commands;
+use ambassador_proxy::parse_pools;
+use cache_protocol::Protocol;
+use cache_protocol::commands::{self, Route};
 
 use crate::support::{Client, End, Nutcracker, Outcome, Proxy, Server, entry, free_port, request};
 use sessions::Session;
 
 /// After this time without new bytes, the tests assume that no more replies will come.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Last request of each session. The reply shows whether the connection still works.
 const LAST_REDIS: &str = "PING";
 const LAST_MEMCACHE: &str = "get @a99";
@@ -48,7 +49,7 @@ pub(crate) struct Stage {
 }
 
 /// A running proxy, with the port of each pool.
-pub(crate) struct Actor {
+pub(crate) struct RunningProxy {
     ports: Vec<(&'static str, u16)>,
     _nutcracker: Option<Nutcracker>,
     _proxy: Option<Proxy>,
@@ -63,7 +64,7 @@ pub(crate) enum Part {
 }
 
 #[test]
-fn sessions_go_as_with_nutcracker_or_differ_as_intended() {
+fn sessions_match_nutcracker_except_for_intended_differences() {
     let stage = Stage::start();
     let [theirs, strict, friendly] =
         [Part::Nutcracker, Part::Strict, Part::Friendly].map(|part| stage.actor(part));
@@ -113,7 +114,7 @@ fn commands_take_as_many_arguments_as_with_nutcracker() {
     names.retain(|name| !["lolwut", "command", "quit", "move"].contains(name));
     names.sort_unstable();
     for name in &names {
-        let play = |actor: &Actor| -> Vec<Outcome> {
+        let play = |actor: &RunningProxy| -> Vec<Outcome> {
             stage.flush();
             (0..8)
                 .map(|count| stage.talk(actor, "redis", &arguments(name, count), 1))
@@ -149,6 +150,8 @@ fn commands_take_as_many_arguments_as_with_nutcracker() {
 
 /// A command with this number of arguments, which are valid if possible.
 fn arguments(name: &str, count: usize) -> Vec<u8> {
+    let route = commands::lookup(name.as_bytes()).unwrap().route;
+    let has_several_keys = matches!(route, Route::Keys(_)) || name == "exists";
     let mut words = vec![name.to_owned()];
     for at in 0..count {
         words.push(match (name, at) {
@@ -156,6 +159,8 @@ fn arguments(name: &str, count: usize) -> Vec<u8> {
             ("evalsha", 0) => "0".repeat(40),
             ("eval" | "evalsha" | "zdiff" | "zinter" | "zunion", 0 | 1) if at < 2 => "1".to_owned(),
             (_, 0) => format!("{{t}}{name}"),
+            // Any argument may be a key, and the proxy refuses keys on different servers.
+            _ if has_several_keys => format!("{{t}}{at}"),
             _ => at.to_string(),
         });
     }
@@ -210,7 +215,7 @@ impl Stage {
         }
     }
 
-    pub(crate) fn actor(&self, part: Part) -> Actor {
+    pub(crate) fn actor(&self, part: Part) -> RunningProxy {
         let ports: Vec<(&str, u16)> = POOLS.iter().map(|pool| (*pool, free_port())).collect();
         let mut config = String::new();
         for (pool, port) in &ports {
@@ -228,7 +233,7 @@ impl Stage {
             Part::Nutcracker => (Some(Nutcracker::start(&config)), None),
             _ => (None, Some(Proxy::start(&config, &[]))),
         };
-        Actor {
+        RunningProxy {
             ports,
             _nutcracker: nutcracker,
             _proxy: proxy,
@@ -280,7 +285,7 @@ impl Stage {
     }
 
     /// Deletes all data of the servers, and sends the requests of a session.
-    fn play(&self, actor: &Actor, pool: &str, steps: &[String]) -> Outcome {
+    fn play(&self, actor: &RunningProxy, pool: &str, steps: &[String]) -> Outcome {
         self.flush();
         let protocol = protocol(pool);
         let (mut bytes, mut replies) = (Vec::new(), 0);
@@ -320,11 +325,17 @@ impl Stage {
     }
 
     /// Sends all bytes at once, and a last request when the replies have arrived.
-    pub(crate) fn talk(&self, actor: &Actor, pool: &str, bytes: &[u8], replies: usize) -> Outcome {
+    pub(crate) fn talk(
+        &self,
+        actor: &RunningProxy,
+        pool: &str,
+        bytes: &[u8],
+        replies: usize,
+    ) -> Outcome {
         let protocol = protocol(pool);
         let mut client = actor.client(pool);
         client.send(bytes);
-        let mut outcome = client.outcome(protocol, replies, PATIENCE);
+        let mut outcome = client.outcome(protocol, replies, REPLY_TIMEOUT);
         if outcome.end == End::Open {
             let last = if protocol == Protocol::Redis {
                 LAST_REDIS
@@ -333,7 +344,7 @@ impl Stage {
             };
             // This fails if the proxy has closed the connection, which the next read notices.
             let _ = client.stream.write_all(&self.step(protocol, last));
-            let last = client.outcome(protocol, 1, PATIENCE);
+            let last = client.outcome(protocol, 1, REPLY_TIMEOUT);
             outcome.bytes.extend(last.bytes);
             outcome.end = last.end;
         }
@@ -349,7 +360,7 @@ pub(crate) fn protocol(pool: &str) -> Protocol {
     }
 }
 
-impl Actor {
+impl RunningProxy {
     pub(crate) fn client(&self, pool: &str) -> Client {
         let (_, port) = self.ports.iter().find(|(name, _)| *name == pool).unwrap();
         Client::connect(*port)

@@ -92,7 +92,7 @@ fn wrong_values_name_file_line_and_key() {
             "redis: true",
             "rediss: true",
             expect![[r#"
-            ambassador-proxy: file.yml:12: sessions: found `rediss`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, request_max; did you mean redis?
+            ambassador-proxy: file.yml:12: sessions: found `rediss`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, request_max, own_connections, split_transactions, keyspace_commands, cluster, sentinel, sentinel_user, sentinel_password_file, server_user, server_password_file, tls; did you mean redis?
         "#]],
         ),
         (
@@ -177,7 +177,7 @@ fn keys_are_located() {
 }
 
 #[test]
-fn small_flags_answer_as_nutcracker_does() {
+fn informational_flags_answer_as_nutcracker_does() {
     expect![[r#"
         This is nutcracker-0.5.0
         ambassador-proxy 0.1.0
@@ -221,7 +221,7 @@ fn small_flags_answer_as_nutcracker_does() {
 
 /// nutcracker reads its flags with `getopt_long`, which accepts short, long and abbreviated forms.
 #[test]
-fn flags_are_taken_in_every_form() {
+fn flags_are_accepted_in_every_form() {
     let (pool, stats) = (free_port(), free_port());
     let config = format!("p:\n  listen: 127.0.0.1:{pool}\n  servers:\n   - 127.0.0.1:1:1\n");
     let dir = tempfile::tempdir().unwrap();
@@ -233,7 +233,7 @@ fn flags_are_taken_in_every_form() {
 }
 
 #[test]
-fn health_is_asked_for() {
+fn healthcheck_reports_liveness_and_readiness() {
     let port = free_port();
     let config = format!("p:\n  listen: 127.0.0.1:{port}\n  servers:\n   - 127.0.0.1:1:1 a\n");
     let proxy = Proxy::start(&config, &["--grace", "30s"]);

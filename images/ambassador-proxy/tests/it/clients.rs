@@ -1,7 +1,6 @@
 //! Tests the proxy with the client libraries and tools that applications use.
 //!
-//! The Python libraries are downloaded once, into `target/`. If their index cannot be reached, the tests say so and
-//! pass, but with `CI=true` they fail.
+//! The Python libraries are downloaded once. If their index cannot be reached, the tests are skipped.
 
 use std::path::Path;
 use std::process::Command;

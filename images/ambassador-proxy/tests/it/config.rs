@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::fs;
 
-use ambassador_proxy::config::parse_pools;
+use ambassador_proxy::parse_pools;
 use tempfile::TempDir;
 
 use crate::support::{Random, nutcracker_checks};
@@ -345,7 +345,7 @@ const THEIRS: &[(&str, &str)] = &[
 
 #[test]
 fn single_values_and_servers_are_judged_as_expected() {
-    let mut judges = Judges::new();
+    let mut judges = Comparison::new();
     for (key, value, by) in VALUES {
         let text = pool("a", &[(key, value)], &["h:1:1"]);
         judges.expect(&text, *by, &format!("{key}: {value}"));
@@ -358,7 +358,7 @@ fn single_values_and_servers_are_judged_as_expected() {
 
 #[test]
 fn files_are_judged_as_expected() {
-    let mut judges = Judges::new();
+    let mut judges = Comparison::new();
     for (what, text, by) in FILES {
         judges.expect(text, *by, what);
     }
@@ -371,7 +371,7 @@ fn files_are_judged_as_expected() {
 #[test]
 fn random_files_are_judged_alike() {
     let mut random = Random::from_environment();
-    let mut judges = Judges::new();
+    let mut judges = Comparison::new();
     for _ in 0..RANDOM_FILES {
         let (mut ours, mut theirs) = (true, true);
         let mut text = String::new();
@@ -434,14 +434,14 @@ fn pool(name: &str, keys: &[(&str, &str)], servers: &[&str]) -> String {
 }
 
 /// Collects all differences between the expected and the real results.
-struct Judges {
+struct Comparison {
     dir: TempDir,
     surprises: Vec<String>,
 }
 
-impl Judges {
+impl Comparison {
     fn new() -> Self {
-        Judges {
+        Comparison {
             dir: tempfile::tempdir().unwrap(),
             surprises: Vec::new(),
         }

@@ -18,7 +18,7 @@ fn start(names: &NameServer, config: &str) -> Proxy {
 }
 
 #[test]
-fn connections_follow_a_name_and_nothing_fails() {
+fn connections_follow_a_dns_change_without_failed_requests() {
     let mut random = Random::from_environment();
     let Some(names) = NameServer::start(&mut random) else {
         return;

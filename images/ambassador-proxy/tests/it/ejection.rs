@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use testing::http;
 
 use crate::support::{
@@ -65,7 +65,7 @@ fn pair(limit: u32, more: &[&'static str]) -> Pair {
 }
 
 #[test]
-fn a_late_reply_costs_its_request_and_nothing_else() {
+fn a_late_reply_fails_only_its_own_request() {
     let pair = Pair::new(Protocol::Redis, &["timeout: 1000"]);
     let proxy = Proxy::start(&pair.config, &["--workers", "1"]);
     let (a, b) = (pair.key("a"), pair.key("b"));
@@ -171,7 +171,7 @@ fn fail_fast_keeps_keys_where_they_are() {
 
 /// Counts how many errors in a row a client gets each time the server is tried.
 #[test]
-fn strict_pools_spend_as_many_errors_as_nutcracker() {
+fn strict_pools_fail_as_many_requests_as_nutcracker_before_an_ejection() {
     let mut pair = pair(3, &["compat: strict"]);
     pair.servers[1].kill();
     let b = pair.key("b");
@@ -250,7 +250,32 @@ fn a_server_that_was_restarted_is_connected_to_again() {
 }
 
 #[test]
-fn a_server_that_dies_fails_what_is_on_its_way() {
+fn the_status_names_a_failing_server_of_a_pool_that_never_ejects() {
+    let mut pair = Pair::new(Protocol::Redis, &["auto_eject_hosts: false"]);
+    let proxy = Proxy::start(&pair.config, &[]);
+    let key = pair.key("b");
+    let mut client = Client::connect(pair.port);
+    let mut service_after_request = || {
+        client.ask(&["GET", &key]);
+        http::get(proxy.admin, "/mgmt/v1/status").unwrap().json()["service"].take()
+    };
+
+    pair.servers[1].kill();
+    wait_until("the status shows trouble", || {
+        service_after_request()["level"] == "trouble"
+    });
+    let service = service_after_request();
+    assert_eq!(service["facts"][0]["value"], "1 of 2 failing");
+    assert_eq!(service["tables"][0]["rows"][0]["cells"][0], "b");
+
+    pair.servers[1].revive();
+    wait_until("the trouble is over", || {
+        service_after_request()["level"] == "ok"
+    });
+}
+
+#[test]
+fn requests_in_flight_fail_when_their_server_dies() {
     let mut pair = Pair::new(Protocol::Memcache, &[]);
     let proxy = Proxy::start(&pair.config, &["--workers", "1"]);
     let (a, b) = (pair.key("a"), pair.key("b"));
@@ -285,7 +310,7 @@ fn servers_are_found_by_name() {
 
 /// All requests to such a server fail, although the server replies.
 #[test]
-fn a_refused_password_is_a_failed_check() {
+fn a_refused_password_fails_a_health_check() {
     let redis = Server::redis(&["--requirepass", "right"]);
     let port = free_port();
     let config = format!(

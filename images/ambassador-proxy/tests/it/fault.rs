@@ -5,7 +5,7 @@ mod network;
 
 use std::time::{Duration, Instant};
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use testing::Rng;
 use testing::cache::{Load, Setting};
 
@@ -18,12 +18,12 @@ const PHASES: u64 = 3;
 const PHASE: Duration = Duration::from_millis(2000);
 
 #[test]
-fn redis_replies_reach_whom_they_belong_to() {
+fn redis_replies_reach_the_right_client_despite_faults() {
     faults(Protocol::Redis, b"+STRAY\r\n");
 }
 
 #[test]
-fn memcached_replies_reach_whom_they_belong_to() {
+fn memcached_replies_reach_the_right_client_despite_faults() {
     faults(Protocol::Memcache, b"VALUE stray 0 5\r\nSTRAY\r\nEND\r\n");
 }
 

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
@@ -45,7 +45,7 @@ fn setting(lines: &str, flags: &[&str]) -> Setting {
 }
 
 #[test]
-fn hostile_requests_get_an_error_and_cost_nothing() {
+fn hostile_requests_get_an_error_and_use_little_memory() {
     let Setting {
         servers: _servers,
         redis,
@@ -104,7 +104,7 @@ fn hostile_requests_get_an_error_and_cost_nothing() {
 
 /// The servers reply to each request with wrong bytes, and close the connection.
 #[test]
-fn hostile_replies_cost_their_connection_only() {
+fn hostile_replies_close_only_their_connection() {
     // If the client has a part of the reply already, the proxy has to close its connection too.
     let replies: &[(&[u8], bool)] = &[
         (b"*2000000000\r\n", false),
@@ -158,7 +158,7 @@ fn hostile_replies_cost_their_connection_only() {
 }
 
 #[test]
-fn a_pool_takes_as_many_clients_as_it_says() {
+fn client_connections_limits_the_clients_of_a_pool() {
     let Setting {
         servers: _servers,
         redis,
@@ -192,7 +192,7 @@ fn a_pool_takes_as_many_clients_as_it_says() {
 
 /// The limit is the same for any number of workers.
 #[test]
-fn a_server_gets_as_many_connections_as_the_pool_says() {
+fn server_connections_sets_the_connections_to_a_server() {
     let Setting {
         servers,
         redis,
@@ -334,7 +334,7 @@ fn a_client_that_does_not_read_is_cut_off_only_when_others_wait() {
 }
 
 #[test]
-fn ten_thousand_idle_clients_cost_little() {
+fn ten_thousand_idle_clients_use_little_memory() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).unwrap();

@@ -6,21 +6,34 @@
 )]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod applications;
+mod behaviour;
 mod beside;
 mod cli;
 mod clients;
+mod cluster;
+mod commands;
 mod config;
+mod config_errors;
+mod discovery;
 mod dns;
 mod ejection;
+mod failing;
 mod fault;
+mod keys;
 mod limits;
+mod login;
 mod management;
+mod memory;
 mod offered;
+mod own_connections;
 mod pause;
 mod placement;
 mod readme;
 mod refusals;
 mod reload;
+mod sentinel;
 mod shutdown;
 mod support;
+mod tls;
 mod twemproxy;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use testing::{Signal, http};
 
 use crate::support::{self, Client, End, Proxy, Server, free_port, listen_to, request, wait_until};
@@ -145,15 +145,15 @@ fn a_large_request_that_has_begun_is_finished_during_the_pause() {
 }
 
 #[test]
-fn a_held_multi_is_refused_if_its_watch_was_refused() {
+fn a_held_transaction_is_refused_if_its_watch_was_refused() {
     let setting = Setting::start(60_000);
     let mut client = Client::connect(setting.redis_port);
-    assert!(client.ask(&["WATCH", "k"]).starts_with("-ERR"));
+    assert!(client.ask(&["WATCH"]).starts_with("-ERR"));
 
-    // Without a pause, the proxy forgets a refused `WATCH` after one second.
     setting.pause();
-    setting.end_pause_in("1500ms");
-    let reply = client.ask(&["MULTI"]);
+    setting.end_pause_in("200ms");
+    assert_eq!(client.ask(&["MULTI"]), "+OK\r\n");
+    let reply = client.ask(&["EXEC"]);
     assert!(reply.contains("the WATCH before it was refused"), "{reply}");
 }
 

@@ -10,8 +10,10 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::thread;
 
-use ambassador_proxy::config::{Address, PoolConfig, Protocol, parse_pools};
-use ambassador_proxy::placement::{Hash, Placement};
+use ambassador_proxy::parse_pools;
+use cache_protocol::Protocol;
+use routing::config::{Address, PoolConfig};
+use routing::placement::{Hash, Placement};
 use tempfile::TempDir;
 
 use crate::support::{Nutcracker, Random, Stream, connect};

@@ -1,9 +1,11 @@
 //! Runs the commands that the README shows, and compares what they print.
 
+use std::fs;
+
 use testing::free_port;
 use testing::readme::{examples, run_in_one_shell};
 
-use crate::support::PROGRAM;
+use crate::support::{Authority, PROGRAM, run};
 
 /// Ports in the README, which other programs on this machine may use as well.
 const PORTS: [&str; 7] = ["6379", "7001", "7002", "7003", "9621", "9622", "22222"];
@@ -44,4 +46,34 @@ fn commands_of_the_readme_print_what_it_shows() {
 
     let folder = tempfile::tempdir().unwrap();
     run_in_one_shell(&examples, PROGRAM, folder.path()).unwrap();
+}
+
+#[test]
+fn pools_on_the_page_about_servers_pass_the_check_without_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
+    let certificate = authority.sign("proxy");
+    fs::copy(&authority.ca, folder.path().join("ca.crt")).unwrap();
+    fs::copy(certificate.cert, folder.path().join("tls.crt")).unwrap();
+    fs::copy(certificate.key, folder.path().join("tls.key")).unwrap();
+    fs::write(folder.path().join("password"), "secret\n").unwrap();
+
+    let page = include_str!("../../../../docs/proxy-servers.md");
+    let blocks: Vec<&str> = page.split("```yaml\n").skip(1).collect();
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        let (pool, _) = block.split_once("```").unwrap();
+        fs::write(
+            folder.path().join("pool.yml"),
+            pool.replace("/run/secrets/redis/", ""),
+        )
+        .unwrap();
+        let check = run("check -c pool.yml", folder.path());
+        assert!(
+            check.stdout.starts_with("pool.yml: ok"),
+            "{pool}{}{}",
+            check.stdout,
+            check.stderr
+        );
+    }
 }

@@ -4,14 +4,14 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 
 use crate::support::{
     Client, End, LaterMemcached, Proxy, Server, entry, free_port, request, wait_until,
 };
 
 /// After this time without new bytes, the tests assume that no more replies will come.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A proxy with one pool, and one connection to its server.
 fn proxy(lines: &str, server: u16) -> (Proxy, u16) {
@@ -93,13 +93,13 @@ fn nothing_of_a_refused_transaction_is_executed() {
     let redis = Server::redis(&[]);
     let (_proxy, port) = proxy("  redis: true\n", redis.port);
     let transactions: &[&[&str]] = &[
-        &["WATCH k", "MULTI", "SET k 1", "EXEC"],
+        &["WATCH", "MULTI", "SET k 1", "EXEC"],
         &["MULTI", "SET k 1", "SELECT 0", "HSET k f v", "EXEC"],
         &["MULTI", "NOSUCH", "SET k 1", "EXEC"],
         &["MULTI", "SET k 1", "GET", "EXEC"],
         &["MULTI", "SET k 1", "SET k", "EXEC"],
-        &["MULTI", "SET k 1", "BLPOP k 0", "EXEC"],
-        &["MULTI", "SET k 1", "SCAN 0", "EXEC"],
+        &["MULTI", "SET k 1", "SUBSCRIBE c", "EXEC"],
+        &["MULTI", "SET k 1", "FLUSHDB", "EXEC"],
     ];
     for transaction in transactions {
         for at_once in [true, false] {
@@ -225,16 +225,15 @@ fn other_refusals_leave_the_connection_open() {
     let refused = [
         "EXEC",
         "DISCARD",
-        "WATCH k",
-        "UNWATCH",
-        "SUBSCRIBE c",
+        "WATCH",
+        "FLUSHALL",
         "MONITOR",
         "READONLY",
         "ASKING",
         "HELLO 4",
         "CLIENT TRACKING ON",
         "SCRIPT KILL",
-        "KEYS *",
+        "FLUSHDB",
     ];
     let mut client = Client::connect(port);
     assert_eq!(client.ask(&["SELECT", "0"]), "+OK\r\n");
@@ -417,7 +416,7 @@ fn check_odd_lines(server: u16) {
         // length.
         let mut said = String::new();
         while !said.ends_with(&mark) {
-            let outcome = client.outcome(Protocol::Memcache, 1, PATIENCE);
+            let outcome = client.outcome(Protocol::Memcache, 1, REPLY_TIMEOUT);
             said += &String::from_utf8_lossy(&outcome.bytes);
             if outcome.end != End::Open {
                 said += &format!("{:?}", outcome.end);

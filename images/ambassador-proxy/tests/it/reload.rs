@@ -6,14 +6,13 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use tempfile::TempDir;
 use testing::Signal;
 
 use crate::support::{Client, End, Proxy, Random, Server, free_port, load, request, wait_until};
 
 const CLIENTS: usize = 50;
-const RELOADS: usize = 1000;
 /// Flags that allow a reload to move all keys.
 const FREELY: [&str; 2] = ["--reload-moved-max", "1"];
 
@@ -84,7 +83,9 @@ fn pool(name: &str, port: u16, lines: &[&str], entries: &[String]) -> String {
 }
 
 #[test]
-fn a_thousand_reloads_under_load_fail_no_request() {
+fn reloads_under_load_fail_no_request() {
+    // Each way to reload has its turn among 20.
+    let reloads = testing::rng::amount(20, 1000);
     let mut random = Random::from_environment();
     let redis: Vec<Server> = (0..3).map(|_| Server::redis(&[])).collect();
     let caches: Vec<Server> = (0..2).map(|_| Server::memcached(&[])).collect();
@@ -117,7 +118,7 @@ fn a_thousand_reloads_under_load_fail_no_request() {
     let flags = [&FREELY[..], &["--watch-interval", "20ms"]].concat();
     let proxy = Proxy::start_on(tempfile::tempdir().unwrap(), file, &flags);
     let load = load(CLIENTS, redis_port, cache_port);
-    for turn in 1..=RELOADS {
+    for turn in 1..=reloads {
         let by = match turn % 20 {
             0 => By::Link,
             10 => By::File,
@@ -149,12 +150,12 @@ fn a_thousand_reloads_under_load_fail_no_request() {
     let answered = load.finish().answers;
     let log = proxy.log();
     assert!(!log.contains("not reloaded"), "{log}");
-    assert!(proxy.metric("mgmt_reloads_total{outcome=\"success\"}") >= RELOADS as f64);
+    assert!(proxy.metric("mgmt_reloads_total{outcome=\"success\"}") >= reloads as f64);
     for pool in ["redis", "cache"] {
         let errors = format!("ambassador_proxy_pool_forward_error_total{{pool=\"{pool}\"}}");
         assert!(proxy.metric(&errors) == 0.0, "{pool}");
     }
-    println!("{answered} requests answered during {RELOADS} reloads");
+    println!("{answered} requests answered during {reloads} reloads");
 }
 
 /// Waits for the log, from line `from` on, to tell of a reload with that cause.
@@ -247,7 +248,7 @@ fn the_report_tells_the_share_of_keys_that_move() {
 }
 
 #[test]
-fn pools_come_and_go() {
+fn a_reload_adds_and_removes_pools() {
     let servers = [Server::redis(&[]), Server::memcached(&[])];
     let ports = [free_port(), free_port()];
     let stays = pool(
@@ -288,7 +289,7 @@ fn pools_come_and_go() {
 }
 
 #[test]
-fn a_pool_that_comes_while_drained_does_not_listen_yet() {
+fn a_pool_added_during_a_drain_does_not_listen_yet() {
     let server = Server::redis(&[]);
     let ports = [free_port(), free_port()];
     let [old, new] = ports.map(|port| {
@@ -316,7 +317,7 @@ fn a_pool_that_comes_while_drained_does_not_listen_yet() {
 }
 
 #[test]
-fn a_path_that_is_somebody_elses_stays() {
+fn a_listen_path_that_is_in_use_is_not_replaced() {
     let server = Server::redis(&[]);
     let folder = tempfile::tempdir().unwrap();
     let (file, socket) = (folder.path().join("notes"), folder.path().join("socket"));
@@ -405,7 +406,7 @@ fn is_kept_alive(port: u16) -> bool {
 }
 
 #[test]
-fn clients_are_kept_alive_from_the_first_listener_on() {
+fn tcpkeepalive_applies_at_the_start_and_after_reloads_and_drains() {
     let server = Server::redis(&[]);
     let port = free_port();
     let config =
@@ -451,7 +452,7 @@ fn an_ejected_server_of_a_strict_pool_returns_after_a_reload() {
 }
 
 #[test]
-fn a_pool_that_listens_anew_closes_its_clients_after_their_replies() {
+fn a_pool_with_a_new_address_closes_its_clients_after_their_replies() {
     let server = Server::redis(&[]);
     let [old, new] = [free_port(), free_port()];
     let config = |port: u16| pool("p", port, &["redis: true"], &[server.entry("a")]);

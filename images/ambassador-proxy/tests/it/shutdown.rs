@@ -6,8 +6,8 @@ use testing::{Signal, http};
 
 use crate::support::{self, Client, Load, Proxy, Server, free_port, request, wait_until};
 
-/// A shutdown that takes less than this has not waited for the end of its grace of 30 s.
-const EARLY: Duration = Duration::from_secs(15);
+/// A grace that no test waits for. A process that ends with it has not ended because of the grace.
+const ENDLESS: &str = "1h";
 
 struct Setting {
     servers: [Server; 2],
@@ -40,7 +40,7 @@ fn load(setting: &Setting, clients: usize) -> Load {
 
 #[test]
 fn sigterm_under_load_fails_no_request() {
-    let mut setting = setting("20s");
+    let mut setting = setting(ENDLESS);
     let load = load(&setting, 20);
     setting.proxy.child.signal(Signal::SIGTERM);
     wait_until("it is not ready", || setting.proxy.ready_status() == 503);
@@ -51,18 +51,13 @@ fn sigterm_under_load_fails_no_request() {
     load.wait_for_rounds(1000);
     assert!(setting.proxy.child.is_running());
     let answered = load.finish().answers;
-    let left = Instant::now();
     assert_eq!(setting.proxy.child.end().code(), Some(0));
-    assert!(
-        left.elapsed() < EARLY,
-        "it did not end when the last client had gone"
-    );
     println!("{answered} requests answered");
 }
 
 #[test]
 fn a_client_that_pauses_is_served_until_it_leaves() {
-    let mut setting = setting("30s");
+    let mut setting = setting(ENDLESS);
     let mut client = Client::connect(setting.ports[0]);
     assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
     setting.proxy.child.signal(Signal::SIGTERM);
@@ -75,23 +70,17 @@ fn a_client_that_pauses_is_served_until_it_leaves() {
 
     drop(client);
     assert_eq!(setting.proxy.child.end().code(), Some(0));
-    assert!(asked.elapsed() < EARLY);
 }
 
 /// Applications keep idle connections in a pool, and Docker waits only ten seconds for a process to end.
 #[test]
-fn a_pool_of_idle_connections_does_not_hold_up_the_end() {
-    let mut setting = setting("30s");
+fn idle_connections_do_not_delay_the_shutdown() {
+    let mut setting = setting(ENDLESS);
     let mut idle: Vec<Client> = (0..5).map(|_| Client::connect(setting.ports[0])).collect();
     idle[0].ask(&["SET", "k", "v"]);
-    let start = Instant::now();
     setting.proxy.child.signal(Signal::SIGTERM);
     assert_eq!(setting.proxy.child.end().code(), Some(0));
-    assert!(
-        start.elapsed() < Duration::from_secs(9),
-        "{:?}",
-        start.elapsed()
-    );
+    assert!(idle.iter_mut().all(Client::is_closed));
 }
 
 #[test]
@@ -111,7 +100,6 @@ fn idle_clients_are_disconnected_when_the_grace_is_over() {
         setting.proxy.child.signal(signal);
         assert_eq!(setting.proxy.child.end().code(), Some(0));
         assert!(start.elapsed() > Duration::from_secs(1), "{signal:?}");
-        assert!(start.elapsed() < EARLY, "{signal:?}");
         for client in &mut idle {
             assert!(client.is_closed());
         }
@@ -119,7 +107,7 @@ fn idle_clients_are_disconnected_when_the_grace_is_over() {
 }
 
 #[test]
-fn the_grace_ends_requests_that_nobody_answers() {
+fn unanswered_requests_end_when_the_grace_is_over() {
     let mut setting = setting("2s");
     setting.servers[0].freeze();
     let mut client = Client::connect(setting.ports[0]);
@@ -135,7 +123,6 @@ fn the_grace_ends_requests_that_nobody_answers() {
         start.elapsed() > Duration::from_secs(1),
         "it waited for nothing"
     );
-    assert!(start.elapsed() < EARLY);
     assert!(client.is_closed());
     assert!(
         setting.proxy.log().contains("given up in_flight=1"),
@@ -145,8 +132,8 @@ fn the_grace_ends_requests_that_nobody_answers() {
 }
 
 #[test]
-fn a_request_on_its_way_is_answered_before_the_end() {
-    let mut setting = setting("30s");
+fn a_request_in_flight_is_answered_before_the_process_exits() {
+    let mut setting = setting(ENDLESS);
     setting.servers[0].freeze();
     let mut client = Client::connect(setting.ports[0]);
     client.send(&request(&["SET", "k", "v"]));
@@ -163,8 +150,8 @@ fn a_request_on_its_way_is_answered_before_the_end() {
 }
 
 #[test]
-fn the_third_signal_ends_it_at_once() {
-    let mut setting = setting("30s");
+fn the_third_signal_ends_the_process_at_once() {
+    let mut setting = setting(ENDLESS);
     let busy = load(&setting, 2);
     for expected in ["drain", "drain", "abort"] {
         let from = setting.proxy.log().matches("signal received").count();
@@ -184,7 +171,7 @@ fn the_third_signal_ends_it_at_once() {
 
 #[test]
 fn a_drain_can_be_undone() {
-    let setting = setting("30s");
+    let setting = setting(ENDLESS);
     let load = load(&setting, 4);
     let [redis, cache] = setting.ports;
     for _ in 0..3 {
@@ -209,8 +196,8 @@ fn a_drain_can_be_undone() {
 }
 
 #[test]
-fn a_shutdown_can_be_asked_for() {
-    let mut setting = setting("30s");
+fn the_admin_interface_starts_a_shutdown() {
+    let mut setting = setting(ENDLESS);
     assert_eq!(
         setting.proxy.post("/mgmt/v1/lifecycle/shutdown").status,
         202

@@ -1,5 +1,7 @@
 //! Starts the proxy and real servers, and has a client that reads the exact bytes of replies.
 
+mod certificates;
+mod cluster;
 mod later_memcached;
 mod proxy;
 mod servers;
@@ -10,9 +12,11 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use ambassador_proxy::config::Listen;
+use routing::config::Listen;
 use testing::cache::Setting;
 
+pub(crate) use certificates::{Authority, Certificate};
+pub(crate) use cluster::{Cluster, Node};
 pub(crate) use later_memcached::LaterMemcached;
 pub(crate) use proxy::{Finished, PROGRAM, Proxy, listen_to, run};
 pub(crate) use servers::{Nutcracker, Server, entry, keys_of, nutcracker_checks};

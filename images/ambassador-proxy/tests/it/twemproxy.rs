@@ -5,7 +5,7 @@ mod play;
 
 use std::collections::BTreeSet;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use testing::Signal;
 
 use crate::beside::Part::{self, Friendly, Nutcracker, Strict};
@@ -140,7 +140,7 @@ suite! {
     }
     test_mget_large_binary {
         test_mget_mset ALL Redis [] "" |mut play| play.mget_mset(10, 5, 0);
-        test_mget_binary_value ALL Redis [] "" |mut play| play.mget_mset(5, 5, 16 * 1024 * 1025);
+        test_mget_binary_value ALL Redis [] "" |mut play| play.mget_mset(5, 5, testing::rng::amount(1, 16) * 1024 * 1025);
     }
     test_pipeline {
         test_pipeline ALL Redis [] "" |mut play| play.say_at_once("

@@ -17,6 +17,10 @@ redis:
   server_failure_limit: 2
   tcpkeepalive: true
   reuseport: true
+  key_bytes: unsigned
+  compat: friendly
+  eject_mode: fail_fast
+  request_max: 1GiB
   servers: ["127.0.0.1:6379:1 a", "127.0.0.1:6380:1 b"]
 memcache:
   listen: 127.0.0.1:22122

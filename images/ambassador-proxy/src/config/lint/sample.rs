@@ -1,7 +1,7 @@
 //! Measures how evenly the keys of a pool are spread over its servers, with sample keys.
 
-use crate::config::PoolConfig;
-use crate::placement::Placement;
+use routing::config::PoolConfig;
+use routing::placement::Placement;
 
 /// Number of sample keys of each form.
 pub(super) const SAMPLE_KEYS: u32 = 20_000;

@@ -23,7 +23,7 @@ fn ten() -> Vec<String> {
 }
 
 #[test]
-fn hashes_that_spread_badly_are_measured() {
+fn hash_functions_that_spread_keys_badly_cause_a_warning() {
     let hash = |name: &str| format!("  timeout: 400\n  hash: {name}\n");
     expect![[r#"
         1: alpha: warning: the hash crc32 spreads keys unevenly: the busiest of 10 servers gets 10.0 times its share with the distribution ketama, measured with 20000 keys such as "1"; the other servers get none; murmur spreads keys evenly, but changing the hash of a pool moves its keys to other servers
@@ -80,7 +80,7 @@ fn a_server_without_points_is_found() {
 }
 
 #[test]
-fn ejection_is_judged_by_what_it_moves() {
+fn auto_eject_causes_a_warning_if_it_moves_many_keys_or_loses_writes() {
     let eject = "  auto_eject_hosts: true\n  hash: murmur\n";
     let timeout = format!("{eject}  timeout: 400\n");
     expect![[r#"
@@ -115,7 +115,7 @@ fn ejection_is_judged_by_what_it_moves() {
 }
 
 #[test]
-fn the_rest_is_worth_a_note() {
+fn unusual_settings_and_servers_cause_notes_and_warnings() {
     let keys = "  timeout: 400\n  distribution: random\n  server_connections: 40\n  \
         client_connections: 9\n";
     expect![[r#"

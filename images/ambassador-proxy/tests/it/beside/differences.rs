@@ -7,7 +7,7 @@ const BEGIN: &str = "<!-- generated:differences -->\n";
 const END: &str = "<!-- /generated:differences -->";
 
 /// A row of the table.
-pub(super) struct Intended {
+pub(super) struct IntendedDifference {
     /// Name of the difference in `sessions.txt`.
     pub(super) name: &'static str,
     pub(super) also_strict: bool,
@@ -16,195 +16,209 @@ pub(super) struct Intended {
     pub(super) here: &'static str,
 }
 
-pub(super) const INTENDED: &[Intended] = &[
-    Intended {
+pub(super) const INTENDED: &[IntendedDifference] = &[
+    IntendedDifference {
         name: "unknown",
         also_strict: false,
         what: "an unknown command",
         nutcracker: "closes the connection without a reply; replies to earlier requests may be lost",
-        here: "replies with an error; the connection stays open",
+        here: "asks a server about a Redis command, and serves it if the server knows it; otherwise replies with an error, and the connection stays open",
     },
-    Intended {
+    IntendedDifference {
         name: "transaction",
         also_strict: false,
         what: "`MULTI`",
         nutcracker: "closes the connection",
-        here: "serves the transaction if its keys are on one server; otherwise executes none of its commands",
+        here: "serves the transaction if its keys are on one server, or with `split_transactions: true`; otherwise executes none of its commands",
     },
-    Intended {
+    IntendedDifference {
+        name: "own",
+        also_strict: false,
+        what: "`WATCH`, blocking commands such as `BLPOP`, and `SUBSCRIBE`",
+        nutcracker: "closes the connection",
+        here: "serves them on a connection that the client has for itself",
+    },
+    IntendedDifference {
         name: "database",
         also_strict: false,
         what: "`SELECT` of a database other than the pool's",
         nutcracker: "closes the connection",
         here: "replies with an error to `SELECT` and all following commands until `SELECT 0`",
     },
-    Intended {
+    IntendedDifference {
         name: "meaning",
         also_strict: false,
         what: "`CLIENT REPLY OFF`, `CLIENT REPLY SKIP` and `SCRIPT DEBUG`, after which clients would misunderstand later replies",
         nutcracker: "closes the connection without a reply; replies to earlier requests may be lost",
         here: "sends the replies to earlier requests and an error, then closes the connection",
     },
-    Intended {
+    IntendedDifference {
         name: "arguments",
         also_strict: false,
         what: "a wrong number of arguments, or a malformed command line",
         nutcracker: "closes the connection",
         here: "replies with an error; the connection stays open",
     },
-    Intended {
+    IntendedDifference {
         name: "spare-arguments",
         also_strict: false,
         what: "arguments that memcached ignores, as in `delete k 0`, `incr k 1 2` and `set k 0 0 1 x`",
         nutcracker: "closes the connection",
         here: "serves the command, as memcached does",
     },
-    Intended {
+    IntendedDifference {
         name: "bad-bytes",
         also_strict: false,
         what: "bytes that are not valid in the pool's protocol, such as an HTTP request",
         nutcracker: "closes the connection; replies to earlier requests may be lost",
         here: "sends the replies to earlier requests and an error, then closes the connection",
     },
-    Intended {
+    IntendedDifference {
         name: "inline",
         also_strict: false,
         what: "inline commands of Redis, such as `GET k` typed into a terminal",
         nutcracker: "closes the connection",
         here: "serves them",
     },
-    Intended {
+    IntendedDifference {
         name: "empty",
         also_strict: false,
         what: "an empty Redis request (`*0` or an empty line)",
         nutcracker: "closes the connection",
         here: "ignores it, as Redis does",
     },
-    Intended {
+    IntendedDifference {
         name: "empty-line",
         also_strict: false,
         what: "an empty line in memcached's protocol",
         nutcracker: "closes the connection",
         here: "replies with `ERROR`, as memcached does",
     },
-    Intended {
+    IntendedDifference {
         name: "quit",
         also_strict: false,
         what: "`QUIT`",
         nutcracker: "closes the connection without a reply",
         here: "replies with `+OK`, then closes the connection",
     },
-    Intended {
+    IntendedDifference {
         name: "handshake",
         also_strict: false,
         what: "`HELLO`, `CLIENT`, `SELECT`, `ECHO`, `INFO`, `TIME`, `RESET` and `AUTH user password`",
         nutcracker: "closes the connection",
         here: "replies itself",
     },
-    Intended {
+    IntendedDifference {
         name: "new-commands",
         also_strict: false,
-        what: "Redis streams, `OBJECT`, read-only scripts and functions; memcached's `gat`, `gats`, `mg`, `ms`, `md`, `ma`, `me`, `mn`, `stats`, `verbosity` and `flush_all`",
+        what: "Redis streams, `OBJECT`, `RENAME`, `MSETNX`, `BITOP`, read-only scripts and functions; memcached's `gat`, `gats`, `mg`, `ms`, `md`, `ma`, `me`, `mn`, `stats`, `verbosity` and `flush_all`",
         nutcracker: "closes the connection",
         here: "serves them; `flush_all` only with `flush_all: true`",
     },
-    Intended {
+    IntendedDifference {
+        name: "several-servers",
+        also_strict: true,
+        what: "a command such as `RPOPLPUSH`, `SUNIONSTORE` or `EVAL` whose keys are on different servers",
+        nutcracker: "sends it to the server of the first key, which loses data or gives a wrong result",
+        here: "replies with an error, and executes nothing",
+    },
+    IntendedDifference {
         name: "exists",
-        also_strict: false,
+        also_strict: true,
         what: "`EXISTS` with several keys",
         nutcracker: "sends all keys to the server of the first key",
         here: "asks the server of each key, and adds up the counts",
     },
-    Intended {
+    IntendedDifference {
         name: "negative",
         also_strict: false,
         what: "a memcached storage command with a negative expiry time",
         nutcracker: "closes the connection",
         here: "sends it to the server",
     },
-    Intended {
+    IntendedDifference {
         name: "split-error",
         also_strict: false,
         what: "`MGET`, or `get` with several keys, if one of the servers fails",
         nutcracker: "replies with an error, then closes the connection",
         here: "replies with an error; the connection stays open",
     },
-    Intended {
+    IntendedDifference {
         name: "scan",
         also_strict: false,
         what: "`SCAN`",
         nutcracker: "closes the connection without a reply",
         here: "goes through all servers of the pool, one after the other",
     },
-    Intended {
+    IntendedDifference {
         name: "scan-failure",
         also_strict: false,
         what: "`HSCAN`, `SSCAN` or `ZSCAN`, if the server fails",
         nutcracker: "replies with an error; the PHP library phpredis then takes later replies for those to other requests",
         here: "replies with an error, then closes the connection",
     },
-    Intended {
+    IntendedDifference {
         name: "split-refused",
         also_strict: false,
         what: "`DEL`, `MSET` and others with several keys, if one of the servers replies with an error such as `READONLY`",
         nutcracker: "replies with `Invalid argument`",
         here: "replies with the error of that server",
     },
-    Intended {
+    IntendedDifference {
         name: "move",
         also_strict: true,
         what: "`MOVE`",
         nutcracker: "closes the connection; a later version, which was never released, sends it to the server",
         here: "sends it to the server",
     },
-    Intended {
+    IntendedDifference {
         name: "zset-numkeys",
         also_strict: true,
         what: "`ZDIFF`, `ZINTER` and `ZUNION`",
         nutcracker: "uses the number of keys as the key, so often the wrong server gets them",
         here: "sends them to the server of the first key",
     },
-    Intended {
+    IntendedDifference {
         name: "multiget-order",
         also_strict: true,
         what: "memcached's `get` with several keys, one of which does not exist",
         nutcracker: "returns the values in the order in which the servers answer",
         here: "returns the values in the order of the keys",
     },
-    Intended {
+    IntendedDifference {
         name: "bare-newline",
         also_strict: true,
         what: "a memcached command line that ends with LF instead of CRLF",
         nutcracker: "takes the LF for a part of the key",
         here: "accepts the line, as memcached does; with `compat: strict` closes the connection",
     },
-    Intended {
+    IntendedDifference {
         name: "zero-byte",
         also_strict: true,
         what: "a zero byte in a memcached command line",
         nutcracker: "sends it to memcached, which ignores the rest of the line and may answer for another key",
         here: "replies with `ERROR`; with `compat: strict` closes the connection",
     },
-    Intended {
+    IntendedDifference {
         name: "refused-value",
         also_strict: true,
         what: "a storage command that some versions of memcached refuse, for example with flags above 64 bits, a length of more than 10 digits, or a space before the command",
         nutcracker: "sends it to memcached, which takes the value for a command, so later replies belong to the wrong requests",
         here: "replies with an error and skips the value",
     },
-    Intended {
+    IntendedDifference {
         name: "server-password",
         also_strict: true,
         what: "a server that refuses the pool's password",
         nutcracker: "passes the errors of the server on",
         here: "replies with `the server refused the password, user or database of its pool`, and sends no request to the server",
     },
-    Intended {
+    IntendedDifference {
         name: "log",
         also_strict: true,
         what: "signals in the log",
         nutcracker: "`signal 1 (SIGHUP) received, …`, also for `SEGV`",
-        here: "`signal received signal=Hup`; `SEGV` ends the process without a log line",
+        here: "`signal received signal=SIGHUP`; `SEGV` ends the process without a log line",
     },
 ];
 
@@ -235,7 +249,7 @@ fn markdown() -> String {
         "| Request or event | nutcracker 0.5.0 | ambassador-proxy | Also with `compat: strict` |\n\
          | --- | --- | --- | --- |\n",
     );
-    for Intended {
+    for IntendedDifference {
         also_strict,
         what,
         nutcracker,
@@ -250,7 +264,7 @@ fn markdown() -> String {
 }
 
 #[test]
-fn the_readme_tells_the_differences() {
+fn the_readme_lists_the_differences_from_nutcracker() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
     let text = fs::read_to_string(path).unwrap();
     let (_, rest) = text.split_once(BEGIN).unwrap();

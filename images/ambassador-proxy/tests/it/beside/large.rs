@@ -3,7 +3,7 @@
 
 use std::io::Write as _;
 
-use super::{Actor, LAST_REDIS, PATIENCE, Part, Stage, protocol, shown};
+use super::{LAST_REDIS, Part, REPLY_TIMEOUT, RunningProxy, Stage, protocol, shown};
 use crate::support::{End, Outcome, request};
 
 /// Keys of a large `MGET`, requests of a long pipeline.
@@ -23,7 +23,7 @@ enum Way {
 type Case = (&'static str, Way, Vec<u8>, usize);
 
 #[test]
-fn large_and_odd_shapes_go_as_with_nutcracker() {
+fn large_and_unusual_requests_get_the_replies_of_nutcracker() {
     let stage = Stage::start();
     let actors = [Part::Nutcracker, Part::Strict, Part::Friendly].map(|part| stage.actor(part));
     for (name, (pool, way, bytes, replies)) in cases(&stage) {
@@ -45,7 +45,7 @@ fn large_and_odd_shapes_go_as_with_nutcracker() {
 
 /// nutcracker is left out, because it may not notice the end of the stream if bytes arrive with it.
 #[test]
-fn half_a_request_ends_with_its_client() {
+fn an_incomplete_request_is_dropped_when_its_client_closes() {
     let stage = Stage::start();
     for (pool, half) in [
         ("redis", &b"*2\r\n$3\r\nGE"[..]),
@@ -66,7 +66,7 @@ fn half_a_request_ends_with_its_client() {
 
 fn play(
     stage: &Stage,
-    actor: &Actor,
+    actor: &RunningProxy,
     pool: &str,
     way: Way,
     bytes: &[u8],
@@ -80,12 +80,12 @@ fn play(
         for byte in bytes {
             client.stream.write_all(&[*byte]).unwrap();
         }
-        return client.outcome(protocol(pool), replies, PATIENCE);
+        return client.outcome(protocol(pool), replies, REPLY_TIMEOUT);
     }
     client.send(bytes);
     client.half_close();
     // Waiting for one more reply than there will be shows whether the proxy closes the connection.
-    client.outcome(protocol(pool), replies + 1, PATIENCE)
+    client.outcome(protocol(pool), replies + 1, REPLY_TIMEOUT)
 }
 
 fn cases(stage: &Stage) -> Vec<(&'static str, Case)> {

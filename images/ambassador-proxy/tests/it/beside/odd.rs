@@ -4,9 +4,9 @@
 use std::fmt::Write as _;
 use std::io::Read as _;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 
-use super::{PATIENCE, shown};
+use super::{REPLY_TIMEOUT, shown};
 use crate::support::{Client, End, Nutcracker, Outcome, Proxy, Server, free_port};
 
 /// Values that replace `#` in the lines below. `|` ends a line.
@@ -173,7 +173,7 @@ fn bytes(line: &str, key: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn odd_arguments_are_taken_as_by_memcached_and_nutcracker() {
+fn unusual_arguments_are_handled_as_by_memcached_and_nutcracker() {
     let stage = Stage::start();
     let [theirs, strict, friendly] = stage.ports;
     let split = |text: &'static str| text.split(' ').collect::<Vec<_>>();
@@ -203,7 +203,7 @@ fn odd_arguments_are_taken_as_by_memcached_and_nutcracker() {
             // nutcracker takes the reply to the value for the reply to the next request.
             let mut client = Client::connect(theirs);
             client.send(&sent);
-            client.outcome(Protocol::Memcache, 1, PATIENCE)
+            client.outcome(Protocol::Memcache, 1, REPLY_TIMEOUT)
         } else {
             stage.play(theirs, &sent)
         };

@@ -3,12 +3,13 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use testing::http;
 
-use crate::support::{Client, Server, free_port, listen_to, run, wait_until};
+use crate::support::{Client, PROGRAM, Server, free_port, listen_to, run, wait_until};
 
 /// A process in the background, which is killed when this value is dropped.
 struct Daemon {
@@ -26,7 +27,7 @@ impl Drop for Daemon {
 }
 
 #[test]
-fn it_goes_into_the_background_and_obeys_signals() {
+fn the_daemon_detaches_and_obeys_signals() {
     let server = Server::redis(&[]);
     let (port, stats) = (free_port(), free_port());
     let dir = tempfile::tempdir().unwrap();
@@ -112,7 +113,7 @@ fn it_goes_into_the_background_and_obeys_signals() {
 }
 
 #[test]
-fn a_start_in_the_background_that_fails_says_so() {
+fn a_daemon_that_fails_to_start_reports_the_error() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let dir = tempfile::tempdir().unwrap();
     let config = format!(
@@ -124,4 +125,39 @@ fn a_start_in_the_background_that_fails_says_so() {
     let started = run(flags, dir.path());
     assert_eq!(started.code, Some(1), "{}", started.stderr);
     assert!(started.stderr.contains("see its log"), "{}", started.stderr);
+}
+
+/// A package manager may replace the file at any time, also while an init script starts the program.
+#[test]
+fn the_daemon_detaches_after_its_program_file_was_deleted() {
+    // A hard link needs a folder on the file system of the program.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let program = dir.path().join("program");
+    if fs::hard_link(PROGRAM, &program).is_err() {
+        fs::copy(PROGRAM, &program).unwrap();
+    }
+    let port = free_port();
+    let config =
+        format!("p:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers:\n   - 127.0.0.1:1:1\n");
+    fs::write(dir.path().join("file.yml"), config).unwrap();
+
+    let script = "exec 3<program; rm program; exec -a nutcracker /proc/self/fd/3 -d -c file.yml -p pid \
+                  -s 0 --probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0";
+    let mut command = Command::new("bash");
+    let output = command.args(["-c", script]).current_dir(&dir).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let pid_file = dir.path().join("pid");
+    let pid = fs::read_to_string(&pid_file).unwrap();
+    let pid: i32 = pid.trim().parse().unwrap();
+    let daemon = Daemon {
+        pid_file,
+        pid: Pid::from_raw(pid).unwrap(),
+    };
+
+    assert_eq!(Client::connect(port).ask(&["PING"]), "+PONG\r\n");
+    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap();
+    assert_eq!(name, "nutcracker\n");
+    kill_process(daemon.pid, Signal::TERM).unwrap();
+    wait_until("the proxy ends", || !daemon.pid_file.exists());
 }

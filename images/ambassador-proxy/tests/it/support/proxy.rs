@@ -98,6 +98,30 @@ impl Proxy {
             .any(|line| parts.iter().all(|part| line.contains(part)))
     }
 
+    /// Waits until the log has a line with all `parts`.
+    pub(crate) fn wait_for_log(&self, parts: &[&str]) {
+        let has_come = testing::wait::came(|| self.has_logged(0, parts));
+        assert!(has_come, "no line with {parts:?} in\n{}", self.log());
+    }
+
+    /// Waits until the workers have no connection to any server.
+    pub(crate) fn wait_for_no_connections(&self) {
+        wait_until("the proxy has no connections to servers", || {
+            let text = http::get(self.probe, "/metrics").unwrap().text();
+            let mut lines = text.lines();
+            lines.all(|line| {
+                !line.starts_with("ambassador_proxy_server_connections{") || line.ends_with(" 0")
+            })
+        });
+    }
+
+    /// Why the health check `servers` fails. Empty while it passes.
+    pub(crate) fn servers_error(&self) -> String {
+        let report = http::get(self.probe, "/readyz").unwrap().json();
+        let error = report["checks"]["servers"]["error"].as_str();
+        error.unwrap_or_default().to_owned()
+    }
+
     /// Asks the admin interface to do something.
     pub(crate) fn post(&self, path: &str) -> Answer {
         http::post(self.admin, path, "").unwrap()

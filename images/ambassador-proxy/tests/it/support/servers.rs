@@ -5,7 +5,8 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use ambassador_proxy::config::{Protocol, parse_pools};
+use ambassador_proxy::parse_pools;
+use cache_protocol::Protocol;
 use tempfile::TempDir;
 use testing::{Child, Signal, free_port};
 

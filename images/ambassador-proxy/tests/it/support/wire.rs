@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 
 use super::{WAIT_MAX, request};
 
@@ -130,14 +130,14 @@ impl Client {
     }
 
     /// Reads until `replies` have come, or the connection is closed, or nothing has come for
-    /// `patience`.
+    /// `timeout`.
     pub(crate) fn outcome(
         &mut self,
         protocol: Protocol,
         replies: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Outcome {
-        self.stream.set_read_timeout(Some(patience)).unwrap();
+        self.stream.set_read_timeout(Some(timeout)).unwrap();
         let mut bytes = Vec::new();
         for _ in 0..replies {
             match self.reply(protocol) {

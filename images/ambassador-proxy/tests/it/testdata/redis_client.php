@@ -41,6 +41,11 @@ foreach ([[$plain, null], [$secret, 'secret']] as [$port, $password]) {
     $replies = $redis->pipeline()->incr('php0')->get('php1')->exec();
     same([3, 'value 1'], $replies, 'pipeline');
 
+    same(true, $redis->watch('php0'), 'watch');
+    $redis->set('php0', '3');
+    same(false, $redis->multi()->set('php0', 'unchecked')->exec(), 'transaction after a change of a watched key');
+    same('3', $redis->get('php0'), 'get after watch');
+
     // A refused database must not receive the commands that follow.
     same(false, $redis->select(1), 'select');
     same(false, $redis->set('php0', 'in another database'), 'set after select');

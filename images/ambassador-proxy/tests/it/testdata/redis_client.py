@@ -75,12 +75,14 @@ def battery(name, port, **options):
     try:
         with client.pipeline() as pipeline:
             pipeline.watch(prefix + "n")
+            client.set(prefix + "n", 7)
             pipeline.multi()
             pipeline.incr(prefix + "n").execute()
-        raise AssertionError("WATCH was answered")
-    except redis.ResponseError as error:
-        assert "not supported by the proxy" in str(error), error
+        raise AssertionError("the transaction ran although its watched key had changed")
+    except redis.WatchError:
+        pass
     assert client.get(prefix + "n") == b"7"
+    assert client.pipeline().set(prefix + "u", 1).execute() == [True]
     found = set(client.scan_iter(match=prefix + "p*", count=20))
     assert found == {(prefix + "p" + str(number)).encode() for number in range(300)}, len(found)
     try:

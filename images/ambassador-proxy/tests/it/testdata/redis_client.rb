@@ -27,12 +27,11 @@ plain, secret = ARGV
   end
   same([3, "ruby1"], replies, "pipelined")
 
-  begin
-    redis.watch("ruby0") { redis.multi { |transaction| transaction.set("ruby0", "unchecked") } }
-    abort "watch was answered"
-  rescue Redis::CommandError => error
-    same(true, error.message.include?("not supported by the proxy"), "watch")
+  replies = redis.watch("ruby0") do
+    redis.incr("ruby0")
+    redis.multi { |transaction| transaction.set("ruby0", "unchecked") }
   end
-  same("3", redis.get("ruby0"), "get after watch")
+  same(nil, replies, "transaction after a change of a watched key")
+  same("4", redis.get("ruby0"), "get after watch")
 end
 puts "all ok"

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
-use ambassador_proxy::config::Protocol;
+use cache_protocol::Protocol;
 use serde_json::Value;
 
 use crate::beside::Part::{self, Friendly, Nutcracker, Strict};

@@ -1,0 +1,202 @@
+//! The counters of workers, pools and servers.
+//!
+//! Each worker has its own counters, and only this worker changes them. So counting needs no atomic addition, only a
+//! load and a store. To get a total, readers add up the counters of all workers. The names are those of nutcracker's
+//! statistics.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::ejection::PoolHealth;
+
+/// A number that one thread writes and any thread reads.
+#[derive(Debug, Default)]
+pub struct Counter(AtomicU64);
+
+impl Counter {
+    /// Adds to the number. Only the thread that owns the counter may call this.
+    #[inline]
+    pub fn add(&self, amount: u64) {
+        self.0
+            .store(self.0.load(Relaxed).wrapping_add(amount), Relaxed);
+    }
+
+    /// Subtracts from the number. Only the thread that owns the counter may call this.
+    #[inline]
+    pub fn sub(&self, amount: u64) {
+        self.0
+            .store(self.0.load(Relaxed).wrapping_sub(amount), Relaxed);
+    }
+
+    /// Sets the number, for gauges.
+    #[inline]
+    pub fn set(&self, value: u64) {
+        self.0.store(value, Relaxed);
+    }
+
+    /// Reads the number. Any thread may call this.
+    #[inline]
+    pub fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}
+
+/// Describes a counter in the statistics of nutcracker and as a metric.
+#[derive(Clone, Copy, Debug)]
+pub struct Description {
+    /// Name in the statistics.
+    pub name: &'static str,
+    /// Kind in the output of `-D`, such as `counter` or `timestamp`.
+    pub kind: &'static str,
+    /// Name of the metric.
+    pub metric: &'static str,
+    /// Names of the labels of the metric.
+    pub labels: &'static [&'static str],
+    /// Meaning of the counter.
+    pub help: &'static str,
+}
+
+/// The counters of one kind, such as all counters of a server.
+pub type Descriptions = &'static [Description];
+
+/// Defines a struct with counters, and their descriptions.
+macro_rules! counters {
+    ($(#[$doc:meta])* $name:ident $labels:tt {
+        $($field:ident $kind:literal $metric:literal $text:literal,)*
+    }) => {
+        $(#[$doc])*
+        #[derive(Debug, Default)]
+        pub struct $name {
+            $(#[doc = $text] pub $field: Counter,)*
+        }
+
+        impl $name {
+            /// The counters in the order of nutcracker.
+            pub const DESCRIPTIONS: Descriptions = &[$(Description {
+                name: stringify!($field),
+                kind: $kind,
+                metric: concat!("ambassador_proxy_", $metric),
+                labels: &$labels,
+                help: $text,
+            },)*];
+
+            /// The values in the order of the descriptions.
+            pub fn values(&self) -> Vec<u64> {
+                vec![$(self.$field.get(),)*]
+            }
+        }
+    };
+}
+
+counters! {
+    /// Counters of a worker for a pool.
+    PoolStats ["pool"] {
+        client_eof "counter" "pool_client_eof_total" "Client connections that the client closed",
+        client_err "counter" "pool_client_err_total"
+            "Client connections that ended with an error, such as a reset or an invalid request",
+        client_connections "gauge" "pool_client_connections" "Open client connections",
+        server_ejects "counter" "pool_server_ejects_total"
+            "How often a server of the pool was ejected, which means that it failed too often and \
+             got no requests for a while",
+        forward_error "counter" "pool_forward_error_total"
+            "Requests that got an error from the proxy, because they could not be sent to a server or \
+             the server did not answer",
+        fragments "counter" "pool_fragments_total"
+            "Parts into which requests with several keys were split, one for each server",
+    }
+}
+
+counters! {
+    /// Counters of a worker for a server.
+    ServerStats ["pool", "server"] {
+        server_eof "counter" "server_eof_total" "Connections to the server that the server closed",
+        server_err "counter" "server_err_total"
+            "Connections to the server that failed, for example because it refused or reset them",
+        server_timedout "counter" "server_timedout_total"
+            "Timeouts while connecting to the server or waiting for its replies. Requests of one \
+             connection that time out together count once",
+        server_connections "gauge" "server_connections" "Open connections to the server",
+        server_ejected_at "timestamp" "server_ejected_at_seconds"
+            "Unix time at which the server was last ejected, which means that it failed too often \
+             and got no requests for a while; 0 if never",
+        requests "counter" "server_requests_total" "Requests sent to the server",
+        request_bytes "counter" "server_request_bytes_total" "Bytes of requests sent to the server",
+        responses "counter" "server_responses_total" "Replies received from the server",
+        response_bytes "counter" "server_response_bytes_total"
+            "Bytes of replies received from the server",
+        in_queue "gauge" "server_in_queue" "Requests that wait to be sent to the server",
+        in_queue_bytes "gauge" "server_in_queue_bytes"
+            "Bytes of requests that wait to be sent to the server",
+        out_queue "gauge" "server_out_queue"
+            "Requests that were sent to the server and are not answered yet",
+        out_queue_bytes "gauge" "server_out_queue_bytes"
+            "Always 0; exists because nutcracker's statistics have this value",
+    }
+}
+
+counters! {
+    /// Counters of a worker that nutcracker does not have.
+    WorkerStats [] {
+        accepted "counter" "accepted_total" "Client connections accepted",
+        refused_clients "counter" "refused_clients_total"
+            "Client connections refused because the pool had as many clients as client_connections \
+             allows",
+        protocol_errors "counter" "protocol_errors_total"
+            "Requests that were not valid in the protocol of their pool, Redis or memcached",
+        slow_clients "counter" "slow_clients_total"
+            "Clients disconnected because they did not read their replies and so delayed others",
+        over_memory "counter" "over_memory_total"
+            "Requests refused and clients disconnected because --memory-max, or the limit for a single client, was reached",
+        stray_replies "counter" "stray_replies_total"
+            "Replies from servers that belonged to no request; their connection was closed",
+        late_replies "counter" "late_replies_total"
+            "Replies from servers that were discarded because their request had timed out",
+        turns "counter" "turns_total" "Iterations of the event loops of all worker threads",
+        bytes_held "gauge" "held_bytes"
+            "Memory in use for requests and replies of all connections, in bytes",
+        redirects "counter" "redirects_total"
+            "Requests that a node of a Redis Cluster refused with MOVED, ASK or TRYAGAIN, and that the proxy sent again",
+    }
+}
+
+/// The counters of one worker for one pool.
+#[derive(Debug)]
+pub struct PoolCounters {
+    /// The counters for the pool as a whole.
+    pub pool: Arc<PoolStats>,
+    /// The counters for each server, in the order of the configuration.
+    pub servers: Vec<Arc<ServerStats>>,
+}
+
+// === impl PoolCounters ===
+
+impl PoolCounters {
+    /// The counters for a new configuration of a pool. The pool, and each server that it had before, keep their
+    /// counters from the `previous` configuration.
+    pub fn new(
+        health: &PoolHealth,
+        previous: Option<(&PoolHealth, &PoolCounters)>,
+    ) -> PoolCounters {
+        let Some((old_health, old_counters)) = previous else {
+            return PoolCounters {
+                pool: Arc::default(),
+                servers: health.servers.iter().map(|_| Arc::default()).collect(),
+            };
+        };
+        let mut servers = Vec::with_capacity(health.servers.len());
+        for server in &health.servers {
+            let old_index = old_health
+                .servers
+                .iter()
+                .position(|old| Arc::ptr_eq(old, server));
+            servers.push(match old_index {
+                Some(index) => Arc::clone(&old_counters.servers[index]),
+                None => Arc::default(),
+            });
+        }
+        PoolCounters {
+            pool: Arc::clone(&old_counters.pool),
+            servers,
+        }
+    }
+}

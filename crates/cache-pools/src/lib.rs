@@ -1,0 +1,15 @@
+//! The settings and state of a pool of Redis or memcached servers, which all workers of ambassador-proxy share.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | [`config`] | the settings of a pool |
+//! | [`placement`] | finds the server that has a key |
+//! | [`slots`] | does the same for a Redis Cluster |
+//! | [`ejection`] | counts the failures of servers, and ejects those that fail too often |
+//! | [`counters`] | the statistics of workers, pools and servers |
+
+pub mod config;
+pub mod counters;
+pub mod ejection;
+pub mod placement;
+pub mod slots;

@@ -1,0 +1,114 @@
+//! Describes the pools and the health of their servers, for `ctl status` and the page.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use management::facts::{Facts, Level, Table};
+use routing::counters::ServerStats;
+use routing::ejection::Server;
+
+use crate::server_link::ServerLink;
+use crate::topology::is_unknown_primary;
+use crate::workers::ServedPool;
+
+/// Adds the facts of these pools. Only counters are read, so no worker is asked.
+pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
+    let mut servers = Table::new(
+        "Servers",
+        &["Server", "State", "Pool", "Address"],
+        &["Requests", "Errors", "Timeouts"],
+    );
+    let mut clients = 0;
+    for pool in pools {
+        add_servers(pool, &mut servers);
+        clients += u64::from(pool.health.clients.load(Relaxed));
+    }
+
+    let all = servers.rows.len();
+    match servers.count(Level::Trouble) {
+        0 => facts.add(Level::Ok, "servers", &all.to_string()),
+        failing => facts.add(
+            Level::Trouble,
+            "servers",
+            &format!("{failing} of {all} failing"),
+        ),
+    }
+    let names: Vec<String> = pools.iter().map(describe_pool).collect();
+    facts.add(Level::Ok, "pools", &names.join(", "));
+    for pool in pools {
+        if let Some(error) = pool.source.discovery_error() {
+            let text = format!(
+                "the primaries of pool {} cannot be found: {error}",
+                pool.conf.name
+            );
+            facts.add(Level::Trouble, "discovery", &text);
+        }
+    }
+    facts.add(Level::Ok, "clients", &clients.to_string());
+    facts.add_table(servers);
+}
+
+fn describe_pool(pool: &ServedPool) -> String {
+    let conf = &pool.conf;
+    let kind = match &conf.sentinel {
+        Some(name) => format!(", the primary that Sentinel knows as {name}"),
+        None if conf.cluster => ", a cluster".to_owned(),
+        None => String::new(),
+    };
+    format!("{} ({} at {}{kind})", conf.name, conf.protocol, conf.listen)
+}
+
+fn add_servers(pool: &ServedPool, table: &mut Table) {
+    for (index, server) in pool.health.servers.iter().enumerate() {
+        let sum = |read: fn(&ServerStats) -> u64| -> u64 {
+            let workers = pool.counters.iter();
+            workers.map(|worker| read(&worker.servers[index])).sum()
+        };
+        let (level, state) = health(
+            server,
+            &pool.links[index],
+            sum(|stats| stats.responses.get()),
+        );
+        let address = if is_unknown_primary(&server.address) {
+            "unknown".to_owned()
+        } else {
+            server.address.to_string()
+        };
+        table.add(
+            level,
+            &[
+                &server.label,
+                &state,
+                &pool.conf.name,
+                &address,
+                &sum(|stats| stats.requests.get()),
+                &sum(|stats| stats.server_err.get()),
+                &sum(|stats| stats.server_timedout.get()),
+            ],
+        );
+    }
+}
+
+fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
+    if is_unknown_primary(&server.address) {
+        return (Level::Trouble, "not named by any Sentinel yet".to_owned());
+    }
+    if server.refuses_login() {
+        return (Level::Trouble, "refuses the login".to_owned());
+    }
+    if !server.is_live() {
+        return (Level::Trouble, "ejected after failures".to_owned());
+    }
+    if let Some(reason) = link.failure_reason() {
+        return (Level::Trouble, format!("keeps failing: {reason}"));
+    }
+    match server.failures_in_a_row() {
+        0 if replies == 0 => (Level::Ok, "not used yet".to_owned()),
+        0 => (Level::Ok, "answers".to_owned()),
+        // A single failure may be a connection that the server has closed.
+        1 => (
+            Level::Warning,
+            "failed once since its last reply".to_owned(),
+        ),
+        _ => (Level::Trouble, "keeps failing".to_owned()),
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads the keys of a pool that name certificates and passwords, and checks the files.
+
+use std::path::{Path, PathBuf};
+
+use management::settings::Field;
+use management::settings::values::FilePath;
+use management::{ConfigError, Secret, reload_on_change};
+use routing::config::TlsConfig;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::access::{TlsFile, check_files, server_name};
+
+/// The certificates for connections to the servers. Relative paths begin at the folder of the configuration file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TlsKeys {
+    /// PEM file with the authorities that sign the certificates of the servers, or with a self-signed certificate.
+    /// Without it, the public authorities are trusted.
+    ca: Option<FilePath>,
+    /// PEM file with the certificate that the proxy shows to the servers.
+    cert: Option<FilePath>,
+    /// PEM file with the private key of `cert`.
+    key: Option<FilePath>,
+    /// The name that the certificates of the servers must have. Without it, the host of each server.
+    server_name: Option<String>,
+}
+
+/// Reads the value of the key `tls`. `None` for `false`.
+pub(super) fn tls(value: &Field<'_>) -> Result<Option<TlsConfig>, ConfigError> {
+    let settings = match value.written() {
+        Some("false") => return Ok(None),
+        Some("true") => TlsConfig::default(),
+        _ if value.is_mapping() => tls_mapping(value)?,
+        _ => {
+            return Err(value.wrong("true, false, or a mapping with ca, cert, key and server_name"));
+        }
+    };
+    for path in [&settings.ca, &settings.cert, &settings.key]
+        .into_iter()
+        .flatten()
+    {
+        reload_on_change(path);
+    }
+    check_files(&settings).map_err(|(file, reason)| {
+        let key = match file {
+            TlsFile::Ca => "ca",
+            TlsFile::Cert => "cert",
+            TlsFile::Key => "key",
+        };
+        match value.member(key) {
+            Some(member) => member.error(reason),
+            None => value.error(reason),
+        }
+    })?;
+    Ok(Some(settings))
+}
+
+fn tls_mapping(value: &Field<'_>) -> Result<TlsConfig, ConfigError> {
+    let keys: TlsKeys = value.deserialize()?;
+    // An empty `ca`, as a template may leave it, must not make the proxy trust the public authorities.
+    for (_, member) in value.entries()? {
+        if member.node().is_null() || member.written() == Some("") {
+            return Err(member.wrong("one value"));
+        }
+    }
+    if keys.cert.is_some() != keys.key.is_some() {
+        return Err(value.odd("only one of \"cert\" and \"key\"", "both or neither"));
+    }
+    if keys
+        .server_name
+        .as_deref()
+        .is_some_and(|name| server_name(name).is_none())
+    {
+        return Err(value
+            .at("server_name")
+            .wrong("a host name or an IP address, without a port"));
+    }
+    let path = |file: Option<FilePath>| -> Option<PathBuf> { Some(file?.0) };
+    Ok(TlsConfig {
+        ca: path(keys.ca),
+        cert: path(keys.cert),
+        key: path(keys.key),
+        server_name: keys.server_name,
+    })
+}
+
+/// Checks that the file of the key `value` has a password.
+pub(super) fn check_password_file(value: &Field<'_>, path: &Path) -> Result<(), ConfigError> {
+    reload_on_change(path);
+    match Secret::read(path) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(value.error(format!("cannot read {}: {error}", path.display()))),
+    }
+}

@@ -1,0 +1,111 @@
+//! Finds keys of a pool that contradict TLS, a login, Sentinel or a cluster, or have no effect with them.
+
+use cache_protocol::Protocol;
+use management::ConfigError;
+use management::settings::Field;
+use routing::config::{Address, Compat, PoolConfig};
+
+/// The keys that decide which server gets a key, unless Sentinel or a cluster does.
+const PLACEMENT_KEYS: [&str; 4] = ["hash", "hash_tag", "distribution", "key_bytes"];
+
+/// The keys that contradict others. `body` is the pool in the file.
+pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
+    let mut errors = Vec::new();
+    let mut refuse = |key: &str, found: &str, expected: &str| {
+        errors.extend(body.member(key).map(|value| value.odd(found, expected)));
+    };
+
+    let redis_keys = [
+        ("cluster", pool.cluster),
+        ("sentinel", pool.sentinel.is_some()),
+        ("server_password_file", pool.server_password_file.is_some()),
+    ];
+    for (key, is_set) in redis_keys {
+        if is_set && pool.protocol != Protocol::Redis {
+            let found = format!("{key:?} in a {} pool", pool.protocol);
+            refuse(key, &found, "this key only in pools with \"redis: true\"");
+        }
+    }
+    if pool.server_user.is_some() && pool.server_password_file.is_none() {
+        let expected = "\"server_password_file\" as well";
+        refuse("server_user", "a user without a password", expected);
+    }
+    if pool.sentinel_user.is_some() && pool.sentinel_password_file.is_none() {
+        let expected = "\"sentinel_password_file\" as well";
+        refuse("sentinel_user", "a user without a password", expected);
+    }
+    if pool.sentinel.is_none() {
+        let found = "a password for Sentinels in a pool without them";
+        refuse(
+            "sentinel_password_file",
+            found,
+            "\"sentinel: NAME\" as well",
+        );
+    }
+
+    if pool.cluster {
+        let expected = "only one of them, because a cluster does its failovers without Sentinels";
+        refuse(
+            "sentinel",
+            "both \"sentinel\" and \"cluster: true\"",
+            expected,
+        );
+    }
+    if pool.cluster && pool.redis_db > 0 {
+        let expected = "0, because a Redis Cluster has only this database";
+        refuse(
+            "redis_db",
+            "a database number with \"cluster: true\"",
+            expected,
+        );
+    }
+    if pool.has_discovery() {
+        let key = if pool.cluster { "cluster" } else { "sentinel" };
+        if pool.compat == Compat::Strict {
+            let expected = "\"compat: friendly\", because nutcracker has no such pools";
+            refuse(
+                "compat",
+                &format!("\"compat: strict\" with {key:?}"),
+                expected,
+            );
+        }
+        if pool.auto_eject_hosts {
+            let found = format!("\"auto_eject_hosts: true\" with {key:?}");
+            let expected = "false, because Redis itself replaces a primary that has failed";
+            refuse("auto_eject_hosts", &found, expected);
+        }
+    }
+
+    let has_unix_socket = pool
+        .servers
+        .iter()
+        .any(|it| matches!(it.address, Address::Unix(_)));
+    if has_unix_socket
+        && pool
+            .tls
+            .as_ref()
+            .is_some_and(|tls| tls.server_name.is_none())
+    {
+        let expected = "\"server_name\" under \"tls\", because a socket has no host name";
+        refuse("tls", "TLS to a Unix socket", expected);
+    }
+    errors
+}
+
+/// The keys that have no effect, because Sentinel or a cluster says which server has a key.
+pub(super) fn warnings(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
+    if !pool.has_discovery() {
+        return Vec::new();
+    }
+    let expected = if pool.cluster {
+        "no such key, because a cluster places keys by their slots, with the hash tag {}"
+    } else {
+        "no such key, because the primary has all keys"
+    };
+    let mut warnings = Vec::new();
+    for key in PLACEMENT_KEYS {
+        let found = format!("{key:?}, which has no effect in this pool");
+        warnings.extend(body.member(key).map(|value| value.odd(found, expected)));
+    }
+    warnings
+}

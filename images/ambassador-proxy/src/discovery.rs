@@ -1,0 +1,208 @@
+//! Finds the primaries of pools with `sentinel` or `cluster`, and gives them to the workers.
+//!
+//! Each such pool has a task that asks at intervals, and at once when a worker or a Sentinel has seen a sign of a
+//! change. Workers never wait for it: they use the servers that were found last.
+
+mod cluster;
+mod sentinel;
+mod view;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use routing::Failure;
+use routing::ejection::Server;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::access::ServerError;
+use crate::addresses;
+use crate::config::Pools;
+use crate::source::PoolSource;
+use crate::topology::{Discovery, Topology};
+use crate::workers::{ServedPool, Workers};
+
+/// Longest wait for the first answer, before a pool is served without it.
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Least pause between two rounds of questions.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// Pause while a change is expected.
+const PAUSE_EXPECTING: Duration = Duration::from_millis(250);
+/// How long a change is expected after a sign of it. The nodes of a cluster learn of a change one after the other.
+const EXPECTING_FOR: Duration = Duration::from_secs(3);
+/// Pause while there is no usable answer, or a primary fails.
+const PAUSE_FAILING: Duration = Duration::from_secs(1);
+/// Pause while everything works.
+const PAUSE_AT_REST: Duration = Duration::from_secs(10);
+/// How long a server that has stopped being a primary may still reply to the requests that it has got.
+const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(1);
+
+/// Makes the sources for the pools of a file, and asks for the primaries of those that are new. `served` are the pools
+/// that the workers have at present.
+pub(crate) async fn prepare(pools: Pools, served: &[ServedPool]) -> Vec<PoolSource> {
+    let mut sources = Vec::new();
+    let mut tasks = JoinSet::new();
+    for conf in pools.0 {
+        let previous = served.iter().find(|old| old.conf.name == conf.name);
+        let previous = previous.map(|old| old.source.clone());
+        let source = PoolSource::new(conf, previous.as_ref());
+        tasks.spawn(look_first(source.clone(), previous));
+        sources.push(source);
+    }
+    tasks.join_all().await;
+    sources
+}
+
+async fn look_first(source: PoolSource, previous: Option<PoolSource>) {
+    let Some(discovery) = source.discovery.as_deref() else {
+        return;
+    };
+    if discovery.topology().is_some() {
+        return;
+    }
+    if timeout(FIRST_ANSWER_WITHIN, look(&source, discovery))
+        .await
+        .is_err()
+    {
+        note_error(&source, discovery, Failure::TimedOut.into());
+    }
+
+    // If the file names other Sentinels or nodes and they do not answer yet, the known primaries still work.
+    if discovery.topology().is_none()
+        && let Some(previous) = previous
+        && previous.configured.sentinel == source.configured.sentinel
+        && let Some(topology) = previous.discovery.and_then(|old| old.topology())
+    {
+        discovery.set_topology(topology);
+    }
+}
+
+/// Follows the primaries of all pools for as long as the process runs.
+pub(crate) async fn run(workers: Arc<Workers>) {
+    let mut reloaded = workers.reloaded.subscribe();
+    // The tasks of a pool are cancelled when its `JoinSet` is dropped.
+    let mut running: Vec<(Arc<Discovery>, JoinSet<()>)> = Vec::new();
+    loop {
+        let mut previous = std::mem::take(&mut running);
+        for ServedPool { source, .. } in workers.pools() {
+            let Some(discovery) = source.discovery.clone() else {
+                continue;
+            };
+            let position = previous
+                .iter()
+                .position(|(old, _)| Arc::ptr_eq(old, &discovery));
+            if let Some(position) = position {
+                running.push(previous.swap_remove(position));
+                continue;
+            }
+            let mut tasks = JoinSet::new();
+            if source.configured.sentinel.is_some() {
+                for server in &source.configured.servers {
+                    tasks.spawn(sentinel::listen(source.clone(), server.address.clone()));
+                }
+            }
+            tasks.spawn(follow(Arc::clone(&workers), source, Arc::clone(&discovery)));
+            running.push((discovery, tasks));
+        }
+        drop(previous);
+        if reloaded.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Asks for the primaries of one pool again and again.
+async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discovery>) {
+    let mut expecting_until = Instant::now();
+    let mut disconnects = JoinSet::new();
+    loop {
+        let pool = workers.pool(&source.configured.name);
+        let has_failing_server =
+            pool.is_some_and(|pool| pool.links.iter().any(|link| link.is_failing()));
+        let pause = if Instant::now() < expecting_until {
+            PAUSE_EXPECTING
+        } else if has_failing_server || discovery.error().is_some() {
+            PAUSE_FAILING
+        } else {
+            PAUSE_AT_REST
+        };
+        let last_round = Instant::now();
+        if timeout(pause, discovery.wanted.notified()).await.is_ok() {
+            tokio::time::sleep_until(last_round + PAUSE_MIN).await;
+        }
+        if discovery.take_expects_change() {
+            expecting_until = Instant::now() + EXPECTING_FOR;
+        }
+
+        if look(&source, &discovery).await {
+            for server in serve(&workers, &source).await {
+                disconnects.spawn(disconnect_later(Arc::clone(&workers), server));
+            }
+        }
+        while disconnects.try_join_next().is_some() {}
+    }
+}
+
+/// Asks once, and stores the answer. Returns whether the workers need it.
+async fn look(source: &PoolSource, discovery: &Discovery) -> bool {
+    let pool = &source.configured.name;
+    let known = discovery.topology();
+    let found = match &source.configured.sentinel {
+        Some(name) => sentinel::find(source, name, known.as_ref()).await,
+        None => cluster::find(source, known.as_ref()).await,
+    };
+    let found = match found {
+        Ok(found) => found,
+        Err(error) => {
+            note_error(source, discovery, error);
+            return false;
+        }
+    };
+
+    if discovery.set_error(None) {
+        info!(
+            pool,
+            "the Sentinels or cluster nodes name the primaries again"
+        );
+    }
+    let known = known.unwrap_or_default();
+    if found.primaries != known.primaries {
+        info!(
+            pool,
+            primaries = list(&found),
+            "found the primaries of a pool; requests go to them"
+        );
+    }
+    let has_changed = found.primaries != known.primaries || found.slots != known.slots;
+    discovery.set_topology(found);
+    has_changed
+}
+
+fn note_error(source: &PoolSource, discovery: &Discovery, error: ServerError) {
+    if !discovery.set_error(Some(error.clone())) {
+        warn!(pool = source.configured.name, %error, "no Sentinel or cluster node names the primaries; keeping the known ones and trying again");
+    }
+}
+
+fn list(topology: &Topology) -> String {
+    let primaries: Vec<String> = topology.primaries.iter().map(ToString::to_string).collect();
+    primaries.join(", ")
+}
+
+/// Gives the workers the primaries that were found. Returns the servers that have stopped being primaries.
+async fn serve(workers: &Workers, source: &PoolSource) -> Vec<Arc<Server>> {
+    let Some(previous) = workers.pool(&source.configured.name) else {
+        return Vec::new();
+    };
+    let mut new_servers = source.effective().servers;
+    new_servers.retain(|server| previous.health.position(server).is_none());
+    let known = addresses::look_up(&new_servers).await;
+    workers.apply_discovery(|pool| addresses::apply(pool, &known))
+}
+
+/// Closes the connections to a former primary. If it hangs, its clients would otherwise wait for ever.
+async fn disconnect_later(workers: Arc<Workers>, server: Arc<Server>) {
+    sleep(LAST_REPLIES_WITHIN).await;
+    workers.disconnect(&server);
+}

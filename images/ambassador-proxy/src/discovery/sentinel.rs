@@ -1,0 +1,298 @@
+//! Asks Sentinels for the primary, and listens for their reports of a failover.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use routing::config::Address;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::access::ServerError;
+use crate::session::{Reply, Session, Target};
+use crate::source::PoolSource;
+use crate::topology::{Promotion, Topology};
+
+/// Longest time to connect to a Sentinel or a primary, and to wait for each reply.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the other Sentinels may take after the first one has named a primary.
+const OTHERS_WITHIN: Duration = Duration::from_millis(200);
+/// Shortest and longest pause before subscribing again.
+const SUBSCRIBE_PAUSE_MIN: Duration = Duration::from_millis(500);
+const SUBSCRIBE_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The Sentinel that leads a failover publishes this when it has told a replica to become the primary. It names the
+/// new primary up to a second later, and writes to the former one would be lost meanwhile.
+const PROMOTION_CHANNEL: &str = "+failover-state-wait-promotion";
+const SUBSCRIBE: [&str; 4] = [
+    "SUBSCRIBE",
+    PROMOTION_CHANNEL,
+    "+promoted-slave",
+    "+switch-master",
+];
+/// How long a promoted replica stays the primary of the pool if no Sentinel names it.
+const PROMOTION_COUNTS_FOR: Duration = Duration::from_secs(10);
+
+/// The primary that one Sentinel names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Answer {
+    primary: Address,
+    /// Number of the failover that has made this server the primary.
+    epoch: u64,
+}
+
+/// The role that a Redis server reports for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Primary,
+    /// A replica or a Sentinel.
+    Other,
+    /// The server does not answer, or the user may not ask.
+    Unknown,
+}
+
+/// Asks all Sentinels, and returns the most recent primary that does not deny being one.
+pub(super) async fn find(
+    source: &PoolSource,
+    name: &str,
+    known: Option<&Topology>,
+) -> Result<Topology, ServerError> {
+    let known = known.map(|known| Answer {
+        primary: known.primaries[0].clone(),
+        epoch: known.epoch,
+    });
+    let promotion = source.discovery.as_ref().and_then(|it| it.promotion());
+    let promotion = promotion.filter(|it| it.announced_at.elapsed() < PROMOTION_COUNTS_FOR);
+    if let (Some(promotion), Some(known)) = (&promotion, &known)
+        && promotion.former_primary == known.primary
+        && role(source, &promotion.replica).await == Role::Primary
+    {
+        let primary = promotion.replica.clone();
+        let epoch = known.epoch.saturating_add(1);
+        return Ok(Answer { primary, epoch }.into());
+    }
+
+    let mut answers = ask_all(source, name).await?;
+    if promotion.is_some() || answers.len() < source.configured.servers.len() {
+        // The Sentinels that have answered may not know of the last failover yet.
+        answers.extend(known.clone());
+    }
+    answers.sort_by_key(|answer| Reverse(answer.epoch));
+    answers.dedup_by(|a, b| a.primary == b.primary);
+    if let ([only], Some(known)) = (&answers[..], &known)
+        && only.primary == known.primary
+    {
+        return Ok(only.clone().into());
+    }
+
+    let mut unconfirmed: Option<Answer> = None;
+    let newest = answers[0].clone();
+    for answer in answers {
+        // A former primary may not know of the failover yet, so it is no substitute for a newer one that is silent.
+        if unconfirmed
+            .as_ref()
+            .is_some_and(|it| answer.epoch < it.epoch)
+        {
+            break;
+        }
+        match role(source, &answer.primary).await {
+            Role::Primary => return Ok(answer.into()),
+            Role::Unknown if unconfirmed.is_none() => unconfirmed = Some(answer),
+            Role::Unknown | Role::Other => {}
+        }
+    }
+    // If the primary cannot be reached, clients get the reason as their error.
+    unconfirmed.map(Topology::from).ok_or_else(|| {
+        let primary = newest.primary;
+        ServerError::unusable(format!(
+            "Sentinel names {primary}, which says that it is not a primary"
+        ))
+    })
+}
+
+/// Returns at least one answer, or else the error of the Sentinel that has failed last.
+async fn ask_all(source: &PoolSource, name: &str) -> Result<Vec<Answer>, ServerError> {
+    let mut tasks = JoinSet::new();
+    for server in &source.configured.servers {
+        tasks.spawn(ask_and_log(
+            source.clone(),
+            server.address.clone(),
+            name.to_owned(),
+        ));
+    }
+
+    let mut last_error = ServerError::unusable("the pool has no Sentinels");
+    while let Some(Ok(result)) = tasks.join_next().await {
+        match result {
+            Err(error) => last_error = error,
+            Ok(first) => {
+                let mut answers = vec![first];
+                let deadline = Instant::now() + OTHERS_WITHIN;
+                while let Ok(Some(Ok(result))) = timeout_at(deadline, tasks.join_next()).await {
+                    answers.extend(result.ok());
+                }
+                return Ok(answers);
+            }
+        }
+    }
+    Err(last_error)
+}
+
+async fn ask_and_log(
+    source: PoolSource,
+    address: Address,
+    name: String,
+) -> Result<Answer, ServerError> {
+    let result = match ask(&source, &address, &name).await {
+        Ok(answer) => Ok(answer),
+        Err(error) => Err(target(&source, &address).explain(error).await),
+    };
+    if let Some(discovery) = &source.discovery {
+        discovery.note_answer(&source.configured.name, &address, result.as_ref().err());
+    }
+    result
+}
+
+async fn ask(source: &PoolSource, address: &Address, name: &str) -> Result<Answer, ServerError> {
+    let commands: [&[&str]; 2] = [
+        &["SENTINEL", "MASTER", name],
+        &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name],
+    ];
+    let (_, [state, primary]) = open_and_ask(source, address, commands).await?;
+    let primary = primary.checked()?;
+    let [host, port] = primary.items() else {
+        let detail = format!("the Sentinel knows no primary with the name {name:?}");
+        return Err(ServerError::unusable(detail));
+    };
+    let primary = address_of(host.text(), port.text());
+    let primary =
+        primary.ok_or_else(|| ServerError::unusable("the Sentinel names an invalid port"))?;
+
+    // A user who may only ask for the address gets no epoch.
+    let mut fields = state.items().chunks_exact(2);
+    let epoch = fields.find(|field| field[0].text() == "config-epoch");
+    Ok(Answer {
+        primary,
+        epoch: epoch
+            .and_then(|field| field[1].text().parse().ok())
+            .unwrap_or(0),
+    })
+}
+
+/// Connects to a Sentinel and sends the first commands.
+///
+/// Without `sentinel_password_file`, the password of the servers is sent only to a Sentinel that asks for one.
+async fn open_and_ask<const N: usize>(
+    source: &PoolSource,
+    address: &Address,
+    commands: [&[&str]; N],
+) -> Result<(Session, [Reply; N]), ServerError> {
+    let access = &source.access;
+    let mut session = target(source, address).open().await?;
+    if let Some(login) = &access.sentinel_login {
+        session.log_in(login).await?;
+    }
+    let mut replies = session.ask(commands).await?;
+
+    let wants_login = matches!(&replies[0], Reply::Error(text) if text.starts_with("NOAUTH"));
+    if wants_login {
+        let remedy = "set sentinel_password_file";
+        let Some(login) = &access.login else {
+            return Err(ServerError::unusable(format!(
+                "the Sentinel wants a password; {remedy}"
+            )));
+        };
+        let result = session.log_in(login).await;
+        result.map_err(|error| ServerError::new(error.failure, format!("{error}; {remedy}")))?;
+        replies = session.ask(commands).await?;
+    }
+    Ok((session, replies))
+}
+
+async fn role(source: &PoolSource, address: &Address) -> Role {
+    let Ok(mut session) = target(source, address).open_and_log_in().await else {
+        return Role::Unknown;
+    };
+    let Ok([reply]) = session.ask([&["ROLE"]]).await else {
+        return Role::Unknown;
+    };
+    match reply.items().first().map(Reply::text) {
+        Some("master") => Role::Primary,
+        Some(_) => Role::Other,
+        None => Role::Unknown,
+    }
+}
+
+/// Asks for a new look whenever this Sentinel reports a failover. Never returns.
+pub(super) async fn listen(source: PoolSource, address: Address) {
+    let mut pause = SUBSCRIBE_PAUSE_MIN;
+    loop {
+        // The regular questions log the errors of a Sentinel.
+        if let Ok((session, [Reply::List(_)])) = open_and_ask(&source, &address, [&SUBSCRIBE]).await
+        {
+            pause = SUBSCRIBE_PAUSE_MIN;
+            report_failovers(&source, session).await;
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(SUBSCRIBE_PAUSE_MAX);
+    }
+}
+
+/// Reads the messages of a subscription until its connection fails.
+async fn report_failovers(source: &PoolSource, mut session: Session) {
+    let (Some(discovery), Some(name)) = (&source.discovery, &source.configured.sentinel) else {
+        return;
+    };
+    // There may have been a failover before the subscription began.
+    discovery.wanted.notify_one();
+    while let Ok(message) = session.message().await {
+        if let [kind, channel, text] = message.items()
+            && kind.text() == "message"
+            && text.text().split(' ').any(|word| word == name)
+        {
+            if channel.text() == PROMOTION_CHANNEL
+                && let Some(promotion) = read_promotion(text.text())
+            {
+                discovery.set_promotion(promotion);
+            }
+            discovery.expect_change();
+        }
+    }
+}
+
+/// Reads `slave NAME HOST PORT @ NAME HOST PORT`, which has the replica and then its primary.
+fn read_promotion(text: &str) -> Option<Promotion> {
+    let words: Vec<&str> = text.split(' ').collect();
+    let [_, _, host, port, "@", _, former_host, former_port] = words[..] else {
+        return None;
+    };
+    Some(Promotion {
+        replica: address_of(host, port)?,
+        former_primary: address_of(former_host, former_port)?,
+        announced_at: Instant::now(),
+    })
+}
+
+fn address_of(host: &str, port: &str) -> Option<Address> {
+    Some(Address::Tcp {
+        host: host.to_owned(),
+        port: port.parse().ok().filter(|port| *port > 0)?,
+    })
+}
+
+fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
+    Target {
+        address,
+        resolved: None,
+        access: &source.access,
+        timeout: TIMEOUT,
+    }
+}
+
+impl From<Answer> for Topology {
+    fn from(answer: Answer) -> Topology {
+        Topology {
+            primaries: vec![answer.primary],
+            epoch: answer.epoch,
+            ..Topology::default()
+        }
+    }
+}

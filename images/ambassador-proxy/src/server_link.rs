@@ -1,0 +1,221 @@
+//! Connects the core with the tasks that look after a server: the look-up of its host name, its health checks, and
+//! the discovery of its pool.
+
+use std::any::Any;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
+
+use cache_protocol::Protocol;
+use management::{LoggedReasons, NamedMutex, lock};
+use routing::Failure;
+use routing::ejection::{Server, ServerHooks};
+use tokio::sync::Notify;
+use tracing::{info, warn};
+
+use crate::access::{Access, ServerError};
+use crate::source::PoolSource;
+
+/// The state of a server that the workers share with [`crate::addresses`], [`crate::health_check`] and
+/// [`crate::discovery`].
+#[derive(Debug)]
+pub(crate) struct ServerLink {
+    /// Name of the server in the log.
+    label: String,
+    /// The pool of the server. A reload replaces it.
+    source: Mutex<PoolSource>,
+    /// The address to which the host name has resolved.
+    resolved: NamedMutex<Option<SocketAddr>>,
+    /// Notified when the host name should be looked up again.
+    pub lookup_wanted: Notify,
+    /// Notified when the server begins to fail, and when it is ejected.
+    pub check_wanted: Notify,
+    /// Unix time at which the server was last ejected, in µs. 0 if never.
+    ejected_at_us: AtomicU64,
+    /// The refusals that were logged since a login has worked.
+    logged_refusals: Mutex<LoggedReasons>,
+    /// Why the server fails. `None` while it works.
+    failing: Mutex<Option<Failing>>,
+    /// Whether Sentinel or the cluster has stopped naming this server as a primary.
+    is_replaced: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Failing {
+    reason: String,
+    /// The failures of TLS that were logged.
+    tls_failures: Vec<Failure>,
+}
+
+impl ServerLink {
+    pub(crate) fn new(label: &str, source: &PoolSource) -> ServerLink {
+        ServerLink {
+            label: label.to_owned(),
+            source: Mutex::new(source.clone()),
+            resolved: NamedMutex::new("server addresses", None),
+            lookup_wanted: Notify::new(),
+            check_wanted: Notify::new(),
+            ejected_at_us: AtomicU64::new(0),
+            logged_refusals: Mutex::default(),
+            failing: Mutex::default(),
+            is_replaced: AtomicBool::new(false),
+        }
+    }
+
+    /// The link of a server that a core has.
+    pub(crate) fn of(server: &Server) -> &ServerLink {
+        let hooks: &dyn Any = &*server.hooks;
+        hooks
+            .downcast_ref()
+            .expect("each server gets a link as its hooks")
+    }
+
+    pub(crate) fn set_source(&self, source: &PoolSource) {
+        *lock(&self.source) = source.clone();
+    }
+
+    pub(crate) fn protocol(&self) -> Protocol {
+        lock(&self.source).configured.protocol
+    }
+
+    /// TLS and the password for a new connection.
+    pub(crate) fn access(&self) -> Arc<Access> {
+        Arc::clone(&lock(&self.source).access)
+    }
+
+    /// Why the last questions to the Sentinels or the cluster have had no usable answer.
+    pub(crate) fn discovery_error(&self) -> Option<ServerError> {
+        lock(&self.source).discovery_error()
+    }
+
+    /// Sets the address to which the host name has resolved. Returns whether it has changed.
+    pub(crate) fn set_resolved(&self, address: SocketAddr) -> bool {
+        let mut resolved = self.resolved.lock();
+        resolved.replace(address) != Some(address)
+    }
+
+    /// Unix time at which the server was last ejected, in µs. 0 if never.
+    pub(crate) fn ejected_at_us(&self) -> u64 {
+        self.ejected_at_us.load(Relaxed)
+    }
+
+    /// Notes that the server has stopped being a primary, so that no further connection to it is completed.
+    pub(crate) fn set_replaced(&self) {
+        self.is_replaced.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Relaxed)
+    }
+
+    /// Why the server fails. `None` if it has answered since its last failure.
+    pub(crate) fn failure_reason(&self) -> Option<String> {
+        Some(lock(&self.failing).as_ref()?.reason.clone())
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        lock(&self.failing).is_some()
+    }
+
+    /// Whether a health check has found that the server closes connections because they lack TLS.
+    pub(crate) fn expects_tls(&self) -> bool {
+        let failing = lock(&self.failing);
+        failing
+            .as_ref()
+            .is_some_and(|it| it.tls_failures.contains(&Failure::TlsExpected))
+    }
+
+    /// Notes why the server fails. The first reason is logged, and each reason that is about TLS, which says more than
+    /// a closed connection does.
+    pub(crate) fn note_error(&self, error: &ServerError) {
+        let is_tls = is_about_tls(error.failure);
+        self.note_failure(error, is_tls.then_some(error.failure));
+    }
+
+    fn note_failure(&self, reason: &dyn Display, tls_failure: Option<Failure>) {
+        let mut failing = lock(&self.failing);
+        let is_known = failing.as_ref().is_some_and(|failing| {
+            tls_failure.is_none_or(|failure| {
+                failing.tls_failures.contains(&failure) || failing.reason == failure.to_string()
+            })
+        });
+        if is_known || self.is_replaced() {
+            return;
+        }
+
+        let mut reason = reason.to_string();
+        if reason == Failure::Closed.to_string() {
+            // Clients get the word that nutcracker has for this, which is `unknown`.
+            "the server closed the connection".clone_into(&mut reason);
+        }
+        let pool = lock(&self.source).configured.name.clone();
+        warn!(server = %self.label, pool, reason, "a server fails; its requests get errors until it works again");
+        let mut tls_failures = failing.take().map(|it| it.tls_failures).unwrap_or_default();
+        tls_failures.extend(tls_failure);
+        *failing = Some(Failing {
+            reason,
+            tls_failures,
+        });
+        self.check_wanted.notify_one();
+    }
+
+    /// Notes that the server works. Logs that if it has failed before.
+    pub(crate) fn note_recovery(&self) {
+        if lock(&self.failing).take().is_some() {
+            let pool = lock(&self.source).configured.name.clone();
+            info!(server = %self.label, pool, "a server that failed works again");
+        }
+    }
+}
+
+impl ServerHooks for ServerLink {
+    fn resolved(&self) -> Option<SocketAddr> {
+        *self.resolved.lock()
+    }
+
+    fn ask_for_lookup(&self) {
+        self.lookup_wanted.notify_one();
+    }
+
+    fn ask_for_discovery(&self) {
+        if let Some(discovery) = &lock(&self.source).discovery {
+            discovery.expect_change();
+        }
+    }
+
+    fn failed(&self, reason: &dyn Display) {
+        self.note_failure(reason, None);
+        self.ask_for_discovery();
+    }
+
+    fn ejected(&self) {
+        let unix_time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.ejected_at_us
+            .store(unix_time.as_micros() as u64, Relaxed);
+        self.check_wanted.notify_one();
+    }
+
+    fn login_refused(&self, reply: &str) -> bool {
+        lock(&self.logged_refusals).is_new(reply)
+    }
+
+    fn login_accepted(&self) {
+        lock(&self.logged_refusals).clear();
+    }
+}
+
+/// Whether a failure comes from TLS, or from the lack of it.
+pub(crate) fn is_about_tls(failure: Failure) -> bool {
+    matches!(
+        failure,
+        Failure::Tls
+            | Failure::TlsUntrusted
+            | Failure::TlsWrongName
+            | Failure::TlsExpired
+            | Failure::TlsClientCertificate
+            | Failure::TlsMissing
+            | Failure::TlsExpected
+    )
+}

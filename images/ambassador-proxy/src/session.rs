@@ -1,0 +1,255 @@
+//! A connection on which the proxy asks a server questions of its own, for health checks and discovery.
+
+mod reply;
+
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cache_protocol::Scan;
+use cache_protocol::resp::{ReplyScan, push_request};
+use routing::Failure;
+use routing::config::Address;
+use rustls::pki_types::ServerName;
+use socket2::{SockRef, TcpKeepalive};
+use tls::{NameCheck, Setup, Verifier};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::access::{Access, Login, LoginAttempt, ServerError};
+pub(crate) use reply::Reply;
+
+/// Longest reply, in bytes. A cluster whose slots are scattered has long ones.
+const REPLY_BYTES_MAX: usize = 16 << 20;
+/// After this time without traffic, the kernel checks that the server still exists.
+const KEEPALIVE_AFTER: Duration = Duration::from_secs(15);
+/// Pause between such checks while the server does not answer. Linux gives up after nine.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// A server, and how to connect to it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Target<'a> {
+    pub address: &'a Address,
+    /// The IP address of the server. If it is `None`, the host name is looked up.
+    pub resolved: Option<SocketAddr>,
+    pub access: &'a Access,
+    /// Longest time for each step, such as connecting or a reply.
+    pub timeout: Duration,
+}
+
+/// An open connection.
+pub(crate) struct Session {
+    stream: Box<dyn Stream>,
+    /// Received bytes that belong to the next replies.
+    input: Vec<u8>,
+    timeout: Duration,
+}
+
+// === impl Target ===
+
+impl Target<'_> {
+    /// Connects, with TLS if the pool has it.
+    pub(crate) async fn open(self) -> Result<Session, ServerError> {
+        let mut stream = self.connect().await?;
+        if let Some(tls) = &self.access.tls {
+            let connector = TlsConnector::from(tls.config()?);
+            let handshake = connector.connect(tls.name_of(self.address)?, stream);
+            stream = match timeout(self.timeout, handshake).await {
+                Ok(Ok(stream)) => Box::new(stream),
+                Ok(Err(error)) => return Err(ServerError::from(error).in_handshake()),
+                Err(_) => return Err(Failure::TlsMissing.into()),
+            };
+        }
+        Ok(Session {
+            stream,
+            input: Vec::new(),
+            timeout: self.timeout,
+        })
+    }
+
+    /// Connects, and logs in if the pool has a password.
+    pub(crate) async fn open_and_log_in(self) -> Result<Session, ServerError> {
+        let mut session = self.open().await?;
+        if let Some(login) = &self.access.login {
+            session.log_in(login).await?;
+        }
+        Ok(session)
+    }
+
+    /// Replaces the error of a connection that the server has closed, if the reason is that the server expects TLS.
+    pub(crate) async fn explain(self, error: ServerError) -> ServerError {
+        if error.is_closed_connection() && self.access.tls.is_none() && self.speaks_tls().await {
+            return Failure::TlsExpected.into();
+        }
+        error
+    }
+
+    /// Begins a TLS handshake that trusts no authority. A server with TLS gets as far as its certificate, or an alert.
+    async fn speaks_tls(self) -> bool {
+        let verifier = Verifier::new(tls::authorities(&[]), NameCheck::Never);
+        let Ok(config) = Setup::default().client(verifier, None) else {
+            return false;
+        };
+        let Ok(stream) = self.connect().await else {
+            return false;
+        };
+        // An IP address is not sent to the server, so it does not matter which one this is.
+        let name = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
+        let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        let Ok(Err(error)) = timeout(self.timeout, handshake).await else {
+            return false;
+        };
+        let failure = ServerError::from(error).failure;
+        matches!(
+            failure,
+            Failure::TlsUntrusted | Failure::TlsExpired | Failure::Tls
+        )
+    }
+
+    async fn connect(self) -> Result<Box<dyn Stream>, ServerError> {
+        if let Address::Unix(path) = self.address {
+            let stream = within(self.timeout, UnixStream::connect(path)).await?;
+            return Ok(Box::new(stream));
+        }
+        let addresses = match self.resolved {
+            Some(address) => vec![address],
+            None => resolver::look_up(&self.address.to_string())
+                .await
+                .map_err(|error| ServerError::new(Failure::HostDown, error.to_string()))?,
+        };
+
+        let mut last_error = Failure::HostDown.into();
+        for address in addresses {
+            match within(self.timeout, TcpStream::connect(address)).await {
+                Ok(stream) => {
+                    stream.set_nodelay(true)?;
+                    keep_alive(&stream)?;
+                    return Ok(Box::new(stream));
+                }
+                Err(error) => last_error = error,
+            }
+        }
+        Err(last_error)
+    }
+}
+
+// === impl Session ===
+
+impl Session {
+    /// Logs in to a Redis server or a Sentinel.
+    pub(crate) async fn log_in(&mut self, login: &Login) -> Result<(), ServerError> {
+        let mut attempt = LoginAttempt::default();
+        let mut refusal = "the password file cannot be read".to_owned();
+        while let Some(command) = login.next_command(&mut attempt) {
+            self.send(&command).await?;
+            let Reply::Error(reply) = self.reply().await? else {
+                login.accepted(&attempt);
+                return Ok(());
+            };
+            refusal = reply;
+        }
+        let detail = format!("the login was refused: {refusal}");
+        Err(ServerError::new(Failure::Handshake, detail))
+    }
+
+    /// Sends Redis commands together, and returns their replies.
+    pub(crate) async fn ask<const N: usize>(
+        &mut self,
+        commands: [&[&str]; N],
+    ) -> Result<[Reply; N], ServerError> {
+        let mut request = Vec::new();
+        for command in commands {
+            let args: Vec<&[u8]> = command.iter().map(|arg| arg.as_bytes()).collect();
+            push_request(&mut request, &args);
+        }
+        self.send(&request).await?;
+
+        let mut replies = [const { Reply::Nil }; N];
+        for reply in &mut replies {
+            *reply = self.reply().await?;
+        }
+        Ok(replies)
+    }
+
+    /// Sends a memcached command, and returns the first line of the reply.
+    pub(crate) async fn ask_line(&mut self, command: &str) -> Result<String, ServerError> {
+        self.send(command.as_bytes()).await?;
+        while !self.input.contains(&b'\n') {
+            let received = timeout(self.timeout, self.receive()).await;
+            received.map_err(|_| Failure::TimedOut)??;
+        }
+        let text = String::from_utf8_lossy(&self.input);
+        Ok(text.lines().next().unwrap_or_default().to_owned())
+    }
+
+    /// Waits without a limit for the next reply of a Redis server, such as a published message.
+    pub(crate) async fn message(&mut self) -> Result<Reply, ServerError> {
+        let invalid = || ServerError::unusable("the reply is not valid in the protocol of Redis");
+        let mut scan = ReplyScan::default();
+        loop {
+            if !self.input.is_empty()
+                && let Scan::Done(length) = scan.scan(&self.input).map_err(|_| invalid())?
+            {
+                let reply = Reply::parse(&self.input[..length]).ok_or_else(invalid);
+                self.input.drain(..length);
+                return reply;
+            }
+            self.receive().await?;
+        }
+    }
+
+    async fn reply(&mut self) -> Result<Reply, ServerError> {
+        let reply = timeout(self.timeout, self.message()).await;
+        reply.map_err(|_| Failure::TimedOut)?
+    }
+
+    async fn send(&mut self, bytes: &[u8]) -> Result<(), ServerError> {
+        let written = within(self.timeout, self.stream.write_all(bytes)).await;
+        let result = written.and(within(self.timeout, self.stream.flush()).await);
+        if let Err(error) = &result
+            && error.failure != Failure::TimedOut
+        {
+            // Before it closed the connection, the server may have sent a TLS alert with the reason.
+            timeout(self.timeout, self.receive())
+                .await
+                .unwrap_or(Ok(()))?;
+        }
+        result
+    }
+
+    async fn receive(&mut self) -> Result<(), ServerError> {
+        if self.input.len() > REPLY_BYTES_MAX {
+            return Err(ServerError::unusable("the reply is longer than 16 MiB"));
+        }
+        self.input.reserve(8 * 1024);
+        match self.stream.read_buf(&mut self.input).await? {
+            0 => Err(Failure::Closed.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Lets the kernel notice a server whose machine has disappeared. A connection that waits for a published message or
+/// for a blocking command has no timeout.
+pub(crate) fn keep_alive(socket: &impl AsFd) -> std::io::Result<()> {
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE_AFTER)
+        .with_interval(KEEPALIVE_INTERVAL);
+    SockRef::from(socket).set_tcp_keepalive(&keepalive)
+}
+
+async fn within<T>(
+    limit: Duration,
+    step: impl Future<Output = std::io::Result<T>>,
+) -> Result<T, ServerError> {
+    Ok(timeout(limit, step)
+        .await
+        .map_err(|_| Failure::TimedOut)??)
+}

@@ -1,0 +1,134 @@
+//! Remembers which servers the Sentinels or the cluster of a pool have named.
+//!
+//! The tasks of [`crate::discovery`] write this state. Workers read it, and ask for a new look.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use management::lock;
+use routing::config::{Address, PoolConfig, ServerConfig, SlotRange};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::access::ServerError;
+
+/// The primaries of a pool.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Topology {
+    /// At least one, and exactly one with Sentinel.
+    pub primaries: Vec<Address>,
+    /// Which of the primaries has which slots. Empty with Sentinel.
+    pub slots: Vec<SlotRange>,
+    /// Grows with each failover, so that the more recent of two answers can be told.
+    pub epoch: u64,
+    /// All nodes of a cluster that can be asked, beginning with the one that has given this answer.
+    pub nodes: Vec<Address>,
+    /// The IDs of the nodes of a cluster, which tell it from other clusters.
+    pub node_ids: BTreeSet<String>,
+}
+
+/// A replica that a Sentinel has told to become the primary.
+#[derive(Clone, Debug)]
+pub(crate) struct Promotion {
+    pub replica: Address,
+    pub former_primary: Address,
+    pub announced_at: Instant,
+}
+
+/// The state of the discovery for one pool.
+#[derive(Debug, Default)]
+pub(crate) struct Discovery {
+    /// Notified when the Sentinels or the cluster should be asked.
+    pub wanted: Notify,
+    /// Whether there is a sign of a change, so that asking once may not be enough.
+    expects_change: AtomicBool,
+    /// `None` until the first usable answer.
+    topology: Mutex<Option<Topology>>,
+    /// The last promotion that a Sentinel has announced.
+    promotion: Mutex<Option<Promotion>>,
+    /// Why the last round of questions has had no usable answer.
+    error: Mutex<Option<ServerError>>,
+    /// The last logged error of each Sentinel or node that has not answered since.
+    logged_errors: Mutex<HashMap<Address, ServerError>>,
+}
+
+impl Discovery {
+    /// Asks for a new look, because keys may be on another server.
+    pub(crate) fn expect_change(&self) {
+        self.expects_change.store(true, Relaxed);
+        self.wanted.notify_one();
+    }
+
+    /// Whether [`Discovery::expect_change`] was called since the last call of this function.
+    pub(crate) fn take_expects_change(&self) -> bool {
+        self.expects_change.swap(false, Relaxed)
+    }
+
+    pub(crate) fn promotion(&self) -> Option<Promotion> {
+        lock(&self.promotion).clone()
+    }
+
+    pub(crate) fn set_promotion(&self, promotion: Promotion) {
+        *lock(&self.promotion) = Some(promotion);
+    }
+
+    pub(crate) fn topology(&self) -> Option<Topology> {
+        lock(&self.topology).clone()
+    }
+
+    pub(crate) fn set_topology(&self, topology: Topology) {
+        *lock(&self.topology) = Some(topology);
+    }
+
+    /// Why the last round of questions has had no usable answer.
+    pub(crate) fn error(&self) -> Option<ServerError> {
+        lock(&self.error).clone()
+    }
+
+    /// Sets the result of a round of questions. Returns whether the round before it had failed.
+    pub(crate) fn set_error(&self, error: Option<ServerError>) -> bool {
+        std::mem::replace(&mut *lock(&self.error), error).is_some()
+    }
+
+    /// Logs the error of a Sentinel or a node once, and again only after an answer or with another reason.
+    pub(crate) fn note_answer(&self, pool: &str, address: &Address, error: Option<&ServerError>) {
+        let mut logged = lock(&self.logged_errors);
+        let Some(error) = error else {
+            logged.remove(address);
+            return;
+        };
+        let previous = logged.insert(address.clone(), error.clone());
+        if previous.is_none_or(|previous| previous.failure != error.failure) {
+            warn!(pool, %address, %error, "a Sentinel or cluster node does not name the primaries; asking the others, and this one again later");
+        }
+    }
+
+    /// The configuration for the workers: `configured` with the servers that were found.
+    pub(crate) fn apply(&self, configured: &PoolConfig) -> PoolConfig {
+        let mut conf = configured.clone();
+        let server = |label, address| ServerConfig {
+            label,
+            name_given: false,
+            address,
+            weight: 1,
+            line: configured.line,
+        };
+        if let Some(topology) = self.topology() {
+            let primaries = topology.primaries.into_iter();
+            conf.servers = primaries.map(|it| server(it.to_string(), it)).collect();
+            conf.slots = topology.slots;
+        } else if let Some(name) = &configured.sentinel {
+            // A pool needs a server, and a Sentinel must not get the requests of clients.
+            let host = name.clone();
+            conf.servers = vec![server(name.clone(), Address::Tcp { host, port: 0 })];
+        }
+        conf
+    }
+}
+
+/// Whether an address stands for a primary that no Sentinel has named yet.
+pub(crate) fn is_unknown_primary(address: &Address) -> bool {
+    matches!(address, Address::Tcp { port: 0, .. })
+}

@@ -1,0 +1,207 @@
+//! Opens, reads and writes the connections of a worker to servers.
+
+use std::sync::Arc;
+
+use mio::{Interest, Token};
+use routing::config::Address;
+use routing::ejection::Server;
+use routing::{ConnectionState, Failure};
+
+use super::connection::{Connection, insert, list_if_readable};
+use super::opening::{Opening, Progress};
+use super::socket::Socket;
+use super::tls::Tls;
+use super::{KIND_UPSTREAM, READS_PER_TURN, Worker};
+use crate::access::ServerError;
+use crate::server_link::{ServerLink, is_about_tls};
+use crate::topology::is_unknown_primary;
+
+impl Worker {
+    pub(super) fn upstream_event(&mut self, index: u32, event: &mio::event::Event) {
+        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+            return;
+        };
+        connection.handle_event(event);
+        match self.core.upstream_state(index) {
+            None | Some(ConnectionState::Down) => return,
+            Some(ConnectionState::Connecting) => return self.continue_opening(index),
+            Some(ConnectionState::Up) => {}
+        }
+        if event.is_writable() && !self.core.upstream_output(index).is_empty() {
+            self.flush_upstream(index);
+        }
+        self.read_upstream(index);
+    }
+
+    pub(super) fn read_listed_upstream(&mut self, index: u32) {
+        if let Some(Some(connection)) = self.upstreams.get_mut(index as usize) {
+            connection.is_listed = false;
+            self.read_upstream(index);
+        }
+    }
+
+    pub(super) fn read_upstream(&mut self, index: u32) {
+        for _ in 0..READS_PER_TURN {
+            let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+                return;
+            };
+            if !connection.readable
+                || !self.core.upstream_wants_read(index)
+                || self.core.upstream_state(index) != Some(ConnectionState::Up)
+            {
+                return;
+            }
+            let core = &mut self.core;
+            let deliver = |bytes: &[u8]| core.upstream_input(index, bytes);
+            if let Err(error) = connection.receive(&mut self.read_buffer, deliver) {
+                return self.fail_upstream(index, &error);
+            }
+        }
+        list_if_readable(&mut self.upstreams, &mut self.unread_upstreams, index);
+    }
+
+    /// Writes the requests for a server. Opens or closes the connection first if the core asks for that.
+    pub(super) fn flush_upstream(&mut self, index: u32) {
+        if !self.core.has_upstream(index) {
+            return;
+        }
+        match self.core.upstream_state(index) {
+            None => {
+                let slot = self.upstreams.get_mut(index as usize);
+                if let Some(connection) = slot.and_then(Option::take) {
+                    connection.close();
+                }
+                self.openings.remove(&index);
+                return self.core.remove_upstream(index);
+            }
+            Some(ConnectionState::Down) => return self.connect(index),
+            Some(ConnectionState::Connecting) => return,
+            Some(ConnectionState::Up) => {}
+        }
+        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+            return;
+        };
+        while connection.writable && !self.core.upstream_output(index).is_empty() {
+            match connection.send(self.core.upstream_output(index), &mut self.read_buffer) {
+                Ok(Some(sent)) => self.core.upstream_sent(index, sent),
+                Ok(None) => return,
+                Err(error) => return self.fail_upstream(index, &error),
+            }
+        }
+    }
+
+    /// Closes all connections to a server that has stopped being a primary. Requests without a reply fail.
+    pub(super) fn disconnect(&mut self, server: &Arc<Server>) {
+        for index in 0..self.upstreams.len() as u32 {
+            if self.core.has_upstream(index) && Arc::ptr_eq(self.core.server(index), server) {
+                self.core.upstream_failed(index, Failure::Replaced);
+            }
+        }
+    }
+
+    /// Lets the connections that wait for a new password look into the file again.
+    pub(super) fn retry_logins(&mut self) {
+        for index in std::mem::take(&mut self.waiting_logins) {
+            if self.core.has_upstream(index)
+                && self.core.upstream_state(index) == Some(ConnectionState::Connecting)
+            {
+                self.continue_opening(index);
+            }
+        }
+    }
+
+    /// Begins to connect to a server.
+    fn connect(&mut self, index: u32) {
+        match self.open_connection(index) {
+            Ok((connection, opening)) => {
+                self.openings.insert(index, opening);
+                insert(&mut self.upstreams, index, connection);
+                self.core.upstream_connecting(index);
+            }
+            Err(error) => self.fail_upstream(index, &error),
+        }
+    }
+
+    fn open_connection(&self, index: u32) -> Result<(Connection, Opening), ServerError> {
+        let server = self.core.server(index);
+        let link = ServerLink::of(server);
+        if is_unknown_primary(&server.address) {
+            let tls_error = link.discovery_error().filter(|it| is_about_tls(it.failure));
+            return Err(tls_error.unwrap_or(Failure::NoPrimary.into()));
+        }
+        let mut socket = match &server.address {
+            Address::Unix(path) => Socket::connect_unix(path)?,
+            Address::Tcp { .. } => {
+                Socket::connect_tcp(server.hooks.resolved().ok_or(Failure::HostDown)?)?
+            }
+        };
+        if !socket.is_spare() {
+            return Err(ServerError::new(
+                Failure::Refused,
+                "the proxy has too many open files",
+            ));
+        }
+        let token = Token((index as usize) << 2 | KIND_UPSTREAM);
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        self.poll
+            .registry()
+            .register(&mut socket, token, interest)?;
+
+        let access = link.access();
+        let mut connection = Connection::new(socket, false);
+        if let Some(connector) = &access.tls {
+            connection.tls = Some(Box::new(Tls::new(
+                connector,
+                &server.address,
+                link.protocol(),
+            )?));
+        }
+        Ok((connection, Opening::new(access)))
+    }
+
+    /// Goes on with a new connection, and gives it to the core when it is ready for requests.
+    fn continue_opening(&mut self, index: u32) {
+        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+            return;
+        };
+        let server = self.core.server(index);
+        if ServerLink::of(server).is_replaced() {
+            // A former primary may still accept writes, which would be lost.
+            return self.core.upstream_failed(index, Failure::Replaced);
+        }
+        let Some(opening) = self.openings.get_mut(&index) else {
+            return;
+        };
+        match opening.advance(connection, server, &mut self.read_buffer) {
+            Ok(Progress::Ready) => {
+                self.openings.remove(&index);
+                self.core.upstream_up(index);
+                self.flush_upstream(index);
+                self.read_upstream(index);
+            }
+            Ok(Progress::WaitsForServer(failure)) => self.core.set_connect_failure(index, failure),
+            Ok(Progress::WaitsForPassword) => {
+                self.core.set_connect_failure(index, Failure::Handshake);
+                if !self.waiting_logins.contains(&index) {
+                    self.waiting_logins.push(index);
+                }
+            }
+            Err(error) => self.fail_upstream(index, &error),
+        }
+    }
+
+    #[cold]
+    fn fail_upstream(&mut self, index: u32, error: &ServerError) {
+        let link = ServerLink::of(self.core.server(index));
+        if error.detail.is_some() {
+            link.note_error(error);
+        }
+        let was_closed = error.is_closed_connection();
+        let failure = if was_closed && link.expects_tls() && link.access().tls.is_none() {
+            Failure::TlsExpected
+        } else {
+            error.failure
+        };
+        self.core.upstream_failed(index, failure);
+    }
+}

@@ -1,0 +1,113 @@
+//! Tests that the proxy logs in for its clients, also while the password changes.
+
+use std::fs;
+
+use tempfile::TempDir;
+use testing::config_map;
+use testing::redis::Redis;
+
+use crate::support::{Client, Proxy, free_port, request, wait_until};
+
+const OK: &str = "+OK\r\n";
+
+/// A server with the user `app`, and a proxy that has the password in a Secret of Kubernetes.
+struct Setup {
+    redis: Redis,
+    proxy: Proxy,
+    port: u16,
+    secret: TempDir,
+}
+
+impl Setup {
+    fn start(password_in_file: &str, keys: &str) -> Setup {
+        let redis = Redis::start(&[]);
+        redis.ask(&["acl", "setuser", "app", "on", ">one", "~*", "&*", "+@all"]);
+        let secret = tempfile::tempdir().unwrap();
+        config_map::mount(secret.path(), &[("password", password_in_file)]);
+        let port = free_port();
+        let config = format!(
+            "db:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers: [127.0.0.1:{}:1]\n  \
+             server_user: app\n  server_password_file: {}/password\n{keys}",
+            redis.port,
+            secret.path().display()
+        );
+        let proxy = Proxy::start(&config, &["--workers", "1"]);
+        Setup {
+            redis,
+            proxy,
+            port,
+            secret,
+        }
+    }
+
+    fn write_file(&self, password: &str) {
+        config_map::mount(self.secret.path(), &[("password", password)]);
+    }
+
+    fn change_server(&self, password: &str) {
+        let rule = format!(">{password}");
+        assert_eq!(
+            self.redis
+                .ask(&["acl", "setuser", "app", "resetpass", &rule]),
+            "OK"
+        );
+    }
+
+    /// Lets the server close its connections, so that the next request needs a new login.
+    fn close_connections(&self) {
+        self.redis.ask(&["client", "kill", "user", "app"]);
+        self.proxy.wait_for_no_connections();
+    }
+}
+
+#[test]
+fn no_request_fails_whether_the_file_or_the_server_changes_first() {
+    let setup = Setup::start("\u{feff}one\r\n", "  timeout: 1m\n");
+    let mut client = Client::connect(setup.port);
+    assert_eq!(client.ask(&["AUTH", "anything"]), OK);
+    assert_eq!(client.ask(&["SET", "key", "1"]), OK);
+    assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
+
+    setup.write_file("two\n");
+    assert_eq!(setup.proxy.post("/mgmt/v1/reload").status, 200);
+    assert_eq!(client.ask(&["SET", "key", "2"]), OK);
+    assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
+    setup.close_connections();
+    assert_eq!(client.ask(&["SET", "key", "3"]), OK);
+    setup.proxy.wait_for_log(&["uses an earlier one"]);
+    setup.change_server("two");
+    setup.close_connections();
+    assert_eq!(client.ask(&["SET", "key", "4"]), OK);
+
+    setup.change_server("three");
+    assert_eq!(client.ask(&["SET", "key", "5"]), OK);
+    setup.close_connections();
+    client.send(&request(&["SET", "key", "6"]));
+    setup
+        .proxy
+        .wait_for_log(&["refused server_user", "WRONGPASS"]);
+    setup.write_file("three");
+    assert_eq!(client.resp().unwrap(), OK.as_bytes());
+
+    fs::remove_file(setup.secret.path().join("password")).unwrap();
+    setup.close_connections();
+    assert_eq!(client.ask(&["SET", "key", "7"]), OK);
+    assert!(!setup.proxy.log().contains("three"));
+}
+
+#[test]
+fn clients_and_servers_have_different_passwords() {
+    let setup = Setup::start("wrong", "  redis_auth: front\n");
+    let mut client = Client::connect(setup.port);
+    assert!(client.ask(&["GET", "key"]).starts_with("-NOAUTH"));
+    assert!(client.ask(&["AUTH", "one"]).starts_with('-'));
+    assert_eq!(client.ask(&["AUTH", "front"]), OK);
+
+    // The server would accept this request from its default user.
+    let reply = client.ask(&["SET", "key", "1"]);
+    assert!(reply.contains("refused the password"), "{reply}");
+    assert_eq!(setup.redis.ask(&["exists", "key"]), "0");
+
+    setup.write_file("one");
+    wait_until("the login works", || client.ask(&["SET", "key", "1"]) == OK);
+}

@@ -1,0 +1,216 @@
+//! Tests that the proxy follows the primary that real Sentinels name.
+
+use std::fs;
+use std::net::TcpListener;
+
+use tempfile::TempDir;
+use testing::redis::{GROUP, Redis, Sentinel};
+use testing::{Child, child};
+
+use crate::support::{Authority, Client, Proxy, free_port, wait_until};
+
+/// A Sentinel that is alone and never starts a failover, so a test decides what it believes.
+pub(crate) struct LoneSentinel {
+    port: u16,
+    process: Child,
+    _folder: TempDir,
+}
+
+impl LoneSentinel {
+    /// Starts a Sentinel that names `primary`, as the result of the failover `epoch`. `lines` are further settings.
+    pub(crate) fn start(name: &str, primary: &str, epoch: u32, lines: &str) -> LoneSentinel {
+        let port = free_port();
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("sentinel.conf");
+        let config = format!(
+            "bind 127.0.0.1\nport {port}\nsentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n\
+             sentinel monitor {name} {primary} 9\nsentinel config-epoch {name} {epoch}\n{lines}"
+        );
+        fs::write(&file, config).unwrap();
+        let arguments = [file.to_str().unwrap(), "--sentinel"];
+        let process = Child::start(child::command("redis-server", &arguments));
+        wait_until("the Sentinel accepts connections", || {
+            Client::try_connect(port).is_ok()
+        });
+        LoneSentinel {
+            port,
+            process,
+            _folder: folder,
+        }
+    }
+}
+
+fn pool(listen: u16, sentinels: &[u16], keys: &str) -> String {
+    let servers: Vec<String> = sentinels
+        .iter()
+        .map(|port| format!("127.0.0.1:{port}"))
+        .collect();
+    let servers = servers.join(", ");
+    format!(
+        "db:\n  listen: 127.0.0.1:{listen}\n  redis: true\n  sentinel: {GROUP}\n  servers: [{servers}]\n{keys}"
+    )
+}
+
+fn local(redis: &Redis) -> String {
+    format!("127.0.0.1 {}", redis.port)
+}
+
+/// Sets the key `first`. Only on a machine so busy that the first discovery has failed may this take several attempts.
+fn assert_first_request_works(proxy: &Proxy, client: &mut Client) {
+    let mut set = || client.ask(&["SET", "first", "1"]) == "+OK\r\n";
+    if !set() {
+        proxy.wait_for_log(&["no Sentinel or cluster node names the primaries"]);
+        wait_until("the primary is found", set);
+    }
+}
+
+#[test]
+fn a_client_that_waits_for_a_frozen_primary_goes_on_with_the_new_one() {
+    let group = Sentinel::start(None);
+    let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
+    let sentinels = [
+        free_port(),
+        hanging.local_addr().unwrap().port(),
+        group.port,
+    ];
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &sentinels, ""), &[]);
+    let mut client = Client::connect(port);
+    assert_first_request_works(&proxy, &mut client);
+    assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
+    assert_eq!(client.ask(&["GET", "first"]), "$1\r\n1\r\n");
+
+    group.primary.process().freeze();
+    client.send(b"GET first\r\n");
+    let labels = format!(
+        "{{pool=\"db\",server=\"127.0.0.1:{}\"}}",
+        group.primary.port
+    );
+    wait_until("the request is sent", || {
+        proxy.metric(&format!("ambassador_proxy_server_out_queue{labels}")) == 1.0
+    });
+    wait_until("the failover has begun", || {
+        group.replica.is_primary() || group.fail_over()
+    });
+    let reply = String::from_utf8(client.resp().unwrap()).unwrap();
+    assert!(reply.contains("replaced by another primary"), "{reply}");
+
+    assert_eq!(client.ask(&["SET", "second", "2"]), "+OK\r\n");
+    assert_eq!(group.replica.ask(&["get", "second"]), "2");
+    assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);
+}
+
+#[test]
+fn a_promoted_replica_gets_the_writes_before_sentinel_names_it() {
+    let primary = Redis::start(&[]);
+    let replica = primary.replica(&[]);
+    let sentinel = LoneSentinel::start(GROUP, &local(&primary), 0, "");
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &[sentinel.port], ""), &[]);
+    let mut client = Client::connect(port);
+    assert_first_request_works(&proxy, &mut client);
+
+    let mut operator = Client::connect(sentinel.port);
+    wait_until("the proxy listens", || {
+        operator.ask(&["CLIENT", "LIST"]).contains("cmd=subscribe")
+    });
+    wait_until("the replica is promoted", || {
+        let is_promoted = replica.is_primary();
+        if !is_promoted {
+            operator.ask(&["SENTINEL", "FAILOVER", GROUP]);
+        }
+        is_promoted
+    });
+    // After this reply, the Sentinel has also sent the messages that it had published before.
+    operator.ask(&["PING"]);
+    sentinel.process.freeze();
+
+    wait_until("writes reach the new primary", || {
+        client.ask(&["SET", "second", "2"]);
+        replica.ask(&["get", "second"]) == "2"
+    });
+}
+
+#[test]
+fn sentinels_that_are_stale_or_lack_the_name_are_not_believed() {
+    let primary = Redis::start(&[]);
+    let replica = Redis::start(&["--replicaof", "127.0.0.1", &free_port().to_string()]);
+    let sentinels = [
+        LoneSentinel::start("other", &local(&replica), 9, ""),
+        LoneSentinel::start(GROUP, &local(&replica), 9, ""),
+        LoneSentinel::start(GROUP, &local(&primary), 2, "requirepass watcher\n"),
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    let password = folder.path().join("password");
+    fs::write(&password, "watcher\n").unwrap();
+    let ports = sentinels.each_ref().map(|sentinel| sentinel.port);
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &ports, ""), &[]);
+
+    let mut client = Client::connect(port);
+    let reply = client.ask(&["SET", "key", "1"]);
+    assert!(
+        reply.contains("no Sentinel has named the primary"),
+        "{reply}"
+    );
+    proxy.wait_for_log(&["knows no primary with the name"]);
+    proxy.wait_for_log(&["set sentinel_password_file"]);
+    wait_until("the health check has the reason", || {
+        proxy
+            .servers_error()
+            .contains("says that it is not a primary")
+    });
+
+    let keys = format!("  sentinel_password_file: {}\n", password.display());
+    fs::write(&proxy.file, pool(port, &ports, &keys)).unwrap();
+    assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
+    wait_until("the primary is found", || {
+        client.ask(&["SET", "key", "1"]) == "+OK\r\n"
+    });
+    assert_eq!(primary.ask(&["get", "key"]), "1");
+}
+
+#[test]
+fn the_most_recent_failover_counts_if_two_servers_claim_to_be_the_primary() {
+    let [former, present] = [(); 2].map(|()| Redis::start(&[]));
+    let stale = LoneSentinel::start(GROUP, &local(&former), 1, "");
+    let recent = LoneSentinel::start(GROUP, &local(&present), 2, "");
+    let port = free_port();
+    let _proxy = Proxy::start(&pool(port, &[stale.port, recent.port], ""), &[]);
+
+    let mut client = Client::connect(port);
+    wait_until("writes reach the present primary", || {
+        client.ask(&["SET", "key", "1"]);
+        present.ask(&["get", "key"]) == "1"
+    });
+}
+
+#[test]
+fn sentinel_and_primary_work_with_tls_a_host_name_and_one_password() {
+    let authority = Authority::new();
+    let [primary_port, sentinel_port] = [free_port(), free_port()];
+    let certificate = authority.sign("localhost");
+    let port_text = primary_port.to_string();
+    let options = ["--tls-port", &port_text, "--requirepass", "secret"];
+    let _primary = Redis::start(&[&options[..], &authority.redis_options(&certificate)].concat());
+
+    let own = authority.sign("127.0.0.1");
+    let lines = format!(
+        "tls-port {sentinel_port}\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n\
+         tls-replication yes\nrequirepass secret\nsentinel auth-pass {GROUP} secret\n",
+        own.cert, own.key, authority.ca
+    );
+    let _sentinel = LoneSentinel::start(GROUP, &format!("localhost {primary_port}"), 0, &lines);
+    let folder = tempfile::tempdir().unwrap();
+    let password = folder.path().join("password");
+    fs::write(&password, "secret").unwrap();
+    let keys = format!(
+        "  tls: {}\n  server_password_file: {}\n",
+        authority.pool_value(),
+        password.display()
+    );
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &[sentinel_port], &keys), &[]);
+
+    assert_first_request_works(&proxy, &mut Client::connect(port));
+}
