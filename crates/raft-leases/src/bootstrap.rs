@@ -78,4 +78,18 @@ pub struct Hello {
     pub expected: u16,
     /// The group of the member, if it has joined one.
     pub group: Option<Group>,
+    /// Present if the member follows its pods.
+    pub pod: Option<PodState>,
+}
+
+/// The part of a hello that lets a group follow its pods.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodState {
+    /// Whether the member is about to end, and wants to give up its vote.
+    pub is_stopping: bool,
+    /// Whether the member knows a leader and reaches a majority, so that its group can admit new members.
+    pub has_quorum: bool,
+    /// The ids and addresses of the connected members of its group. With these, new pods find each other before DNS
+    /// lists them.
+    pub contacts: Vec<(u64, Arc<str>)>,
 }

@@ -556,6 +556,16 @@ impl Table {
         Some(held.lease.clone())
     }
 
+    /// Whether a candidate of this name is in the queue of an election.
+    #[must_use]
+    pub fn is_waiting(&self, name: &str, holder: &str) -> bool {
+        let Some(election) = self.elections.get(name) else {
+            return false;
+        };
+        let mut queue = election.queue.iter();
+        queue.any(|waiting| *waiting.acquire.holder == *holder)
+    }
+
     /// Remembers that a session has ended.
     fn end(&mut self, session: Session) {
         if self.ended.contains(&session) {

@@ -5,15 +5,17 @@
 //! [`replica::Replica`]. It uses no clock, network or disk, so a simulation can move many members
 //! through every kind of failure.
 //!
-//! Reading order: [`election`], [`replica`], `membership` and [`bootstrap`] (who belongs to the
-//! group), [`store`] (the state that must survive a crash), [`wire`] and [`codec`] (the encoding of
+//! Reading order: [`election`], [`replica`], `membership`, [`pods`] and [`bootstrap`] (who belongs to
+//! the group), [`store`] (the state that must survive a crash), [`wire`] and [`codec`] (the encoding of
 //! messages and stored data). Threads, sockets and clocks belong to the caller.
 
 pub mod election;
 pub mod replica;
+mod status;
 
 pub mod bootstrap;
 mod membership;
+pub mod pods;
 
 pub mod store;
 

@@ -18,8 +18,11 @@
 //!    more failures than the odd number below it. So two members get votes at the same time, or
 //!    none. Members without an application come first, because voting is their purpose.
 //!
+//! In a group that follows its pods, the rules of [`departures`] apply after rule 2.
+//!
 //! A member that is removed while it runs asks to join again. So stop it first.
 
+mod departures;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +35,8 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use crate::Boottime;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
-use crate::replica::Member;
+use crate::pods::{Pods, promotion_size};
+use crate::status::Member;
 use crate::wire::Join;
 
 /// Maximum number of members, with and without a vote. A member without a vote costs the leader as
@@ -42,6 +46,8 @@ pub(crate) const MEMBERS_MAX: usize = 128;
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 64;
 /// How long a member must have kept up with the log before it gets a vote.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// Replaces [`STABLE_AFTER`] in a group that follows its pods, where a new pod is not ready before it has its vote.
+const STABLE_AFTER_IN_PODS: Duration = Duration::from_secs(2);
 /// A request to join expires after this time, because the member repeats it while it runs.
 pub(crate) const JOIN_VALID: Duration = Duration::from_secs(30);
 
@@ -81,6 +87,10 @@ pub(crate) struct View {
     /// A member counts as alive if it was heard from within this time, which is a few election
     /// timeouts.
     pub live_within: Duration,
+    /// State of the pods, if the group follows them.
+    pub pods: Option<Pods>,
+    /// When a member last announced its stop.
+    pub last_stop: Boottime,
 }
 
 /// The next change of the membership.
@@ -99,6 +109,7 @@ pub(crate) enum Step {
 pub(crate) fn next_step(view: &View, now: Boottime) -> Option<Step> {
     view.requested_removal(now)
         .or_else(|| view.replacement(now).map(Step::Change))
+        .or_else(|| view.departure(now))
         .or_else(|| view.removal_after_silence(now).map(Step::Change))
         .or_else(|| view.admission(now).map(Step::Change))
         .or_else(|| view.promotion(now).map(Step::Change))
@@ -277,11 +288,7 @@ impl View {
 
     /// Rule 5: gives votes to members that have kept up with the log.
     fn promotion(&self, now: Boottime) -> Option<ConfChangeV2> {
-        let count = if self.voters.len().is_multiple_of(2) {
-            1
-        } else {
-            2
-        };
+        let count = promotion_size(self.voters.len());
         if self.voters.len() + count > self.max_voters {
             return None;
         }
@@ -312,18 +319,33 @@ impl View {
         progress.is_some_and(|progress| now.since(progress.last_contact) < self.live_within)
     }
 
+    /// Whether a change can rely on this member. A pod that has just ended still counts as alive, but is not connected.
+    fn answers(&self, id: u64, now: Boottime) -> bool {
+        let pods = self.pods.as_ref();
+        self.is_live(id, now) && pods.is_none_or(|pods| pods.is_connected(id))
+    }
+
     fn caught_up_since(&self, id: u64) -> Option<Boottime> {
         self.progress.get(&id)?.caught_up_since
     }
 
     /// Members that may get a vote, the best one first.
     fn promotion_candidates(&self, now: Boottime) -> Vec<u64> {
+        match self.pods {
+            Some(_) => self.caught_up_learners(now, STABLE_AFTER_IN_PODS),
+            None => self.caught_up_learners(now, STABLE_AFTER),
+        }
+    }
+
+    /// Members without a vote that have kept up with the log for this time and are not stopping, the best one first.
+    fn caught_up_learners(&self, now: Boottime, time: Duration) -> Vec<u64> {
         let mut candidates: Vec<_> = self
             .learners
             .iter()
-            .filter(|id| self.is_live(**id, now) && !self.shares_name_with_voter(**id))
+            .filter(|id| self.answers(**id, now) && !self.shares_name_with_voter(**id))
+            .filter(|id| !self.is_stopping(**id))
             .filter_map(|id| Some((*id, self.caught_up_since(*id)?)))
-            .filter(|(_, since)| now.since(*since) >= STABLE_AFTER)
+            .filter(|(_, since)| now.since(*since) >= time)
             .collect();
         let is_witness = |id: &u64| self.members.get(id).is_some_and(|member| member.witness);
         candidates.sort_by_key(|(id, since)| (!is_witness(id), *since, *id));
@@ -354,7 +376,7 @@ impl View {
         let remaining_voters = || self.voters.iter().filter(|id| !removed.contains(id));
         let voter_count = remaining_voters().count() + added;
         let live_count = remaining_voters()
-            .filter(|id| self.is_live(**id, now))
+            .filter(|id| self.answers(**id, now))
             .count();
         live_count > voter_count / 2
     }

@@ -40,6 +40,8 @@ use raft::{RawNode, SnapshotStatus, StateRole};
 use crate::Boottime;
 use crate::bootstrap::Group;
 use crate::election::{Command, Lease, Table};
+use crate::pods::Pods;
+pub use crate::status::{Member, Status};
 use crate::store::{SavedState, Write};
 use crate::wire::{Frame, Proposal};
 use bootstrap::first_write;
@@ -49,7 +51,7 @@ use lease_clock::LeaseClock;
 use log::Log;
 pub use logger::logger;
 use members::MembershipManager;
-pub use messages::{Completed, Member, Ready, Status, StepResults};
+pub use messages::{Completed, Ready, StepResults};
 pub use options::Options;
 use options::raft_config;
 use reads::Reads;
@@ -94,6 +96,10 @@ pub struct Replica {
     /// Commands for the next log entry, if this member leads.
     incoming: Vec<Proposal>,
     membership_manager: MembershipManager,
+    /// State of the pods, if the group follows them.
+    pods: Option<Pods>,
+    /// When a member last announced its stop.
+    last_stop: Boottime,
     /// When a snapshot was last sent to each member.
     snapshots_sent: BTreeMap<u64, Boottime>,
     /// Results that the next [`Ready`] returns first.
@@ -214,6 +220,8 @@ impl Replica {
             barrier: None,
             incoming: Vec::new(),
             membership_manager: MembershipManager::default(),
+            pods: None,
+            last_stop: now,
             snapshots_sent: BTreeMap::new(),
             results: StepResults::default(),
             applied_index,
@@ -429,11 +437,20 @@ impl Replica {
             return;
         }
         self.last_check = self.last_tick;
+        self.forget_silent_leader();
         self.check_role();
         self.give_up_old_requests(now);
         self.propose_expirations(now);
         self.change_members(now);
         self.retry_snapshots(now);
+    }
+
+    /// Lets a member without a vote forget a leader that is silent. A voter forgets it by starting an election.
+    fn forget_silent_leader(&mut self) {
+        let raft = &mut self.node.raft;
+        if !raft.promotable() && raft.election_elapsed >= self.timeout_ticks {
+            raft.leader_id = 0;
+        }
     }
 
     /// Repeats requests without an answer, and gives up those that are too old.
@@ -509,6 +526,7 @@ impl Replica {
             **id != own_id && progress.recent_active && self.conf_state.voters.contains(id)
         });
         let successor = active_voters
+            .filter(|(id, _)| self.pods.as_ref().is_none_or(|it| it.running.contains(id)))
             .max_by_key(|(id, progress)| (progress.matched, **id))
             .map(|(&id, _)| id);
         if let Some(successor) = successor {

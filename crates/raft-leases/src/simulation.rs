@@ -4,6 +4,7 @@
 //! Machines have clocks of different speeds and disks that are slow and lose data. Processes crash
 //! at any point or are paused. The network delays, loses, repeats and reorders frames, and is cut
 //! in every way. Applications acquire, renew, resign, die, and repeat requests that got no answer.
+//! An operator transfers leases to other candidates, and Kubernetes rolls out, scales and evicts pods.
 //! The simulation drives [`Replica`](crate::replica::Replica) as the driver does. There are no
 //! threads, no sleeps and no other random numbers.
 //!
@@ -13,23 +14,25 @@
 //! - Tokens grow with the log, and each one belongs to one session.
 //! - The answers to clients are linearizable ([`linearizability`]).
 //! - A watch never goes back, and ends with the final state.
-//! - Tables are equal at equal log indexes.
+//! - There is one group: a term has one Raft leader, and tables and voters are equal at equal log indexes.
 //! - After the last fault, every election has a leader within [`RECOVERY_TIME_MAX`].
 
 mod client;
 mod clock;
 mod faults;
 mod history;
+mod invariants;
 pub mod linearizability;
 mod network;
 mod node;
 mod observations;
+mod pods;
 mod quiescence;
 mod rng;
 #[cfg(test)]
 mod tests;
 mod trace;
-mod witness;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,17 +40,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::bootstrap::{Founder, Group, GroupId};
-use crate::election::Outcome;
+use crate::election::{Outcome, Session};
 use crate::replica::{InjectedBugs, Options};
 use crate::wire::Frame;
 use client::Client;
 use clock::{Clock, MS, SECOND};
 use history::{History, Read};
+use invariants::InvariantChecker;
 use network::Network;
 use node::{Input, Node};
+pub use pods::PodChanges;
+use pods::{Controller, Pod};
 use rng::Rng;
 use trace::Trace;
-use witness::Witness;
+pub use transfer::Transfers;
 
 /// Length of a tick of the replicas.
 const TICK: Duration = Duration::from_millis(100);
@@ -64,6 +70,10 @@ pub struct Setup {
     pub nodes: usize,
     /// Whether disks are wiped, and members are added and removed.
     pub churn: bool,
+    /// Whether and how Kubernetes changes the pods of the members.
+    pub pods: PodChanges,
+    /// Whether and how leases are transferred.
+    pub transfers: Transfers,
     /// Wall clock at the beginning, in seconds.
     pub wall_seconds: u64,
     /// Known mistakes of the replicas, which the simulation should find.
@@ -81,6 +91,8 @@ pub struct Summary {
     pub trace: u64,
     /// Number of granted leases.
     pub grants: u64,
+    /// Number of transfers whose successor got the lease.
+    pub transfers: u64,
     /// Number of commands that got a result.
     pub commands: u64,
     /// Number of refused requests.
@@ -93,6 +105,8 @@ pub struct Summary {
     pub faults: u64,
     /// Number of lost disks.
     pub wiped: u64,
+    /// Number of pods that were stopped or killed.
+    pub stopped_pods: u64,
     /// Simulated time in milliseconds.
     pub millis: u64,
     /// The lowest token.
@@ -147,6 +161,13 @@ enum Event {
         outcome: Outcome,
     },
     Read,
+    RequestTransfer,
+    HandOver {
+        client: usize,
+        session: Session,
+        epoch: u64,
+    },
+    ControlPods,
     Fault,
     Heal,
     EndFaults,
@@ -168,10 +189,13 @@ struct World {
     /// Index of the node with each id.
     places: BTreeMap<u64, usize>,
     network: Network,
+    controller: Controller,
     elections: Vec<Arc<str>>,
     clients: Vec<Client>,
+    /// The candidate to which each election was last handed over, until the next lease is granted.
+    successors: BTreeMap<usize, Arc<str>>,
     history: History,
-    witness: Witness,
+    invariants: InvariantChecker,
     violation: Option<String>,
     /// Whether an operator removes members. Disks are not lost then, because the group may have only
     /// two voters.
@@ -194,8 +218,8 @@ pub fn run(seed: u64, setup: Setup) -> Result<Summary, Box<Violation>> {
         Ok(()) => Ok(Summary {
             trace: world.trace.hash(),
             millis: world.now / MS,
-            token_first: world.witness.tokens().0,
-            token_last: world.witness.tokens().1,
+            token_first: world.invariants.tokens().0,
+            token_last: world.invariants.tokens().1,
             ..world.summary
         }),
         Err(text) => Err(Box::new(Violation {
@@ -214,6 +238,8 @@ impl Setup {
         Self {
             nodes,
             churn: false,
+            pods: PodChanges::Never,
+            transfers: Transfers::AtDeadline,
             wall_seconds: 1_700_000_000,
             bugs: InjectedBugs::default(),
             deadline_after_send: false,
@@ -243,12 +269,14 @@ impl World {
             nodes: Vec::new(),
             places: BTreeMap::new(),
             network: Network::default(),
+            controller: Controller::default(),
             elections: (0..elections)
                 .map(|it| format!("election-{it}").into())
                 .collect(),
             clients: Vec::new(),
+            successors: BTreeMap::new(),
             history: History::default(),
-            witness: Witness::default(),
+            invariants: InvariantChecker::default(),
             violation: None,
             removals: seed.is_multiple_of(2),
             have_faults_ended: false,
@@ -338,9 +366,17 @@ impl World {
             self.schedule(delay, Event::Start { node });
         }
         let faults_duration = self.rng.between(FAULTS_DURATION.0, FAULTS_DURATION.1);
-        self.schedule(3 * SECOND, Event::Fault);
+        if self.setup.pods != PodChanges::Orderly {
+            self.schedule(3 * SECOND, Event::Fault);
+        }
+        if self.setup.pods != PodChanges::Never {
+            self.schedule(3 * SECOND, Event::ControlPods);
+        }
         self.schedule(3 * SECOND + faults_duration, Event::EndFaults);
         self.schedule(SECOND, Event::Read);
+        if self.setup.transfers != Transfers::Never {
+            self.schedule(3 * SECOND, Event::RequestTransfer);
+        }
         while let Some(((at, _), event)) = self.events.pop_first() {
             self.now = at;
             self.handle_event(event);
@@ -382,6 +418,9 @@ impl World {
                 until if until > self.now => {
                     self.schedule(until - self.now, Event::Act { client, generation });
                 }
+                _ if self.nodes[self.clients[client].node].pod != Pod::Running => {
+                    self.schedule(SECOND, Event::Act { client, generation });
+                }
                 _ => self.act(client, generation),
             },
             Event::Ask { node, attempt } => self.input(node, Input::Ask(attempt)),
@@ -395,6 +434,13 @@ impl World {
                 }
             }
             Event::Read => self.read(),
+            Event::RequestTransfer => self.request_transfer(),
+            Event::HandOver {
+                client,
+                session,
+                epoch,
+            } => self.hand_over(client, session, epoch),
+            Event::ControlPods => self.control_pods(),
             Event::Fault => self.fault(),
             Event::Heal => {
                 if !self.have_faults_ended {
@@ -402,6 +448,7 @@ impl World {
                 }
             }
             Event::EndFaults => {
+                self.restore_pods();
                 self.end_faults();
                 self.schedule(SECOND, Event::CheckRecovery);
             }
@@ -414,7 +461,7 @@ impl World {
             return;
         }
         let note = match &frame {
-            Frame::Raft(message) => trace::Note::Raft {
+            Frame::Raft(message) => trace::TraceEvent::Raft {
                 from,
                 to,
                 kind: message.get_msg_type() as i32,
@@ -423,17 +470,17 @@ impl World {
                 commit: message.commit,
                 entries: message.entries.len(),
             },
-            Frame::Propose(_) => trace::Note::Frame {
+            Frame::Propose(_) => trace::TraceEvent::Frame {
                 from,
                 to,
                 kind: "propose",
             },
-            Frame::Join(_) => trace::Note::Frame {
+            Frame::Join(_) => trace::TraceEvent::Frame {
                 from,
                 to,
                 kind: "join",
             },
-            Frame::Remove(_) => trace::Note::Frame {
+            Frame::Remove(_) => trace::TraceEvent::Frame {
                 from,
                 to,
                 kind: "remove",

@@ -8,7 +8,7 @@
 //! This sidecar holds every lease that is acquired or renewed through it, even an unknown one: an
 //! application that has kept its session and token can continue after a restart of the sidecar. A
 //! renewal for another member of the group is the exception, and is only passed on. This module
-//! never renews a lease by itself. The application does that, or [`crate::campaign`], or the
+//! never extends a deadline by itself. The application does that, or [`crate::campaign`], or the
 //! connection to which a lease is bound.
 
 mod candidacy;
@@ -17,10 +17,12 @@ mod loss;
 mod observer;
 mod queries;
 mod shutdown;
+mod transfer;
 mod watcher;
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use management::NamedMutex;
@@ -31,11 +33,14 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 pub use candidacy::Candidacy;
-pub use leases::{Confirmation, DEADLINE_TENTHS, HeldLease, LeaseCheck, Leases, Loss, deadline};
+pub use leases::{
+    Confirmation, DEADLINE_TENTHS, HeldLease, LeaseCheck, Leases, Loss, Withdrawal, deadline,
+};
 pub use loss::{Action, ActionError};
-pub use observer::Seen;
+pub use observer::ObservedElection;
+pub use transfer::{Transfer, TransferError, TransferRefusal, TransferStart};
 
-use crate::backend::{AcquireLog, Backend, Claim, Consistency, Failure, Grant, Lease, View};
+use crate::backend::{AcquireLog, Backend, Claim, Consistency, Failure, Grant, Lease};
 use observer::Observers;
 
 /// Longest sleep until the next deadline, because timers stop while the machine sleeps.
@@ -83,6 +88,8 @@ pub struct Agent {
     backend: Arc<dyn Backend>,
     config: AgentConfig,
     leases: NamedMutex<Leases>,
+    /// Transfers in progress, by election. If both are locked, this is locked before `leases`.
+    transfers: Mutex<HashMap<Arc<str>, Arc<Transfer>>>,
     observers: Observers,
     counters: Counters,
     acquire_log: Arc<AcquireLog>,
@@ -94,7 +101,7 @@ pub struct Agent {
     stopping: watch::Sender<bool>,
     /// Whether a pause is the reason for `stopping`.
     is_paused: AtomicBool,
-    /// Resignations and actions that are in progress. A shutdown waits for them.
+    /// Resignations, transfers and actions that are in progress. A shutdown waits for them.
     tasks: TaskTracker,
     /// Tasks that watch elections.
     watchers: TaskTracker,
@@ -111,6 +118,7 @@ impl Agent {
             backend,
             config,
             leases: NamedMutex::new("leases", Leases::default()),
+            transfers: Mutex::default(),
             observers: Observers::default(),
             counters: Counters::default(),
             new_deadline: Notify::new(),
@@ -189,6 +197,7 @@ impl Agent {
     /// witness always gets [`Failure::Invalid`].
     pub async fn renew(self: &Arc<Self>, claim: Claim<'_>) -> Result<HeldLease, Failure> {
         self.may_lead()?;
+        self.refuse_if_withdrawn(claim)?;
         let claim = self.with_held_token(claim);
         let Claim {
             election,
@@ -222,6 +231,7 @@ impl Agent {
 
         match result {
             Ok(grant) => {
+                self.refuse_if_withdrawn(claim)?;
                 let held_lease = if !is_held_here && self.leads_elsewhere(&grant.lease) {
                     lease_held_elsewhere(grant)
                 } else {
@@ -241,12 +251,7 @@ impl Agent {
             Err(failure) => {
                 self.counters.not_renewed.fetch_add(1, Ordering::Relaxed);
                 if matches!(failure, Failure::Lost(_)) {
-                    let loss = self
-                        .leases()
-                        .end_lease(Boottime::now(), election, session, token);
-                    if let Some(loss) = &loss {
-                        self.lose(loss);
-                    }
+                    self.end_lost_lease(claim);
                 }
                 Err(failure)
             }
@@ -254,7 +259,7 @@ impl Agent {
     }
 
     /// Gives up a lease. From now on this sidecar says that its application does not lead, whatever the
-    /// result is.
+    /// result is. During a transfer, the lease goes to the successor of the transfer.
     ///
     /// # Errors
     /// The backend refuses or does not answer. Repeating a resignation succeeds.
@@ -264,7 +269,11 @@ impl Agent {
         successor: Option<Arc<str>>,
     ) -> Result<(), Failure> {
         let sent_token = claim.token;
-        let claim = self.with_held_token(claim);
+        let transfer = self.transfer_of(claim);
+        let (claim, successor) = match &transfer {
+            Some(transfer) => (transfer.claim(), Some(Arc::clone(&transfer.successor))),
+            None => (self.with_held_token(claim), successor),
+        };
         let Claim {
             election,
             session,
@@ -284,41 +293,12 @@ impl Agent {
             self.report_resignation(election, token);
         }
 
+        // The transfer stops waiting afterwards, even if the application disconnects in the meantime.
+        let _transfer_guard = transfer.as_ref().map(|it| it.resigned.drop_guard_ref());
         match self.backend.resign(claim, successor).await {
             // The backend does not know the lease any longer, which is what the caller wants.
             Err(Failure::Lost(_)) if is_repeated || was_held => Ok(()),
             result => result,
-        }
-    }
-
-    /// Gives a lease of this sidecar to a waiting candidate, and returns the new lease.
-    ///
-    /// Only the holder's own sidecar can do this. If another sidecar ended the lease, the holder would
-    /// rely on it until it hears of the change, at worst until the deadline.
-    ///
-    /// # Errors
-    /// [`Failure::Lost`] if this sidecar does not hold the lease, and [`Failure::NoCandidate`] if the
-    /// chosen candidate did not get it.
-    pub async fn transfer(
-        self: &Arc<Self>,
-        election: &Arc<str>,
-        to: &Arc<str>,
-    ) -> Result<View, Failure> {
-        let Some(HeldLease { lease, .. }) = self.held_lease(election) else {
-            let view = self.read(election, Consistency::Local).await?;
-            return Err(Failure::Lost(view.lease));
-        };
-        if lease.holder != *to {
-            self.resign(Claim::of(election, &lease), Some(Arc::clone(to)))
-                .await?;
-        }
-
-        let view = self.read(election, Consistency::Linearizable).await?;
-        let is_transferred = view.lease.as_ref().is_some_and(|lease| lease.holder == *to);
-        if is_transferred {
-            Ok(view)
-        } else {
-            Err(Failure::NoCandidate)
         }
     }
 
@@ -392,6 +372,17 @@ impl Agent {
             token, "the lease was given up; another candidate can lead"
         );
         self.observers.refresh(self, election);
+    }
+
+    /// Ends a lease here because the backend has ended it, and tells the application.
+    fn end_lost_lease(self: &Arc<Self>, claim: Claim<'_>) {
+        let now = Boottime::now();
+        let loss = self
+            .leases()
+            .end_lease(now, claim.election, claim.session, claim.token);
+        if let Some(loss) = &loss {
+            self.lose(loss);
+        }
     }
 
     /// Handles a lease that ends although the application has not resigned, or that will end soon.

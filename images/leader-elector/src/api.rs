@@ -10,6 +10,8 @@ mod calls;
 mod compat;
 mod connection_lease;
 mod events;
+#[cfg(test)]
+mod openapi;
 pub mod problem;
 pub mod request;
 pub mod response;
@@ -18,24 +20,26 @@ mod sse;
 pub mod table;
 mod watch;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::Router;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioTimer;
-use management::{Listener, Secret, Slot, bearer, refuse_browsers, serve_requests};
+use hyper_util::service::TowerToHyperService;
+use management::{Listener, Secret, Slot, WatchedFile, bearer, refuse_browsers, serve_requests};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use self::body::Body;
 use self::problem::Problem;
-use self::route::Call;
+use self::route::{Call, Routed};
 use self::table::Access;
 use crate::agent::Agent;
 
@@ -59,7 +63,7 @@ pub type Live = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 /// Configuration of the API.
 pub struct ApiConfig {
     /// Bearer token for all requests but health checks.
-    pub token: Option<Secret>,
+    pub token: Option<WatchedFile<Secret>>,
     /// Whether every request is answered with the leader's name, so that leases cannot be acquired.
     pub names_only: bool,
     /// Whether `/readyz` fails without a quorum.
@@ -138,45 +142,20 @@ impl Api {
     }
 
     /// Serves the API. Never returns.
-    pub async fn serve(self: Arc<Self>, listener: Listener) {
+    pub async fn serve(self: Arc<Self>, listener: Arc<Listener>) {
+        let router =
+            route::router(move |routed, request| Arc::clone(&self).answer(routed, request));
+        // Without this call, axum would prepare the handler again for each request.
+        let router = router.with_state(());
         listener
-            .serve(|stream, slot| Arc::clone(&self).connection(stream, slot))
+            .serve(|stream, slot| serve_connection(router.clone(), stream, slot))
             .await;
     }
 
-    async fn connection(self: Arc<Self>, stream: TcpStream, slot: Slot) {
-        // Answers are small and urgent. If this option fails, the connection still works.
-        let _ = stream.set_nodelay(true);
-        let service = service_fn(|mut request: Request<Incoming>| {
-            let api = Arc::clone(&self);
-            let busy = slot.busy();
-            // Only long polls need this, and they have a query.
-            if request.uri().query().is_some() {
-                request.extensions_mut().insert(slot.clone());
-            }
-            async move {
-                let mut response = api.answer(request).await;
-                // The connection does not count as idle until the stream ends.
-                if let Body::Stream(_, busy_of_stream) = response.body_mut() {
-                    *busy_of_stream = Some(busy);
-                }
-                Ok::<_, Infallible>(response)
-            }
-        });
-        // The server notices at once when a client closes its connection. Leases that are bound to a
-        // connection rely on this.
-        let mut http = http1::Builder::new();
-        http.timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .max_buf_size(HEADER_BYTES_MAX)
-            .half_close(false);
-        serve_requests(&http, stream, &slot, service, None).await;
-    }
-
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn answer(self: Arc<Self>, routed: Routed, request: Request) -> Response {
         self.counters.requests.fetch_add(1, Ordering::Relaxed);
         let (parts, body) = request.into_parts();
-        let result = match self.admit(&parts) {
+        let result = match self.admit(routed, &parts) {
             Ok(call) => self.call(call, &parts, body).await,
             Err(problem) => Err(problem),
         };
@@ -191,17 +170,17 @@ impl Api {
     }
 
     /// Returns the call that a request makes, if it is allowed.
-    fn admit(&self, parts: &axum::http::request::Parts) -> Result<Call, Problem> {
+    fn admit(&self, routed: Routed, parts: &Parts) -> Result<Call, Problem> {
         if self.config.names_only {
             return Ok(Call::name_of(parts.uri.path()));
         }
-        let (call, access) = Call::of(&parts.method, parts.uri.path())?;
+        let (call, access) = routed?;
         // A web page can make a browser on this machine send requests to this address.
         refuse_browsers(&parts.headers, self.config.loopback)
             .map_err(|(status, message)| Problem::new(status, "forbidden", message))?;
         if let Some(token) = &self.config.token
             && access == Access::Token
-            && !bearer(&parts.headers).is_some_and(|given| token.matches(given))
+            && !has_token(&parts.headers, token)
         {
             return Err(Problem::unauthorized());
         }
@@ -219,6 +198,37 @@ impl Api {
             Problem::new(StatusCode::TOO_MANY_REQUESTS, "limit", message).retry_after(RETRY_LATER)
         })
     }
+}
+
+async fn serve_connection(router: Router, stream: TcpStream, slot: Slot) {
+    // Answers are small and urgent. If this option fails, the connection still works.
+    let _ = stream.set_nodelay(true);
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        // The connection of a long poll does not count as idle.
+        let busy = slot.busy();
+        request.extensions_mut().insert(slot.clone());
+        let answering = router.call(request);
+        async move {
+            let answer = answering.await;
+            drop(busy);
+            answer
+        }
+    });
+    // The server notices at once when a client closes its connection. Leases that are bound to a
+    // connection rely on this.
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(HEADER_BYTES_MAX)
+        .half_close(false);
+    serve_requests(&http, stream, &slot, service, None).await;
+}
+
+/// Whether the request has the token that is in the file at the moment.
+fn has_token(headers: &HeaderMap, file: &WatchedFile<Secret>) -> bool {
+    let given = bearer(headers).unwrap_or_default();
+    file.current().is_some_and(|token| token.matches(given))
 }
 
 /// Parses bytes as the body of every call, for fuzzing.

@@ -2,6 +2,7 @@
 
 mod group;
 mod offline;
+mod status;
 mod work;
 
 use std::process::ExitCode;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use management::settings::ProcessEnvironment;
 use management::{Builder, Chart, Critical, Listener, Loaded, Subcommand, docs};
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::IMAGE;
@@ -21,6 +23,7 @@ use crate::backend::kubernetes::Kubernetes;
 use crate::backend::single::Single;
 use crate::campaign;
 use crate::config::{self, Args, BackendConfig, Config};
+use crate::leader_label::LeaderLabel;
 use crate::metrics::{self, Parts};
 use group::Group;
 use work::Work;
@@ -29,10 +32,12 @@ use work::Work;
 const CHARTS: &[Chart] = &[
     Chart::new("Leases held", "leader_elector_leases_held"),
     Chart::new("Renewals", "leader_elector_renewals_total"),
-    Chart::new("Leases lost", "leader_elector_losses_total"),
     Chart::new("Requests", "leader_elector_api_requests_total"),
     Chart::new("Quorum", "leader_elector_ready"),
 ];
+
+/// The charts that are red while leases are lost.
+const TROUBLE_CHARTS: &[Chart] = &[Chart::new("Leases lost", "leader_elector_losses_total")];
 
 /// The answer to `ctl state`.
 const WHY_NO_SAVED_STATE: &str = "leader-elector has no state to save: every change is on disk before \
@@ -67,7 +72,7 @@ fn dispatch(loaded: &Loaded<Args>) -> anyhow::Result<ExitCode> {
         });
     }
     let config = Config::load(&loaded.args, &loaded.effective, &ProcessEnvironment)?;
-    offline::check_files(&config.backend)?;
+    offline::check_files(&config)?;
     match loaded.subcommand {
         Subcommand::Check(_) => offline::summarize(loaded, &config),
         _ => run(loaded, config),
@@ -91,6 +96,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     };
     let listener = Listener::bind("api", &config.api.listen, api::CONNECTIONS_MAX)?;
     handle.add_listener(&listener);
+    let listener = Arc::new(listener);
     let http = listener.addr();
     let agent = Agent::new(Arc::clone(&backend), config.agent.clone());
     let agent_of_check = Arc::clone(&agent);
@@ -116,12 +122,15 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     let work = Arc::new(Work {
         agent: Arc::clone(&agent),
         api: Arc::clone(&api),
-        mailbox: group.map(|group| group.mailbox()),
+        member: group.map(|group| group.member()),
         states: handle.states(),
+        stop_begun: CancellationToken::new(),
     });
     handle.set_network(Arc::<Parts>::clone(&parts));
     handle.set_metrics(move |families| metrics::read(&parts, families));
     handle.set_charts(CHARTS);
+    handle.set_trouble_charts(TROUBLE_CHARTS);
+    status::add_to(&handle, Arc::clone(&agent), Arc::clone(&backend));
     handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);
     let critical = if config.api.ready_needs_quorum {
@@ -141,9 +150,13 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
         LeaseStore::Remote => {}
     }
     handle.spawn("agent", Arc::clone(&agent).run());
-    handle.spawn("api", api.serve(listener));
+    handle.spawn("api", api.serve(Arc::clone(&listener)));
+    handle.spawn("api port", Arc::clone(&work).close_at_end(listener));
     if let Some(config) = config.campaign {
         handle.spawn("campaign", campaign::run(Arc::clone(&agent), config));
+    }
+    if let Some(config) = config.label {
+        LeaderLabel::start(&handle, Arc::clone(&agent), config);
     }
     handle.spawn("state", Arc::clone(&work).follow_states());
     handle.set_ready(true);

@@ -105,6 +105,15 @@ pub enum Failure {
         /// Time until the current lease ends, if it is not renewed.
         retry_after: Duration,
     },
+    /// A sidecar of an earlier version may lead the election in another Kubernetes namespace.
+    #[error("{reason}")]
+    HeldInOtherNamespace {
+        leader: Lease,
+        /// Time until that lease ends, if it is not renewed.
+        retry_after: Duration,
+        /// Names both namespaces and the remedy.
+        reason: String,
+    },
     /// Another session with the same name holds the lease.
     #[error("a candidate with the same name, {}, leads the election in another session; candidates \
              need different names", .0.holder)]
@@ -115,9 +124,6 @@ pub enum Failure {
          without this session"
     )]
     Lost(Option<Lease>),
-    /// No candidate of the chosen name got the lease.
-    #[error("the lease was given up, but the chosen successor did not get it")]
-    NoCandidate,
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -141,10 +147,19 @@ pub enum Failure {
 // === impl Failure ===
 
 impl Failure {
+    /// Whether the cause is the lease of another candidate, for whose end a candidate can wait.
+    #[must_use]
+    pub fn is_held_by_other(&self) -> bool {
+        matches!(
+            self,
+            Self::Held { .. } | Self::HeldInOtherNamespace { .. } | Self::DuplicateId(_)
+        )
+    }
+
     /// Whether the cause is the place where leases are stored, and not the request or another
     /// candidate.
     #[must_use]
-    pub fn is_of_store(&self) -> bool {
+    pub fn is_store_failure(&self) -> bool {
         matches!(self, Self::NoQuorum(_) | Self::Unknown(_) | Self::Limit(_))
     }
 }
@@ -186,6 +201,13 @@ pub trait Backend: Send + Sync {
     /// Gives up a lease. Fails with [`Failure::Lost`] if the session does not hold it.
     fn resign<'a>(&'a self, claim: Claim<'a>, successor: Option<Arc<str>>) -> Reply<'a, ()>;
 
+    /// Whether a candidate of this name is in the queue of an election. The answer is not older than the
+    /// request. Fails with [`Failure::Unsupported`] if the backend has no queue.
+    fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
+        let _ = (election, holder);
+        Box::pin(async { Err(Failure::Unsupported(self.name())) })
+    }
+
     /// Reads an election.
     fn read<'a>(&'a self, election: &'a Arc<str>, consistency: Consistency) -> Reply<'a, View>;
 
@@ -195,6 +217,9 @@ pub trait Backend: Send + Sync {
 
     /// Reads all elections that this sidecar knows.
     fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>>;
+
+    /// The elections as this sidecar has last seen them, without a request to the store.
+    fn known_elections(&self) -> Vec<(Arc<str>, View)>;
 
     /// The highest token of an election so far.
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64>;

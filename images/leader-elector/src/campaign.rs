@@ -143,11 +143,13 @@ impl Candidate {
                 self.logged_reasons.clear();
                 self.campaign.elected(now, now);
             }
-            Err(Failure::Held { .. }) => self.campaign.not_elected(),
+            Err(Failure::Held { .. } | Failure::HeldInOtherNamespace { .. }) => {
+                self.campaign.not_elected()
+            }
             // The sidecar stops waiting for leases when it is asked to stop.
             Err(_) if *self.stopping.borrow() => self.campaign.not_elected(),
             // The agent has logged the reason.
-            Err(failure) if failure.is_of_store() => self.campaign.failed(now),
+            Err(failure) if failure.is_store_failure() => self.campaign.failed(now),
             Err(failure) => {
                 if self.logged_reasons.is_new(&failure.to_string()) {
                     warn!(

@@ -5,9 +5,12 @@
 //! are passed on.
 
 pub mod args;
+#[cfg(test)]
+mod generated;
 
 mod backend;
 mod files;
+mod label;
 mod original;
 mod raft;
 #[cfg(test)]
@@ -18,7 +21,9 @@ use std::time::Duration;
 
 use clap::Command;
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
-use management::{ConfigError, Effective, Environment, Invocation, LoadError, Location, Secret};
+use management::{
+    ConfigError, Effective, Environment, Invocation, LoadError, Location, Secret, WatchedFile,
+};
 use raft_leases::election::NAME_BYTES_MAX;
 
 use crate::IMAGE;
@@ -27,6 +32,7 @@ use crate::campaign::CampaignConfig;
 pub use args::{Args, BackendKind, Mode};
 use args::{OnLost, Storage};
 pub use backend::{BackendConfig, EtcdConfig, KubernetesConfig};
+pub use label::LabelConfig;
 pub use original::translate;
 pub use raft::{DiscoveryConfig, PeerAuth, PeerConfig, RaftConfig, TlsFiles};
 
@@ -50,8 +56,9 @@ pub const TOKEN_END: u64 = 1 << 53;
 /// A value is invalid.
 pub fn load() -> Result<Invocation<Args>, LoadError> {
     let argv = translate(std::env::args_os(), &ProcessEnvironment);
-    management::load(
+    management::load_with_ctl(
         &IMAGE,
+        crate::ctl::COMMANDS,
         command(),
         argv,
         &ProcessEnvironment,
@@ -70,6 +77,8 @@ pub struct Config {
     pub campaign: Option<CampaignConfig>,
     /// Where leases are stored.
     pub backend: BackendConfig,
+    /// Present if the leader's pod gets a label.
+    pub label: Option<LabelConfig>,
     /// Warnings about settings that probably do not work as intended.
     pub warnings: Vec<String>,
 }
@@ -81,7 +90,7 @@ pub struct ApiConfig {
     pub listen: String,
     /// Bearer token of the clients. Required if other machines can reach the API, unless it only
     /// answers names.
-    pub token: Option<Secret>,
+    pub token: Option<WatchedFile<Secret>>,
     /// Whether every request is answered with the leader's name.
     pub names_only: bool,
     /// Whether the process is ready only with a quorum.
@@ -163,6 +172,7 @@ impl Config {
             agent,
             api: values::api(&flags)?,
             campaign: values::campaign(&flags, &mut warnings)?,
+            label: label::config(&flags, &backend, env)?,
             backend,
             warnings,
         })

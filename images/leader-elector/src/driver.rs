@@ -4,10 +4,11 @@
 //! the disk share one log entry and one transaction (group commit).
 
 mod bootstrap;
+mod pods;
 mod shared;
 mod silence;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -23,6 +24,7 @@ use raft_leases::store::Store;
 use raft_leases::wire::{Frame, Join};
 use tokio::sync::oneshot;
 
+pub use crate::transport::KnownPeers;
 pub use bootstrap::{identity, random};
 pub use shared::{Phase, Shared};
 
@@ -48,12 +50,7 @@ pub enum Input {
     /// A frame to this member could not be sent.
     Unreachable(u64),
     /// The connected members.
-    Peers {
-        /// The hellos of these members, by id.
-        hellos: std::collections::BTreeMap<u64, Hello>,
-        /// Number of known addresses at which no member answers.
-        unanswered: usize,
-    },
+    Peers(KnownPeers),
     /// A command to carry out. The result may never come.
     Request {
         command: Command,
@@ -140,14 +137,18 @@ pub struct Driver {
     is_alone: bool,
     /// `None` until this member belongs to a group.
     replica: Option<Replica>,
-    /// Ids of the connected members.
-    others: Vec<u64>,
+    /// The connected members.
+    known: KnownPeers,
+    /// Ids of the members to which this process was ever connected. Kept only with `--follow-pods`.
+    met_members: BTreeSet<u64>,
     /// Callers that wait for the result of a command, by the number of the request.
     commands: HashMap<u64, oneshot::Sender<Answer>>,
     /// Callers that wait for a read, by the number of the request.
     reads: HashMap<u64, oneshot::Sender<bool>>,
     /// When this member last asked the others to let it join.
     last_join: Boottime,
+    /// When this member last asked the leader to remove a voter whose pod is gone.
+    last_removal: Boottime,
     /// When this member last looked for callers that have stopped waiting.
     last_cleanup: Boottime,
 }
@@ -196,7 +197,7 @@ impl Inputs {
 impl Driver {
     /// Creates a driver. [`Driver::run`] starts it. `is_alone` says that the group has only this member,
     /// so that it need not wait for others. `identity` comes from [`identity`], and `inbox` from
-    /// [`mailbox`].
+    /// [`mailbox`]. The group follows its pods if `hello` has the state of a pod.
     #[must_use]
     pub fn new(
         inbox: Inputs,
@@ -218,10 +219,12 @@ impl Driver {
             hello,
             is_alone,
             replica: None,
-            others: Vec::new(),
+            known: KnownPeers::default(),
+            met_members: BTreeSet::new(),
             commands: HashMap::new(),
             reads: HashMap::new(),
             last_join: Boottime::default(),
+            last_removal: Boottime::default(),
             last_cleanup: Boottime::default(),
         }
     }
@@ -241,7 +244,7 @@ impl Driver {
         if self.identity.group.is_some() {
             self.start()?;
         } else if self.is_alone {
-            self.find_group(&std::collections::BTreeMap::new(), 0)?;
+            self.find_group()?;
         }
 
         loop {
@@ -269,14 +272,14 @@ impl Driver {
 
     fn handle_input(&mut self, input: Input) -> anyhow::Result<()> {
         let now = Boottime::now();
-        if let Input::Peers { hellos, .. } = &input {
-            self.others = hellos.keys().copied().collect();
-            self.shared.set_reachable(&self.others);
+        if let Input::Peers(known) = &input {
+            self.known = known.clone();
+            self.shared.set_known(now, known.clone());
         }
         let Some(replica) = &mut self.replica else {
             // The closed channel tells the caller that the command was not carried out.
-            if let Input::Peers { hellos, unanswered } = input {
-                self.find_group(&hellos, unanswered)?;
+            if let Input::Peers(_) = input {
+                self.find_group()?;
             }
             return Ok(());
         };
@@ -288,7 +291,7 @@ impl Driver {
                 replica.receive(now, from, frame);
             }
             Input::Unreachable(id) => replica.unreachable(id),
-            Input::Peers { hellos, .. } => self.check_for_other_group(&hellos),
+            Input::Peers(_) => self.check_for_other_group(),
             Input::Request { command, reply } => {
                 let number = replica.request(now, command);
                 if let Some(reply) = reply {
@@ -435,7 +438,7 @@ impl Driver {
             let Options {
                 id, name, witness, ..
             } = &self.options;
-            for &peer in &self.others {
+            for &peer in self.known.hellos.keys() {
                 let join = Join {
                     id: *id,
                     name: Arc::clone(name),
@@ -444,6 +447,7 @@ impl Driver {
                 self.peers.send(peer, Frame::Join(join));
             }
         }
+        self.follow_pods(&status);
         self.shared.set_status(status);
     }
 }

@@ -14,6 +14,7 @@
 //! - [`backend`]: the places where leases can be stored
 //! - [`agent`]: the leases of this sidecar and their deadlines
 //! - [`campaign`]: automatic mode
+//! - `leader_label`: the label on the leader's pod
 //! - [`api`]: the HTTP API
 //! - [`app`]: starts all of them
 
@@ -34,8 +35,10 @@ pub mod backend;
 
 pub mod agent;
 pub mod campaign;
+mod leader_label;
 
 pub mod api;
+mod ctl;
 
 mod metrics;
 

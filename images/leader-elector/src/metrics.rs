@@ -340,11 +340,14 @@ mod tests {
         let mut all = Families::default();
         read(&parts_without_values(), &mut all);
         let mut names = BTreeSet::new();
-        for (metric, family) in all.declared().iter().zip(all.into_families()) {
+        for (metric, samples) in all.iter() {
             assert!(names.insert(metric.name), "{} is there twice", metric.name);
-            let labels = family.get_metric()[0].get_label();
-            let labels: Vec<&str> = labels.iter().map(|label| label.name()).collect();
-            assert_eq!(labels, metric.labels, "{}", metric.name);
+            assert_eq!(
+                samples[0].labels.len(),
+                metric.labels.len(),
+                "{}",
+                metric.name
+            );
             assert_eq!(metric.kind == "counter", metric.name.ends_with("_total"));
         }
         assert_eq!(parts_without_values().snapshot().len(), 3);

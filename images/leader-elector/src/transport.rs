@@ -4,7 +4,7 @@
 //! receives only on those that it has accepted. So each direction has its own queue, members need
 //! not agree on a common connection, and a network that works in only one direction is noticed. A
 //! connection opens with a handshake (`handshake`) and then carries packets (`packet`). The first
-//! packet is the hello of the member, and another hello follows when the member has joined a group.
+//! packet is the hello of the member, and another hello follows whenever its content changes.
 //!
 //! Frames may be lost with a connection, or if a member reads too slowly. They are never repeated,
 //! never reordered within a connection, and reach only the member for which they are meant.
@@ -17,6 +17,7 @@
 
 mod accept;
 mod counters;
+mod credentials;
 mod dial;
 mod handshake;
 mod outbox;
@@ -44,6 +45,7 @@ use crate::config::PeerAuth;
 pub(crate) use crate::config::TlsFiles;
 use crate::discovery::Target;
 pub(crate) use counters::{Counters, Refused};
+use credentials::Credentials;
 pub(crate) use outbox::Outbox;
 use table::Shared;
 use tls::Certificates;
@@ -60,24 +62,6 @@ const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A connection is closed if the network does not confirm any data for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// How members authenticate each other.
-#[derive(Clone)]
-pub(crate) enum Auth {
-    /// With a secret that all members know.
-    Secret(Arc<[u8]>),
-    /// With certificates of one authority.
-    Tls(TlsFiles),
-    /// Members are not authenticated.
-    Insecure,
-}
-
-/// The content of [`Auth`], with certificates that were read.
-enum Credentials {
-    Secret(Arc<[u8]>),
-    Tls(Box<Certificates>),
-    Insecure,
-}
-
 /// Receives frames from other members. Called on the thread of the connections, so it must be fast.
 pub(crate) trait Inbox: Send + Sync {
     /// A member has sent a frame.
@@ -88,29 +72,21 @@ pub(crate) trait Inbox: Send + Sync {
 
 /// The connected members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Known {
+pub struct KnownPeers {
     /// The hellos of the members, by id.
     pub hellos: BTreeMap<u64, Hello>,
     /// Number of known addresses at which no member answers.
     pub unanswered: usize,
+    /// For each of those addresses that DNS still knows: the member that last answered there, if any did.
+    pub silent: Vec<Option<u64>>,
+    /// Number of addresses at which the last attempt to connect failed in the authentication.
+    pub refusing: usize,
 }
 
 /// The peer port and all connections, which exist while [`Transport::run`] is polled.
 pub(crate) struct Transport {
     shared: Arc<Shared>,
     listener: Listener,
-}
-
-// === impl Auth ===
-
-impl From<&PeerAuth> for Auth {
-    fn from(auth: &PeerAuth) -> Self {
-        match auth {
-            PeerAuth::Secret(secret) => Self::Secret(secret.expose().as_bytes().into()),
-            PeerAuth::Tls(files) => Self::Tls(files.clone()),
-            PeerAuth::None => Self::Insecure,
-        }
-    }
 }
 
 // === impl Transport ===
@@ -122,15 +98,11 @@ impl Transport {
     /// The address cannot be used, or the certificates cannot be read.
     pub(crate) async fn bind(
         listen: SocketAddr,
-        auth: Auth,
+        auth: PeerAuth,
         hello: Hello,
         inbox: Arc<dyn Inbox>,
     ) -> anyhow::Result<Self> {
-        let credentials = match auth {
-            Auth::Secret(secret) => Credentials::Secret(secret),
-            Auth::Tls(files) => Credentials::Tls(Box::new(Certificates::read(files)?)),
-            Auth::Insecure => Credentials::Insecure,
-        };
+        let credentials = Credentials::read(auth)?;
         let listener = TcpListener::bind(listen)
             .and_then(|socket| Listener::new("peers", socket, CONNECTIONS_MAX))
             .with_context(|| format!("listening on the peer port {listen} failed"))?;
@@ -158,7 +130,7 @@ impl Transport {
 
     /// Follows the connected members.
     #[must_use]
-    pub(crate) fn known(&self) -> watch::Receiver<Known> {
+    pub(crate) fn known(&self) -> watch::Receiver<KnownPeers> {
         self.shared.known.subscribe()
     }
 
@@ -228,6 +200,19 @@ fn addresses(targets: &[Target]) -> BTreeSet<String> {
         .iter()
         .map(|target| target.address.clone())
         .collect()
+}
+
+/// Completes the address in a hello. A member that knows only its port is reached at the address that it has in this
+/// connection.
+fn with_full_address(mut hello: Hello, peer: SocketAddr) -> Hello {
+    if let Some(port) = hello
+        .advertise
+        .strip_prefix(':')
+        .and_then(|port| port.parse().ok())
+    {
+        hello.advertise = SocketAddr::new(peer.ip(), port).to_string().into();
+    }
+    hello
 }
 
 /// Sends small frames at once, and lets the system notice a network that drops all packets.

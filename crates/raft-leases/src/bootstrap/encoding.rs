@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::{ADDRESS_BYTES_MAX, FOUNDERS_MAX, Founder, Group, GroupId, Hello, Identity};
+use super::{ADDRESS_BYTES_MAX, FOUNDERS_MAX, Founder, Group, GroupId, Hello, Identity, PodState};
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
+use crate::membership::MEMBERS_MAX;
+use crate::wire::PROTOCOL_VERSION;
 
 /// Begins the hashed data, so that no other use of SHA-256 gives the same value.
 const GROUP_DOMAIN: &[u8] = b"leader-elector group 1\0";
@@ -130,9 +132,15 @@ impl Hello {
         self.group.as_ref().map_or(GroupId::NONE, |group| group.id)
     }
 
-    /// The encoded hello.
+    /// The encoded hello, in the newest version of the peer protocol.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
+        self.to_bytes_in(PROTOCOL_VERSION)
+    }
+
+    /// The encoded hello, without the parts that this version of the peer protocol does not have.
+    #[must_use]
+    pub fn to_bytes_in(&self, version: u16) -> Vec<u8> {
         let mut writer = Writer::default();
         writer
             .number(self.id)
@@ -141,6 +149,11 @@ impl Hello {
             .text(&self.advertise);
         writer.number(u64::from(self.expected));
         Group::write_optional(self.group.as_ref(), &mut writer);
+        if let Some(pod) = &self.pod
+            && version >= 2
+        {
+            pod.write(&mut writer);
+        }
         writer.bytes
     }
 
@@ -157,6 +170,7 @@ impl Hello {
             advertise: reader.text(ADDRESS_BYTES_MAX)?,
             expected: u16::try_from(reader.number()?).map_err(|_| CodecError::Large)?,
             group: Group::read_optional(&mut reader)?,
+            pod: PodState::read_optional(&mut reader)?,
         };
         reader.end()?;
         // Raft uses the id 0 for a missing member.
@@ -165,6 +179,37 @@ impl Hello {
         } else {
             Ok(hello)
         }
+    }
+}
+
+// === impl PodState ===
+
+impl PodState {
+    fn write(&self, writer: &mut Writer) {
+        writer.flag(self.is_stopping).flag(self.has_quorum);
+        let contacts = self.contacts.iter().take(MEMBERS_MAX);
+        writer.number(contacts.len() as u64);
+        for (id, address) in contacts {
+            writer.number(*id).text(address);
+        }
+    }
+
+    /// Reads the end of a hello, which is empty if the member does not follow its pods.
+    fn read_optional(reader: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
+        if reader.remaining() == 0 {
+            return Ok(None);
+        }
+        let is_stopping = reader.flag()?;
+        let has_quorum = reader.flag()?;
+        let mut contacts = Vec::new();
+        for _ in 0..reader.count(MEMBERS_MAX)? {
+            contacts.push((reader.number()?, reader.text(ADDRESS_BYTES_MAX)?));
+        }
+        Ok(Some(Self {
+            is_stopping,
+            has_quorum,
+            contacts,
+        }))
     }
 }
 

@@ -19,6 +19,7 @@ fn hello(id: u64, name: &str, expected: u16) -> Hello {
         advertise,
         expected,
         group: None,
+        pod: None,
     }
 }
 
@@ -69,7 +70,7 @@ fn one_founder_is_enough_if_one_is_expected() {
 }
 
 #[test]
-fn nobody_founds_when_the_members_are_not_those_expected() {
+fn no_group_is_founded_unless_the_members_are_as_expected() {
     let b = hello(2, "b", 3);
     let c = hello(3, "c", 3);
     let d = hello(4, "d", 3);
@@ -108,7 +109,7 @@ fn nobody_founds_when_the_members_are_not_those_expected() {
 }
 
 #[test]
-fn witnesses_alone_found_nothing() {
+fn witnesses_alone_do_not_found_a_group() {
     let own = Hello {
         witness: true,
         ..hello(1, "a", 1)
@@ -119,7 +120,7 @@ fn witnesses_alone_found_nothing() {
 }
 
 #[test]
-fn a_group_that_exists_comes_first() {
+fn an_existing_group_is_preferred_to_founding_one() {
     let mine = group(&[(1, "a"), (2, "b"), (3, "c")]);
     let other = group(&[(8, "a"), (9, "b")]);
     let b = hello(2, "b", 3);
@@ -153,7 +154,7 @@ fn of_two_groups_the_one_that_works_is_joined() {
 }
 
 #[test]
-fn a_member_left_behind_knows_it() {
+fn a_member_detects_that_the_others_are_in_a_new_group() {
     let old = group(&[(1, "a"), (2, "b"), (3, "c")]);
     let new = group(&[(1, "a"), (2, "b"), (4, "c")]);
     let answers = |peers: &[Hello]| {
@@ -186,7 +187,7 @@ fn a_member_left_behind_knows_it() {
 }
 
 #[test]
-fn the_id_of_a_group_depends_on_all_of_it_but_the_order() {
+fn the_group_id_depends_on_the_founders_but_not_on_their_order() {
     let one = group(&[(1, "a"), (2, "b")]);
     assert_eq!(one.id, group(&[(2, "b"), (1, "a")]).id);
     assert_ne!(one.id, group(&[(1, "a"), (2, "c")]).id);
@@ -201,7 +202,7 @@ fn the_id_of_a_group_depends_on_all_of_it_but_the_order() {
 
 proptest! {
     #[test]
-    fn hellos_survive(
+    fn hellos_round_trip(
         id in 1u64.., name in ".{0,20}", witness: bool, expected: u16,
         founders in prop::option::of(prop::collection::vec((any::<u64>(), ".{0,9}"), 0..9)),
     ) {
@@ -218,7 +219,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_do_no_harm(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn arbitrary_bytes_are_refused_or_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         if let Ok(hello) = Hello::from_bytes(&bytes) {
             prop_assert_eq!(hello.to_bytes(), bytes);
         }
@@ -226,7 +227,23 @@ proptest! {
 }
 
 #[test]
-fn nobody_is_member_zero_and_nobody_founds_twice() {
+fn the_state_of_a_pod_is_sent_only_to_members_that_can_read_it() {
+    let plain = hello(1, "a", 3);
+    let pod = PodState {
+        is_stopping: true,
+        has_quorum: false,
+        contacts: vec![(2, "10.0.0.2:4041".into())],
+    };
+    let in_pod = Hello {
+        pod: Some(pod),
+        ..plain.clone()
+    };
+    assert_eq!(in_pod.to_bytes_in(1), plain.to_bytes());
+    assert_eq!(Hello::from_bytes(&in_pod.to_bytes_in(2)), Ok(in_pod));
+}
+
+#[test]
+fn member_id_zero_and_duplicate_founders_are_refused() {
     let mut zero = hello(0, "a", 1);
     assert_eq!(Hello::from_bytes(&zero.to_bytes()), Err(CodecError::Number));
     let mut twice = group(&[(1, "a")]);

@@ -6,7 +6,7 @@ use super::{CodecError, Reader, Writer};
 
 proptest! {
     #[test]
-    fn values_survive(number: u64, signed: i64, flag: bool, text: String, maybe: Option<String>) {
+    fn values_round_trip(number: u64, signed: i64, flag: bool, text: String, maybe: Option<String>) {
         let mut writer = Writer::default();
         writer.number(number).signed(signed).flag(flag).text(&text).optional(maybe.as_deref());
         let mut reader = Reader::new(&writer.bytes);
@@ -19,7 +19,7 @@ proptest! {
     }
 
     #[test]
-    fn a_number_has_one_form(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
+    fn a_number_has_only_one_encoding(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
         let mut reader = Reader::new(&bytes);
         if let Ok(number) = reader.number() {
             let mut writer = Writer::default();
@@ -41,7 +41,7 @@ fn malformed_numbers_are_refused() {
 }
 
 #[test]
-fn lengths_are_checked_before_anything_is_taken() {
+fn invalid_lengths_texts_and_flags_are_refused() {
     let mut writer = Writer::default();
     writer.number(u64::MAX);
     assert_eq!(

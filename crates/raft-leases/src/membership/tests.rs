@@ -5,10 +5,10 @@ use raft::eraftpb::{ConfChangeTransition, ConfChangeType};
 
 use super::*;
 
-const NOW: Boottime = Boottime(Duration::from_secs(1_000));
+pub(super) const NOW: Boottime = Boottime(Duration::from_secs(1_000));
 
 /// A group with these voters. Member 1 leads, and all are alive and up to date.
-fn group(voters: &[u64]) -> View {
+pub(super) fn group(voters: &[u64]) -> View {
     let mut view = View {
         leader: 1,
         max_voters: 5,
@@ -43,12 +43,12 @@ fn member(view: &mut View, id: u64, name: &str) {
     }
 }
 
-fn learner(view: &mut View, id: u64, name: &str) {
+pub(super) fn learner(view: &mut View, id: u64, name: &str) {
     view.learners.insert(id);
     member(view, id, name);
 }
 
-fn silent(view: &mut View, id: u64, seconds: u64) {
+pub(super) fn silent(view: &mut View, id: u64, seconds: u64) {
     view.progress.insert(
         id,
         Progress {
@@ -58,7 +58,7 @@ fn silent(view: &mut View, id: u64, seconds: u64) {
     );
 }
 
-fn kept_up_for(view: &mut View, id: u64, seconds: u64) {
+pub(super) fn kept_up_for(view: &mut View, id: u64, seconds: u64) {
     view.progress.insert(
         id,
         Progress {
@@ -84,7 +84,7 @@ fn ago(seconds: u64) -> Boottime {
 }
 
 /// The next change in Raft's short notation: `v4 r3` makes 4 a voter and removes 3.
-fn step(view: &View) -> String {
+pub(super) fn step(view: &View) -> String {
     match next_step(view, NOW) {
         None => "nothing".into(),
         Some(Step::TransferLeadership) => "yield".into(),
@@ -116,7 +116,7 @@ fn short(change: &ConfChangeV2) -> String {
 }
 
 #[test]
-fn a_group_at_rest_is_left_alone() {
+fn a_stable_group_is_not_changed() {
     assert_eq!(step(&group(&[1, 2, 3])), "nothing");
     let mut view = group(&[1, 2, 3]);
     asks(&mut view, 2, "m2");
@@ -150,7 +150,7 @@ fn a_new_name_becomes_a_learner_and_is_named_in_the_context() {
 }
 
 #[test]
-fn who_stopped_asking_is_not_let_in() {
+fn an_expired_join_request_is_ignored() {
     let mut view = group(&[1, 2, 3]);
     asks(&mut view, 9, "new");
     view.joins[0].1 = ago(JOIN_VALID.as_secs());
@@ -158,7 +158,7 @@ fn who_stopped_asking_is_not_let_in() {
 }
 
 #[test]
-fn a_full_group_lets_nobody_in() {
+fn a_full_group_admits_no_member() {
     let mut view = group(&[1, 2, 3]);
     for id in 0..MEMBERS_MAX as u64 - 3 {
         learner(&mut view, 100 + id, &format!("l{id}"));
@@ -212,7 +212,7 @@ fn a_learner_must_have_kept_up_and_be_alive() {
 }
 
 #[test]
-fn who_falls_behind_starts_again() {
+fn falling_behind_resets_the_time_since_catching_up() {
     let mut progress = Progress::new(ago(30));
     progress.observe(ago(20), 0, 10);
     assert_eq!(progress.caught_up_since, None, "nothing matched yet");
@@ -266,7 +266,7 @@ fn a_wiped_learner_is_exchanged_at_once() {
 }
 
 #[test]
-fn a_name_used_twice_is_no_lost_disk() {
+fn a_join_with_the_name_of_a_live_member_is_ignored() {
     let mut view = group(&[1, 2, 3]);
     asks(&mut view, 33, "m3");
     assert_eq!(step(&view), "nothing");
@@ -275,7 +275,7 @@ fn a_name_used_twice_is_no_lost_disk() {
 }
 
 #[test]
-fn no_quorum_ever_hangs_on_a_newcomer() {
+fn the_quorum_never_depends_on_a_new_member() {
     let mut view = group(&[1, 2, 3]);
     silent(&mut view, 2, 5);
     silent(&mut view, 3, 5);
@@ -289,7 +289,7 @@ fn no_quorum_ever_hangs_on_a_newcomer() {
 }
 
 #[test]
-fn the_dead_are_exchanged_or_removed() {
+fn dead_voters_are_replaced_or_removed() {
     let mut view = group(&[1, 2, 3]);
     silent(&mut view, 3, 60);
     assert_eq!(step(&view), "nothing", "three are to stay");
@@ -417,7 +417,7 @@ proptest! {
     /// In any group, the leader stays a member, the voters that are alive remain a majority without the
     /// new ones, and Raft accepts the change.
     #[test]
-    fn no_step_costs_the_group_its_quorum(view in any_view()) {
+    fn every_step_keeps_the_quorum(view in any_view()) {
         let live = |id: &u64| view.is_live(*id, NOW);
         // Without a majority, this member would not lead.
         if view.voters.iter().filter(|id| live(id)).count() <= view.voters.len() / 2 {

@@ -105,11 +105,11 @@ impl Replica {
         self.is_snapshot_due = true;
     }
 
-    /// Lets a leader step down after its own removal. The library would otherwise panic when the next
-    /// member answers, because it looks for the leader among the members.
+    /// Lets a leader step down when it has lost its vote. After a removal, the library would otherwise panic when the
+    /// next member answers, because it looks for the leader among the members.
     fn step_down_if_removed(&mut self, now: Boottime, results: &mut StepResults) {
         let raft = &mut self.node.raft;
-        if raft.state != StateRole::Leader || raft.prs().get(raft.id).is_some() {
+        if raft.state != StateRole::Leader || raft.promotable() {
             return;
         }
         // Messages of the old leader may still be sent, but a follower must have none of them left.

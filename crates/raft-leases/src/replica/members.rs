@@ -12,6 +12,7 @@ use super::{JOINS_MAX, Replica};
 use crate::Boottime;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::membership::{JOIN_VALID, Progress, Step, View, next_step};
+use crate::pods::Pods;
 use crate::wire::Join;
 
 /// Maximum number of changes in one step.
@@ -73,6 +74,15 @@ impl MembershipManager {
 // === impl Replica: the membership ===
 
 impl Replica {
+    /// Makes the members follow their pods from now on. Call this again whenever the pods change.
+    pub fn set_pods(&mut self, now: Boottime, pods: Pods) {
+        let previous_pods = self.pods.take().unwrap_or_default();
+        if !pods.stopping.is_subset(&previous_pods.stopping) {
+            self.last_stop = now;
+        }
+        self.pods = Some(pods);
+    }
+
     /// Lets the leader start the next change of the membership, if none is in progress.
     pub(super) fn change_members(&mut self, now: Boottime) {
         let raft = &self.node.raft;
@@ -106,6 +116,10 @@ impl Replica {
         self.membership_manager
             .removals
             .retain(|name| members.values().any(|it| it.name == *name));
+        // A request that was fulfilled must not bring its member back after a removal.
+        self.membership_manager
+            .joins
+            .retain(|_, (join, _)| !members.contains_key(&join.id));
 
         match next_step(&self.view(), now) {
             Some(Step::Change(change)) => {
@@ -131,6 +145,8 @@ impl Replica {
             min_voters: usize::from(self.options.min_voters),
             dead_after: self.options.dead_after,
             live_within: self.election_timeout() * 3,
+            pods: self.pods.clone(),
+            last_stop: self.last_stop,
         }
     }
 }

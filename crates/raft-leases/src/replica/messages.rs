@@ -1,8 +1,5 @@
 //! Inputs and outputs of a replica.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use crate::election::{Change, Outcome};
 use crate::store::Write;
 use crate::wire::Frame;
@@ -52,41 +49,6 @@ pub enum Completed {
         /// [`Replica::read`](super::Replica::read) returned.
         request: u64,
     },
-}
-
-/// A member of the group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// Name of the member. If a member loses its disk, it comes back with this name and a new id.
-    pub name: Arc<str>,
-    /// Whether the member has no application and never holds a lease.
-    pub witness: bool,
-}
-
-/// State of a replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
-    /// Id of the Raft leader, or 0 if it is unknown.
-    pub leader: u64,
-    /// Whether this member leads the group and has recently heard from a majority.
-    pub leads: bool,
-    /// Raft's term, which grows with every election of the group's leader.
-    pub term: u64,
-    /// Index of the last applied log entry.
-    pub applied: u64,
-    /// Index of the last entry that is known to be committed.
-    pub committed: u64,
-    /// Number of log entries in memory and on disk.
-    pub log_entries: u64,
-    /// Ids of the members that vote.
-    pub voters: Vec<u64>,
-    /// Ids of the members that do not vote.
-    pub learners: Vec<u64>,
-    /// All members, by id.
-    pub members: BTreeMap<u64, Member>,
-    /// Ids of the members that the leader has recently heard from. Other members know only the leader
-    /// here.
-    pub active: Vec<u64>,
 }
 
 // === impl StepResults ===

@@ -224,7 +224,7 @@ fn a_group_founds_itself_grants_and_expires() {
 }
 
 #[test]
-fn a_group_at_rest_wakes_for_heartbeats_and_is_late_for_nothing() {
+fn an_idle_group_wakes_only_for_heartbeats_and_misses_no_deadline() {
     let mut world = World::new(3);
     let leader = world.leader();
     let turns = world.rest(Duration::from_secs(10));
@@ -241,7 +241,7 @@ fn a_group_at_rest_wakes_for_heartbeats_and_is_late_for_nothing() {
 }
 
 #[test]
-fn the_rest_goes_on_without_its_leader_and_takes_it_back() {
+fn a_partitioned_leader_is_replaced_and_catches_up_later() {
     let mut world = World::new(3);
     let first = token(&world.ask(1, acquire(10, false)));
     let old = world.leader();
@@ -317,7 +317,7 @@ fn a_wiped_disk_comes_back_as_a_new_member() {
 }
 
 #[test]
-fn a_resignation_whose_answer_was_lost_is_done() {
+fn a_resignation_succeeds_although_its_answer_was_lost() {
     let mut world = World::new(3);
     let leader = world.leader();
     let other = (1..=3).find(|id| *id != leader).expect("three");

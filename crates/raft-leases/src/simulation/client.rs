@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use super::clock::MS;
 use super::history::Attempt;
-use super::trace::Note;
-use super::witness::nanos;
+use super::invariants::nanos;
+use super::trace::TraceEvent;
+use super::transfer::Transfer;
 use super::{Event, World};
 use crate::Boottime;
 use crate::election::{Acquire, Command, Lease, Outcome, Session};
@@ -27,12 +28,14 @@ pub(super) struct Client {
     sessions: Vec<Session>,
     request: Option<Acquire>,
     tries: u32,
-    token: u64,
+    pub(super) token: u64,
     /// The session that was last renewed, and when the renewal was sent. Other sessions are not renewed
     /// by that.
     last_renewal: Option<(Session, Boottime)>,
     /// The client is not the leader after this moment.
-    deadline: Boottime,
+    pub(super) deadline: Boottime,
+    /// The last transfer of this lease.
+    pub(super) transfer: Option<Transfer>,
     /// Timers with an earlier generation are ignored.
     generation: u64,
     /// The application is paused until this time.
@@ -65,6 +68,7 @@ impl Client {
             token: 0,
             last_renewal: None,
             deadline: Boottime::default(),
+            transfer: None,
             generation: 0,
             paused_until: 0,
         }
@@ -73,6 +77,11 @@ impl Client {
     /// Whether the client may call itself the leader.
     pub(super) fn is_valid(&self, local: Boottime) -> bool {
         self.state == State::Holding && local < self.deadline
+    }
+
+    /// The session that the group knows.
+    pub(super) fn session(&self) -> Option<Session> {
+        self.sessions.last().copied()
     }
 
     /// When the last successful renewal of this session was sent, if it is the session that was renewed last.
@@ -92,13 +101,14 @@ impl Client {
         self.tries = 0;
         self.last_renewal = None;
         self.deadline = Boottime::default();
+        self.transfer = None;
     }
 }
 
 // === impl World: what clients do ===
 
 impl World {
-    fn local(&self, client: usize) -> Boottime {
+    pub(super) fn local(&self, client: usize) -> Boottime {
         self.nodes[self.clients[client].node]
             .clock
             .time_at(self.now)
@@ -152,10 +162,10 @@ impl World {
             .rng
             .permille(500)
             .then(|| format!("request-{number}").into());
-        let it = &self.clients[client];
+        let candidate = &self.clients[client];
         let request = Acquire {
-            election: Arc::clone(&self.elections[it.election]),
-            holder: Arc::clone(&it.holder),
+            election: Arc::clone(&self.elections[candidate.election]),
+            holder: Arc::clone(&candidate.holder),
             session,
             ttl: Duration::from_millis(1_000 + 500 * self.rng.below(4)),
             priority: self.rng.below(3).cast_signed() - 1,
@@ -163,10 +173,10 @@ impl World {
             metadata: None,
             request_id,
         };
-        let it = &mut self.clients[client];
-        it.forget(State::Asking);
-        it.sessions.push(session);
-        it.request = Some(request.clone());
+        let candidate = &mut self.clients[client];
+        candidate.forget(State::Asking);
+        candidate.sessions.push(session);
+        candidate.request = Some(request.clone());
         self.ask(client, session, Command::Acquire(request));
         self.wake_within(client, 200, 1_500);
     }
@@ -190,8 +200,8 @@ impl World {
     }
 
     fn renew(&mut self, client: usize, token: u64) {
-        let it = &self.clients[client];
-        let (Some(request), Some(session)) = (&it.request, it.sessions.last().copied()) else {
+        let candidate = &self.clients[client];
+        let (Some(request), Some(session)) = (&candidate.request, candidate.session()) else {
             return;
         };
         let pause = request.ttl / 3;
@@ -212,12 +222,14 @@ impl World {
     fn give_up(&mut self, client: usize) {
         let sessions = std::mem::take(&mut self.clients[client].sessions);
         let election = Arc::clone(&self.elections[self.clients[client].election]);
+        let successor_of_transfer = self.successor_of(client);
         self.clients[client].forget(State::Idle);
         for session in sessions {
-            let successor = self.rng.permille(200).then(|| {
+            let own_choice = self.rng.permille(200).then(|| {
                 let other = self.rng.index(self.clients.len());
                 Arc::clone(&self.clients[other].holder)
             });
+            let successor = successor_of_transfer.clone().or(own_choice);
             let election = Arc::clone(&election);
             self.ask(
                 client,
@@ -242,7 +254,7 @@ impl World {
         self.wake_within(client, 500, 4_000);
     }
 
-    fn ask(&mut self, client: usize, session: Session, command: Command) {
+    pub(super) fn ask(&mut self, client: usize, session: Session, command: Command) {
         let what = match &command {
             Command::Acquire(_) => "acquire",
             Command::Renew { .. } => "renew",
@@ -251,7 +263,7 @@ impl World {
         let node = self.clients[client].node;
         let election = self.clients[client].election;
         let attempt = self.history.attempts.len();
-        let note = Note::Ask {
+        let note = TraceEvent::Ask {
             client,
             node,
             attempt,
@@ -292,7 +304,7 @@ impl World {
         };
         self.trace.note(
             self.now,
-            Note::Answer {
+            TraceEvent::Answer {
                 client,
                 attempt,
                 what,
@@ -322,19 +334,24 @@ impl World {
     /// Stores that a session is in the queue. A holder relies on its lease for longer, because the lease was
     /// granted after that.
     fn stay_in_queue(&mut self, client: usize, session: Session, since: Boottime) {
-        let it = &mut self.clients[client];
-        let last_renewal = it.last_renewal_of(session).max(Some(since));
-        it.last_renewal = last_renewal.map(|time| (session, time));
-        match it.state {
-            State::Holding if it.sessions.last() == Some(&session) => {
-                let Some(request) = &it.request else { return };
+        let candidate = &mut self.clients[client];
+        let last_renewal = candidate.last_renewal_of(session).max(Some(since));
+        candidate.last_renewal = last_renewal.map(|time| (session, time));
+        match candidate.state {
+            State::Holding if candidate.sessions.last() == Some(&session) => {
+                let Some(request) = &candidate.request else {
+                    return;
+                };
                 let deadline = since + request.ttl * 9 / 10;
                 self.extend_deadline(client, deadline);
             }
             State::Asking => {
-                it.state = State::Queued;
-                use_session(it, session);
-                let ttl = it.request.as_ref().map_or(Duration::ZERO, |it| it.ttl);
+                candidate.state = State::Queued;
+                use_session(candidate, session);
+                let ttl = candidate
+                    .request
+                    .as_ref()
+                    .map_or(Duration::ZERO, |it| it.ttl);
                 self.wake_after(client, ttl / 3);
             }
             _ => {}
@@ -344,16 +361,16 @@ impl World {
     /// Tells a client that it holds a lease, as an answer or the table shows. Without `since`, the lease counts
     /// from the last renewal.
     fn get_lease(&mut self, client: usize, lease: &Lease, since: Option<Boottime>) {
-        let it = &mut self.clients[client];
-        if !it.sessions.contains(&lease.session) {
+        let candidate = &mut self.clients[client];
+        if !candidate.sessions.contains(&lease.session) {
             let text = format!("client {client} is told to hold {lease:?}, which is not its own");
             return self.report_violation(text);
         }
-        let was_holding = it.state == State::Holding;
-        it.state = State::Holding;
-        it.token = lease.token;
-        use_session(it, lease.session);
-        let since = since.max(it.last_renewal_of(lease.session));
+        let was_holding = candidate.state == State::Holding;
+        candidate.state = State::Holding;
+        candidate.token = lease.token;
+        use_session(candidate, lease.session);
+        let since = since.max(candidate.last_renewal_of(lease.session));
         if !was_holding {
             let wait_max = nanos(lease.ttl) / 3;
             // A candidate without a successful renewal must not rely on the lease yet.
@@ -372,29 +389,35 @@ impl World {
     /// Lets a client call itself the leader until `deadline`, and checks that no other client does so at the
     /// same time.
     fn extend_deadline(&mut self, client: usize, deadline: Boottime) {
-        let local = self.local(client);
-        let it = &mut self.clients[client];
-        it.deadline = it.deadline.max(deadline);
-        let election = it.election;
-        let token = it.token;
-        if !it.is_valid(local) {
+        if self.is_deadline_fixed(client) {
             return;
         }
-        let micros = u64::try_from(it.deadline.since(local).as_micros()).unwrap_or(u64::MAX);
+        let local = self.local(client);
+        let candidate = &mut self.clients[client];
+        candidate.deadline = candidate.deadline.max(deadline);
+        let election = candidate.election;
+        let token = candidate.token;
+        if !candidate.is_valid(local) {
+            return;
+        }
+        let micros = u64::try_from(candidate.deadline.since(local).as_micros()).unwrap_or(u64::MAX);
         self.trace.note(
             self.now,
-            Note::Valid {
+            TraceEvent::Valid {
                 client,
                 token,
                 micros,
             },
         );
         for other in 0..self.clients.len() {
-            let it = &self.clients[other];
-            if other != client && it.election == election && it.is_valid(self.local(other)) {
+            let candidate = &self.clients[other];
+            if other != client
+                && candidate.election == election
+                && candidate.is_valid(self.local(other))
+            {
                 let text = format!(
                     "clients {client} (token {token}) and {other} (token {}) both lead",
-                    it.token
+                    candidate.token
                 );
                 self.report_violation(text);
             }
@@ -404,10 +427,11 @@ impl World {
     /// Tells the candidates at a node of a lease that the node's table shows.
     pub(super) fn notify_clients(&mut self, node: usize, lease: &Lease) {
         for client in 0..self.clients.len() {
-            let it = &self.clients[client];
-            let is_own_lease =
-                it.node == node && it.is_asking() && it.sessions.contains(&lease.session);
-            if is_own_lease && it.paused_until <= self.now {
+            let candidate = &self.clients[client];
+            let is_own_lease = candidate.node == node
+                && candidate.is_asking()
+                && candidate.sessions.contains(&lease.session);
+            if is_own_lease && candidate.paused_until <= self.now {
                 self.get_lease(client, lease, None);
             }
         }

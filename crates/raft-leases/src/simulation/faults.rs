@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::clock::{MS, SECOND};
 use super::node::{CrashPoint, Input};
-use super::trace::Note;
+use super::trace::TraceEvent;
 use super::{Event, World};
 use crate::store::MemoryStore;
 use crate::wire::{Frame, Join};
@@ -51,9 +51,10 @@ impl World {
         }
     }
 
-    fn note_fault(&mut self, what: &'static str, node: usize, value: u64) {
+    pub(super) fn note_fault(&mut self, what: &'static str, node: usize, value: u64) {
         self.summary.faults += 1;
-        self.trace.note(self.now, Note::Fault { what, node, value });
+        self.trace
+            .note(self.now, TraceEvent::Fault { what, node, value });
     }
 
     /// Cuts connections: those of a node, those between two halves of the nodes, or a single one. Each
@@ -116,9 +117,9 @@ impl World {
         self.note_fault("crash", node, u64::from(is_power_failure));
         self.nodes[node].stop();
         if is_power_failure {
-            let it = &mut self.nodes[node];
-            it.store.crash();
-            it.clock.boot(self.now, &mut self.rng);
+            let machine = &mut self.nodes[node];
+            machine.store.crash();
+            machine.clock.boot(self.now, &mut self.rng);
             self.applications_of(node, |world, client| world.kill_client(client, false));
         }
         let down = self.rng.between(50 * MS, 5 * SECOND);
@@ -172,7 +173,7 @@ impl World {
         self.nodes[node].save_max = save_max;
     }
 
-    fn applications_of(&mut self, node: usize, act: impl Fn(&mut World, usize)) {
+    pub(super) fn applications_of(&mut self, node: usize, act: impl Fn(&mut World, usize)) {
         for client in 0..self.clients.len() {
             if self.clients[client].node == node {
                 act(self, client);
@@ -187,11 +188,11 @@ impl World {
         self.note_fault("the end of faults", 0, 0);
         self.network = super::network::Network::default();
         for node in 0..self.nodes.len() {
-            let it = &mut self.nodes[node];
-            it.save_max = 2 * MS;
-            it.crash_point = None;
-            if it.paused_until > self.now {
-                it.paused_until = self.now;
+            let machine = &mut self.nodes[node];
+            machine.save_max = 2 * MS;
+            machine.crash_point = None;
+            if machine.paused_until > self.now {
+                machine.paused_until = self.now;
                 self.schedule(0, Event::Resume { node });
             }
             self.start(node);

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::clock::{Clock, MS};
 use super::history::Holder;
-use super::trace::Note;
+use super::pods::{Pod, PodChanges};
+use super::trace::TraceEvent;
 use super::{Event, World};
 use crate::Boottime;
 use crate::replica::Replica;
@@ -17,12 +18,20 @@ use crate::wire::Frame;
 /// Pause between two requests to join the group.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
+/// The state of an election as a watcher sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct ElectionView {
+    pub(super) version: u64,
+    pub(super) holder: Option<Holder>,
+}
+
 /// A machine.
 pub(super) struct Node {
     pub(super) id: u64,
     pub(super) name: Arc<str>,
     pub(super) clock: Clock,
     pub(super) store: MemoryStore,
+    pub(super) pod: Pod,
     /// `None` while the process does not run.
     pub(super) replica: Option<Replica>,
     /// Number of the process on this machine. Events for earlier processes are ignored.
@@ -42,9 +51,9 @@ pub(super) struct Node {
     /// The purpose of each request of this process.
     pub(super) pending: BTreeMap<u64, RequestSource>,
     /// The last state of each election that a watcher of this process has seen.
-    pub(super) views: Vec<(u64, Option<Holder>)>,
+    pub(super) views: Vec<ElectionView>,
     /// The last state of each election that a watcher has seen, if the watcher continues after a restart.
-    pub(super) watched: Vec<(u64, Option<Holder>)>,
+    pub(super) watched: Vec<ElectionView>,
     /// When the node has last asked to join.
     last_join: Boottime,
 }
@@ -82,6 +91,7 @@ impl Node {
             name,
             clock,
             store: MemoryStore::default(),
+            pod: Pod::Running,
             replica: None,
             epoch: 0,
             inbox: Vec::new(),
@@ -91,8 +101,8 @@ impl Node {
             save_max: MS,
             crash_point: None,
             pending: BTreeMap::new(),
-            views: vec![(0, None); elections],
-            watched: vec![(0, None); elections],
+            views: vec![ElectionView::default(); elections],
+            watched: vec![ElectionView::default(); elections],
             last_join: Boottime::default(),
         }
     }
@@ -115,9 +125,9 @@ impl Node {
 // === impl World: driving replicas ===
 
 impl World {
-    /// Starts the process of a node, if it does not run.
+    /// Starts the process of a node, if it does not run and its pod does.
     pub(super) fn start(&mut self, node: usize) {
-        if self.nodes[node].replica.is_some() {
+        if self.nodes[node].replica.is_some() || self.nodes[node].pod != Pod::Running {
             return;
         }
         let options = self.options(node);
@@ -130,7 +140,7 @@ impl World {
         let local = self.nodes[node].clock.time_at(self.now);
         self.trace.note(
             self.now,
-            Note::Fault {
+            TraceEvent::Fault {
                 what: "start",
                 node,
                 value: options.id,
@@ -143,17 +153,20 @@ impl World {
             }
         };
         replica.set_bugs(self.setup.bugs);
-        let it = &mut self.nodes[node];
+        let machine = &mut self.nodes[node];
         let table = replica.table();
         for (number, name) in self.elections.iter().enumerate() {
             let held = table.lease(name).map(|lease| (lease.session, lease.token));
-            it.views[number] = (table.version(name), held);
-            if it.views[number].0 > it.watched[number].0 {
-                it.watched[number] = it.views[number];
+            machine.views[number] = ElectionView {
+                version: table.version(name),
+                holder: held,
+            };
+            if machine.views[number].version > machine.watched[number].version {
+                machine.watched[number] = machine.views[number];
             }
         }
-        it.replica = Some(replica);
-        let epoch = it.epoch;
+        machine.replica = Some(replica);
+        let epoch = machine.epoch;
         self.schedule(0, Event::Tick { node, epoch });
     }
 
@@ -170,8 +183,8 @@ impl World {
 
     /// Lets a node do its next turn, unless an input has already caused a turn in the meantime.
     pub(super) fn tick(&mut self, node: usize, epoch: u64) {
-        let it = &self.nodes[node];
-        if it.epoch == epoch && it.next_turn <= self.now {
+        let machine = &self.nodes[node];
+        if machine.epoch == epoch && machine.next_turn <= self.now {
             self.turn(node);
         }
     }
@@ -186,23 +199,27 @@ impl World {
 
     /// Lets the driver of a node do one turn, unless it is paused or waits for its disk.
     pub(super) fn turn(&mut self, node: usize) {
-        let it = &mut self.nodes[node];
-        if it.paused_until > self.now || it.saving == Some(false) {
+        let machine = &mut self.nodes[node];
+        if machine.paused_until > self.now || machine.saving == Some(false) {
             return;
         }
-        if it.saving.take() == Some(true) && !self.finish_write(node) {
+        if machine.saving.take() == Some(true) && !self.finish_write(node) {
             return;
         }
         if !self.settle(node) {
             return;
         }
-        let it = &mut self.nodes[node];
-        let local = it.clock.time_at(self.now);
-        let Some(replica) = &mut it.replica else {
+        let pods = (self.setup.pods != PodChanges::Never).then(|| self.pods_seen_by(node));
+        let machine = &mut self.nodes[node];
+        let local = machine.clock.time_at(self.now);
+        let Some(replica) = &mut machine.replica else {
             return;
         };
+        if let Some(pods) = pods {
+            replica.set_pods(local, pods);
+        }
         let mut frames_to_leader = Vec::new();
-        for input in it.inbox.drain(..) {
+        for input in machine.inbox.drain(..) {
             match input {
                 Input::Frame(from, frame) => replica.receive(local, from, frame),
                 Input::Remove(name) => {
@@ -213,11 +230,13 @@ impl World {
                 Input::Ask(attempt) => {
                     let command = self.history.attempts[attempt].command.clone();
                     let request = replica.request(local, command);
-                    it.pending.insert(request, RequestSource::Attempt(attempt));
+                    machine
+                        .pending
+                        .insert(request, RequestSource::Attempt(attempt));
                 }
                 Input::Read(read) => {
                     let request = replica.read(local);
-                    it.pending.insert(request, RequestSource::Read(read));
+                    machine.pending.insert(request, RequestSource::Read(read));
                 }
             }
         }
@@ -225,15 +244,15 @@ impl World {
         let status = replica.status();
         self.trace.note(
             self.now,
-            Note::Tick {
+            TraceEvent::Tick {
                 node,
                 term: status.term,
                 leads: status.leads,
                 applied: status.applied,
             },
         );
-        if replica.must_join(local) && local.since(it.last_join) >= JOIN_PAUSE {
-            it.last_join = local;
+        if replica.must_join(local) && local.since(machine.last_join) >= JOIN_PAUSE {
+            machine.last_join = local;
             self.ask_to_join(node);
         }
         self.send(node, frames_to_leader);
@@ -244,16 +263,16 @@ impl World {
 
     /// Lets a node rest until something is due or an input arrives.
     fn rest(&mut self, node: usize) {
-        let it = &mut self.nodes[node];
-        let Some(replica) = &mut it.replica else {
+        let machine = &mut self.nodes[node];
+        let Some(replica) = &mut machine.replica else {
             return;
         };
-        let rest = it
+        let rest = machine
             .clock
-            .simulated_duration(replica.idle(it.clock.time_at(self.now)))
+            .simulated_duration(replica.idle(machine.clock.time_at(self.now)))
             + 1;
-        it.next_turn = self.now + rest;
-        let epoch = it.epoch;
+        machine.next_turn = self.now + rest;
+        let epoch = machine.epoch;
         self.schedule(rest, Event::Tick { node, epoch });
     }
 
@@ -262,12 +281,18 @@ impl World {
     fn settle(&mut self, node: usize) -> bool {
         // A limit that only a replica in an endless loop reaches.
         for _ in 0..10_000 {
-            let it = &mut self.nodes[node];
-            let local = it.clock.time_at(self.now);
-            let Some(ready) = it.replica.as_mut().and_then(|replica| replica.ready(local)) else {
-                return it.replica.is_some();
+            let machine = &mut self.nodes[node];
+            let local = machine.clock.time_at(self.now);
+            let Some(ready) = machine
+                .replica
+                .as_mut()
+                .and_then(|replica| replica.ready(local))
+            else {
+                return machine.replica.is_some();
             };
-            let crash_point = it.crash_point.filter(|_| !ready.write.entries.is_empty());
+            let crash_point = machine
+                .crash_point
+                .filter(|_| !ready.write.entries.is_empty());
             if crash_point == Some(CrashPoint::Sending) {
                 self.crash_now(node);
                 return false;
@@ -282,7 +307,7 @@ impl World {
             let has_snapshot = write.snapshot.is_some();
             self.trace.note(
                 self.now,
-                Note::Save {
+                TraceEvent::Save {
                     node,
                     entries: write.entries.len(),
                     sync: write.sync,
@@ -299,10 +324,10 @@ impl World {
                 return false;
             }
             if write.sync {
-                let it = &mut self.nodes[node];
-                it.saving = Some(false);
-                let epoch = it.epoch;
-                let save_max = it.save_max;
+                let machine = &mut self.nodes[node];
+                machine.saving = Some(false);
+                let epoch = machine.epoch;
+                let save_max = machine.save_max;
                 let delay = self.rng.between(MS / 20, save_max);
                 self.schedule(delay, Event::WriteEnded { node, epoch });
                 return false;
@@ -317,9 +342,9 @@ impl World {
 
     /// Handles the results of a step whose write has ended. Returns false if the node has crashed.
     fn finish_write(&mut self, node: usize) -> bool {
-        let it = &mut self.nodes[node];
-        let local = it.clock.time_at(self.now);
-        let Some(replica) = &mut it.replica else {
+        let machine = &mut self.nodes[node];
+        let local = machine.clock.time_at(self.now);
+        let Some(replica) = &mut machine.replica else {
             return false;
         };
         let results = replica.after_write(local);

@@ -1,8 +1,8 @@
 //! Checks the outputs of replicas and passes them to the clients.
 
 use super::clock::MS;
-use super::node::RequestSource;
-use super::trace::Note;
+use super::node::{ElectionView, RequestSource};
+use super::trace::TraceEvent;
 use super::{Event, World};
 use crate::codec::{CodecError, Writer};
 use crate::election::Change;
@@ -48,7 +48,7 @@ impl World {
         }
         self.trace.note(
             self.now,
-            Note::Change {
+            TraceEvent::Change {
                 node,
                 election,
                 version,
@@ -56,9 +56,11 @@ impl World {
             },
         );
         if let Some(lease) = &change.lease
-            && let Some(granted_lease) = self.witness.grant(self.now, election, version, lease)?
+            && let Some(granted_lease) =
+                self.invariants.grant(self.now, election, version, lease)?
         {
             self.summary.grants += 1;
+            self.count_transfer(election, lease);
             if self
                 .history
                 .granted_leases
@@ -68,13 +70,17 @@ impl World {
                 return Err(format!("{:?} is granted a second lease", lease.session));
             }
         }
-        let it = &mut self.nodes[node];
-        if version < it.views[election].0 {
+        let machine = &mut self.nodes[node];
+        if version < machine.views[election].version {
             return Err(format!("watch at node {node} goes back to {change:?}"));
         }
-        it.views[election] = (version, held);
-        if version >= it.watched[election].0 {
-            it.watched[election] = (version, held);
+        let view = ElectionView {
+            version,
+            holder: held,
+        };
+        machine.views[election] = view;
+        if version >= machine.watched[election].version {
+            machine.watched[election] = view;
         }
         Ok(())
     }
@@ -82,26 +88,31 @@ impl World {
     /// Checks that the table of a node has all published changes, and equals the tables of other nodes
     /// at the same index.
     fn check_table(&mut self, node: usize) -> Result<(), String> {
-        let it = &self.nodes[node];
-        let Some(replica) = &it.replica else {
+        let machine = &self.nodes[node];
+        let Some(replica) = &machine.replica else {
             return Ok(());
         };
         if replica.has_lost_entries() {
-            return Err(format!("node {node} has lost what it confirmed"));
+            return Err(format!("node {node} has lost what machine confirmed"));
         }
         let table = replica.table();
         for (election, name) in self.elections.iter().enumerate() {
             let held = table.lease(name).map(|lease| (lease.session, lease.token));
-            let state = (table.version(name), held);
-            let published_state = it.views[election];
+            let state = ElectionView {
+                version: table.version(name),
+                holder: held,
+            };
+            let published_state = machine.views[election];
             if published_state != state {
                 return Err(format!(
                     "node {node} published {published_state:?} of {name}, which is {state:?}"
                 ));
             }
-            self.witness.check_lease(election, state.0, held)?;
+            self.invariants.check_lease(election, state.version, held)?;
         }
-        self.witness.table(replica.status().applied, table)
+        let status = replica.status();
+        self.invariants.check_group(machine.id, &status)?;
+        self.invariants.table(status.applied, table)
     }
 
     /// Passes the result of a request to its client.
@@ -127,11 +138,11 @@ impl World {
             }
             (RequestSource::Read(read), Completed::Read { .. }) => {
                 let election = self.history.reads[read].election;
-                let held = self.nodes[node].views[election].1;
+                let held = self.nodes[node].views[election].holder;
                 let token = held.map_or(0, |held| held.1);
                 self.trace.note(
                     self.now,
-                    Note::Read {
+                    TraceEvent::Read {
                         node,
                         election,
                         token,

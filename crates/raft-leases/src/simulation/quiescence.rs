@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::clock::SECOND;
+use super::pods::{Pod, PodChanges};
 use super::{Event, RECOVERY_TIME_MAX, World};
 
 // === impl World: coming to rest ===
@@ -10,6 +11,10 @@ use super::{Event, RECOVERY_TIME_MAX, World};
 impl World {
     /// Ends the simulation if the group has recovered.
     pub(super) fn check_recovery(&mut self) {
+        if self.is_changing_pods() {
+            self.faults_end = self.now;
+            return self.schedule(SECOND / 2, Event::CheckRecovery);
+        }
         match self.missing_recovery() {
             None => self.done = true,
             Some(_) if Duration::from_nanos(self.now - self.faults_end) < RECOVERY_TIME_MAX => {
@@ -23,8 +28,12 @@ impl World {
 
     /// Names a part of the simulated group that has not recovered from the faults yet. `None` if all have.
     fn missing_recovery(&self) -> Option<String> {
-        let first = self.nodes.first()?;
-        for (number, node) in self.nodes.iter().enumerate() {
+        let nodes = self.nodes.iter().enumerate();
+        let nodes: Vec<_> = nodes
+            .filter(|(_, machine)| machine.pod == Pod::Running)
+            .collect();
+        let (_, first) = nodes.first()?;
+        for &(number, node) in &nodes {
             let Some(replica) = &node.replica else {
                 return Some(format!("{number} is down"));
             };
@@ -38,8 +47,13 @@ impl World {
                     node.views, node.watched, first.views
                 ));
             }
-            let expected: Vec<u64> = self.places.keys().copied().collect();
-            let members: Vec<u64> = status.members.keys().copied().collect();
+            let mut expected: Vec<u64> = nodes.iter().map(|(_, machine)| machine.id).collect();
+            expected.sort_unstable();
+            let mut members: Vec<u64> = status.members.keys().copied().collect();
+            if self.setup.pods == PodChanges::Orderly {
+                // DNS may list deleted pods forever. They stay members then, but must not vote.
+                members.retain(|id| expected.contains(id) || status.voters.contains(id));
+            }
             if members != expected || status.voters.len() < 3 {
                 return Some(format!(
                     "node {number} has {status:?}, not members {expected:?}"
@@ -54,7 +68,7 @@ impl World {
         let mut candidates = self
             .clients
             .iter()
-            .filter(|it| it.election == election)
+            .filter(|it| it.election == election && self.nodes[it.node].pod == Pod::Running)
             .peekable();
         candidates.peek()?;
         let has_leader = candidates

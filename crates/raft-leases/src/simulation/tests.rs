@@ -1,15 +1,17 @@
 //! Runs many seeds, and checks that the simulation finds known mistakes.
 //!
 //! The message of a failure has the seed, and `TEST_SEED=N` replays it with all events.
-//! `TEST_SEEDS=100000` runs that many seeds instead of a thousand. Use `--release` for this.
+//! `TEST_SEEDS=100000` runs that many seeds instead of 60, as `cargo xtask soak` does. Use `--release` for this.
 
-use super::{Setup, Summary, run};
+use testing::rng::amount;
+
+use super::{PodChanges, Setup, Summary, Transfers, run};
 use crate::election::TableBugs;
 use crate::replica::InjectedBugs;
 
 /// Runs this percentage of all seeds.
 fn seeds(name: &str, setup: Setup, percent: u64) {
-    let seeds = testing::rng::seeds(1_000);
+    let seeds = testing::rng::seeds(60);
     let first = seeds.start;
     let count = seeds.end - seeds.start;
     if count == 1 {
@@ -43,31 +45,37 @@ fn seeds(name: &str, setup: Setup, percent: u64) {
     // A simulation in which little happens would prove little.
     assert!(total.grants >= 5 * count && total.commands >= 50 * count && total.reads >= 30 * count);
     assert!(total.snapshots >= count && total.faults >= 5 * count);
+    match setup.pods {
+        PodChanges::Never => assert!(total.transfers >= count / 2),
+        _ => assert!(total.stopped_pods >= 3 * count),
+    }
 }
 
 fn add(total: &mut Summary, one: Summary) {
     total.grants += one.grants;
+    total.transfers += one.transfers;
     total.commands += one.commands;
     total.dropped += one.dropped;
     total.reads += one.reads;
     total.snapshots += one.snapshots;
     total.faults += one.faults;
     total.wiped += one.wiped;
+    total.stopped_pods += one.stopped_pods;
     total.millis += one.millis;
 }
 
 #[test]
-fn three_nodes_keep_every_promise() {
+fn three_nodes_keep_all_invariants() {
     seeds("three nodes", Setup::of(3), 50);
 }
 
 #[test]
-fn five_nodes_keep_every_promise() {
+fn five_nodes_keep_all_invariants() {
     seeds("five nodes", Setup::of(5), 25);
 }
 
 #[test]
-fn members_that_come_and_go_keep_every_promise() {
+fn membership_changes_keep_all_invariants() {
     seeds(
         "churn",
         Setup {
@@ -76,6 +84,37 @@ fn members_that_come_and_go_keep_every_promise() {
         },
         25,
     );
+}
+
+fn with_pods(pods: PodChanges) -> Setup {
+    Setup {
+        pods,
+        ..Setup::of(3)
+    }
+}
+
+#[test]
+fn a_group_keeps_its_leader_through_rollouts_scaling_and_evictions() {
+    seeds("orderly pods", with_pods(PodChanges::Orderly), 10);
+}
+
+#[test]
+fn pod_changes_during_faults_keep_all_invariants() {
+    seeds("pods and faults", with_pods(PodChanges::WithFaults), 20);
+}
+
+#[test]
+fn a_vote_that_is_taken_without_a_majority_is_found() {
+    let words = ["two groups", "both lead", "not linearizable"];
+    is_found(1, with_pods(PodChanges::WithoutMajority), &words);
+}
+
+/// Transfers change all later events of a seed, so a seed that was chosen without them runs without them.
+fn without_transfers(setup: Setup) -> Setup {
+    Setup {
+        transfers: Transfers::Never,
+        ..setup
+    }
 }
 
 #[test]
@@ -95,13 +134,14 @@ fn seeds_that_once_failed_pass() {
         // A disk was lost twice within the time for which a request to join is valid.
         (227_211_226_268_531, churn),
     ] {
-        run(seed, setup).unwrap_or_else(|violation| panic!("seed {seed}: {}", violation.text));
+        run(seed, without_transfers(setup))
+            .unwrap_or_else(|violation| panic!("seed {seed}: {}", violation.text));
     }
 }
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in 1..6 {
+    for seed in 1..amount(2, 6) {
         for setup in [
             Setup::of(3),
             Setup {
@@ -117,8 +157,8 @@ fn a_seed_replays_exactly() {
 }
 
 #[test]
-fn a_group_founded_anew_goes_on_above_the_tokens_of_the_one_that_was_lost() {
-    for seed in 1..20 {
+fn a_new_group_issues_higher_tokens_than_the_lost_group() {
+    for seed in 1..amount(4, 20) {
         let old = run(seed, Setup::of(3)).expect("keeps every promise");
         let wall_seconds = Setup::of(3).wall_seconds + old.millis.div_ceil(1_000);
         let new = run(
@@ -137,9 +177,10 @@ fn a_group_founded_anew_goes_on_above_the_tokens_of_the_one_that_was_lost() {
     }
 }
 
-/// Whether the simulation finds a mistake in one of the first seeds, with this description.
-fn is_found(setup: Setup, words: &[&str]) {
-    for seed in 1..300 {
+/// Checks that the simulation finds a mistake with this description. The search begins at a seed that has found it
+/// before; changes of the simulation may move that seed.
+fn is_found(first_seed: u64, setup: Setup, words: &[&str]) {
+    for seed in first_seed..first_seed + 300 {
         if let Err(violation) = run(seed, setup) {
             let known = words.iter().any(|word| violation.text.contains(word));
             assert!(
@@ -165,9 +206,10 @@ fn expiry_without_compare_is_found() {
         ..InjectedBugs::default()
     };
     is_found(
+        67,
         Setup {
             bugs,
-            ..Setup::of(3)
+            ..without_transfers(Setup::of(3))
         },
         &["both lead", "not linearizable"],
     );
@@ -184,9 +226,10 @@ fn a_resignation_that_lets_another_in_beside_the_holder_is_found() {
         ..InjectedBugs::default()
     };
     is_found(
+        1,
         Setup {
             bugs,
-            ..Setup::of(3)
+            ..without_transfers(Setup::of(3))
         },
         &["not linearizable"],
     );
@@ -195,9 +238,10 @@ fn a_resignation_that_lets_another_in_beside_the_holder_is_found() {
 #[test]
 fn a_deadline_from_after_the_send_is_found() {
     is_found(
+        69,
         Setup {
             deadline_after_send: true,
-            ..Setup::of(3)
+            ..without_transfers(Setup::of(3))
         },
         &["both lead"],
     );
@@ -210,10 +254,22 @@ fn a_read_under_a_lease_is_found() {
         ..InjectedBugs::default()
     };
     is_found(
+        5,
         Setup {
             bugs,
-            ..Setup::of(3)
+            ..without_transfers(Setup::of(3))
         },
         &["not linearizable"],
     );
+}
+
+#[test]
+fn a_transfer_before_the_deadline_of_the_old_leader_is_found() {
+    for transfers in [Transfers::AtOnce, Transfers::WithMovingDeadline] {
+        let setup = Setup {
+            transfers,
+            ..Setup::of(3)
+        };
+        is_found(1, setup, &["both lead"]);
+    }
 }

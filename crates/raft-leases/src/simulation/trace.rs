@@ -11,7 +11,7 @@ const TAIL_MAX: usize = 400;
 
 /// An event. Its text is written only for a report.
 #[derive(Clone, Debug, Hash)]
-pub(super) enum Note {
+pub(super) enum TraceEvent {
     /// A Raft message has arrived, with its type, term, index, commit index and number of entries.
     Raft {
         from: usize,
@@ -49,6 +49,8 @@ pub(super) enum Note {
         version: u64,
         token: u64,
     },
+    /// The transfer of the lease of a client has begun.
+    Transfer { client: usize, token: u64 },
     /// A client has sent a request.
     Ask {
         client: usize,
@@ -87,7 +89,7 @@ pub(super) enum Note {
 #[derive(Debug, Default)]
 pub(super) struct Trace {
     hasher: DefaultHasher,
-    tail: VecDeque<(u64, Note)>,
+    tail: VecDeque<(u64, TraceEvent)>,
     /// Whether all events are kept.
     whole: bool,
 }
@@ -102,7 +104,7 @@ impl Trace {
         }
     }
 
-    pub(super) fn note(&mut self, now: u64, note: Note) {
+    pub(super) fn note(&mut self, now: u64, note: TraceEvent) {
         (now, &note).hash(&mut self.hasher);
         if !self.whole && self.tail.len() == TAIL_MAX {
             self.tail.pop_front();
@@ -116,8 +118,9 @@ impl Trace {
 
     /// The last events, one in each line.
     pub(super) fn text(&self) -> String {
-        let line =
-            |(now, note): &(u64, Note)| format!("{:>6}.{:06} ms {note:?}\n", now / MS, now % MS);
+        let line = |(now, note): &(u64, TraceEvent)| {
+            format!("{:>6}.{:06} ms {note:?}\n", now / MS, now % MS)
+        };
         self.tail.iter().map(line).collect()
     }
 }

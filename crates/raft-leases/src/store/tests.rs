@@ -9,7 +9,7 @@ use super::*;
 use crate::bootstrap::{Founder, Group};
 
 /// A store that can be stopped and started like a process.
-trait Machine {
+trait RestartableStore {
     fn store(&mut self) -> &mut dyn Store;
     fn restart(&mut self);
 }
@@ -19,7 +19,7 @@ struct Disk {
     store: Option<DiskStore>,
 }
 
-impl Machine for MemoryStore {
+impl RestartableStore for MemoryStore {
     fn store(&mut self) -> &mut dyn Store {
         self
     }
@@ -28,7 +28,7 @@ impl Machine for MemoryStore {
     fn restart(&mut self) {}
 }
 
-impl Machine for Disk {
+impl RestartableStore for Disk {
     fn store(&mut self) -> &mut dyn Store {
         let open = || DiskStore::open(&self.folder.path().join("a/b")).unwrap();
         self.store.get_or_insert_with(open)
@@ -47,7 +47,7 @@ fn disk() -> Disk {
 }
 
 /// Runs a test over both stores.
-fn both(test: impl Fn(&mut dyn Machine)) {
+fn both(test: impl Fn(&mut dyn RestartableStore)) {
     test(&mut MemoryStore::default());
     test(&mut disk());
 }
@@ -82,7 +82,7 @@ pub(super) fn snapshot(term: u64, index: u64) -> Option<Snapshot> {
     Some(snapshot)
 }
 
-fn save(machine: &mut dyn Machine, write: Write) {
+fn save(machine: &mut dyn RestartableStore, write: Write) {
     machine
         .store()
         .save(&Write {
@@ -92,7 +92,7 @@ fn save(machine: &mut dyn Machine, write: Write) {
         .unwrap();
 }
 
-fn log(machine: &mut dyn Machine) -> Vec<(u64, u64)> {
+fn log(machine: &mut dyn RestartableStore) -> Vec<(u64, u64)> {
     let saved_state = machine.store().load().unwrap();
     saved_state
         .entries

@@ -190,19 +190,19 @@ fn encoded(frame: &Frame) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn frames_survive(frame in frame()) {
+    fn frames_round_trip(frame in frame()) {
         prop_assert_eq!(decode(&encoded(&frame)), Ok(frame));
     }
 
     #[test]
-    fn proposals_survive(proposals in proposals()) {
+    fn proposals_round_trip(proposals in proposals()) {
         let mut writer = Writer::default();
         encode_proposals(&proposals, &mut writer);
         prop_assert_eq!(decode_proposals(&writer.bytes), Ok(proposals));
     }
 
     #[test]
-    fn what_the_store_keeps_survives(entry in entry(), snapshot in snapshot(), n: [u64; 3]) {
+    fn entries_snapshots_and_hard_states_round_trip(entry in entry(), snapshot in snapshot(), n: [u64; 3]) {
         let state = HardState { term: n[0], vote: n[1], commit: n[2], ..HardState::default() };
         let mut writer = Writer::default();
         encode_entry(&entry, &mut writer);
@@ -229,7 +229,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_taken_has_one_form(tag in 0..4u8, rest in vec(any::<u8>(), 0..64)) {
+    fn an_accepted_frame_has_only_one_encoding(tag in 0..4u8, rest in vec(any::<u8>(), 0..64)) {
         let bytes = [vec![tag], rest].concat();
         if let Ok(frame) = decode(&bytes) {
             prop_assert_eq!(encoded(&frame), bytes);
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_byte_does_no_harm(frame in frame(), at: prop::sample::Index, to: u8) {
+    fn a_changed_byte_causes_no_panic(frame in frame(), at: prop::sample::Index, to: u8) {
         let mut bytes = encoded(&frame);
         let at = at.index(bytes.len());
         bytes[at] = to;

@@ -1,4 +1,4 @@
-//! What a member says of itself when a connection opens.
+//! Fuzzes the hello that a member sends when a connection opens.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! What one member sends to another: whatever is taken is written alike again.
+//! Fuzzes the frames between members. A frame that is accepted must encode to the same bytes.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

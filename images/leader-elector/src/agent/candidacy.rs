@@ -80,7 +80,7 @@ impl Agent {
 
         if !is_new_session && self.leases().token(&election, session).is_some() {
             match self.acquire_again(acquire.clone()).await {
-                Err(Failure::Held { .. } | Failure::DuplicateId(_)) if acquire.wait => {}
+                Err(failure) if failure.is_held_by_other() && acquire.wait => {}
                 result => return result,
             }
         }
@@ -221,9 +221,11 @@ impl Drop for Attempt {
     }
 }
 
+/// A random session. The highest bit is 0, so that the session can be the id of its lease in etcd, where
+/// sidecars of all versions find it.
 fn new_session() -> Result<Session, Failure> {
     match getrandom::u64() {
-        Ok(number) => Ok(Session(number)),
+        Ok(number) => Ok(Session((number >> 1).max(1))),
         Err(error) => Err(Failure::NoQuorum(format!(
             "the kernel gave no random number: {error}"
         ))),

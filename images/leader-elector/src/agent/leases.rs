@@ -1,6 +1,6 @@
 //! The leases of this sidecar and their deadlines. Time is an argument.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +34,17 @@ pub struct Loss {
     pub held_lease: HeldLease,
     /// Whether the lease has ended. False if only the margin before the deadline is left.
     pub is_over: bool,
+}
+
+/// A lease that the sidecar has begun to take away from its application.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Withdrawal {
+    /// Name of the election.
+    pub election: Arc<str>,
+    /// The lease with its final deadline.
+    pub held_lease: HeldLease,
+    /// Whether the approaching end of the lease was announced before.
+    pub was_announced: bool,
 }
 
 /// Effects of a granted or renewed lease.
@@ -73,6 +84,8 @@ pub struct Leases {
     expired_leases: VecDeque<(Session, u64)>,
     /// Leases that the backend has ended, with the time at which this was known.
     ended_leases: VecDeque<((Session, u64), Boottime)>,
+    /// Elections and sessions of the leases that are being withdrawn.
+    withdrawals: HashSet<(Arc<str>, Session)>,
 }
 
 #[derive(Debug)]
@@ -107,7 +120,7 @@ impl Leases {
     pub fn confirm(&mut self, now: Boottime, election: &Arc<str>, grant: Grant) -> Confirmation {
         let Grant { lease, since } = grant;
         let deadline = deadline(since, lease.ttl);
-        if deadline <= now {
+        if deadline <= now || self.is_withdrawn(election, lease.session) {
             return Confirmation::default();
         }
 
@@ -173,6 +186,38 @@ impl Leases {
             return None;
         }
         self.entries.remove(election).map(|entry| entry.held_lease)
+    }
+
+    /// Begins to take a lease away from the application. No renewal moves its deadline or brings it
+    /// back until [`Leases::end_withdrawal`]. Returns `None` if the sidecar does not hold the lease, or
+    /// is already withdrawing it.
+    pub fn withdraw(
+        &mut self,
+        election: &Arc<str>,
+        session: Session,
+        token: u64,
+    ) -> Option<Withdrawal> {
+        if !self.holds(election, session, token) || self.is_withdrawn(election, session) {
+            return None;
+        }
+        let entry = self.entries.get_mut(election)?;
+        self.withdrawals.insert((Arc::clone(election), session));
+        Some(Withdrawal {
+            election: Arc::clone(election),
+            held_lease: entry.held_lease.clone(),
+            was_announced: std::mem::replace(&mut entry.is_announced, true),
+        })
+    }
+
+    /// Whether the lease of a session is being withdrawn.
+    #[must_use]
+    pub fn is_withdrawn(&self, election: &Arc<str>, session: Session) -> bool {
+        self.withdrawals.contains(&(Arc::clone(election), session))
+    }
+
+    /// Forgets a withdrawal, after the backend was asked to end its lease.
+    pub fn end_withdrawal(&mut self, election: &Arc<str>, session: Session) {
+        self.withdrawals.remove(&(Arc::clone(election), session));
     }
 
     /// Whether this lease was given up here.

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use http_client::Patience;
 use management::duration::millis;
 use raft_leases::Boottime;
+use retry_policy::RetryPolicy;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
 use tracing::{info, warn};
@@ -18,8 +18,9 @@ use super::Loss;
 
 /// Time limit for an answer of the webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(5);
-const WEBHOOK_PATIENCE: Patience = Patience {
-    limit: Duration::from_mins(1),
+/// For how long a webhook that fails is called again.
+const WEBHOOK_RETRY_TIME: Duration = Duration::from_mins(1);
+const WEBHOOK_RETRY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_millis(500),
     pause_max: Duration::from_secs(5),
 };
@@ -125,7 +126,8 @@ async fn call_webhook(client: &reqwest::Client, url: &str, loss: &Loss) {
     let event = if loss.is_over { "lost" } else { "stopping" };
     let delivery = http_client::deliver(
         || client.post(url).json(&notice(event, loss)),
-        WEBHOOK_PATIENCE,
+        WEBHOOK_RETRY,
+        WEBHOOK_RETRY_TIME,
         |status| !status.is_client_error() || [408, 429].contains(&status.as_u16()),
         |error| {
             warn!(

@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An election as clients see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedElection {
     /// The view of the backend.
     pub view: View,
     /// Whether this sidecar holds the lease, and the deadline has not passed.
@@ -32,11 +32,11 @@ pub struct Seen {
 
 /// All elections that clients of this sidecar watch.
 #[derive(Default)]
-pub(super) struct Observers(Mutex<HashMap<Arc<str>, Arc<watch::Sender<Seen>>>>);
+pub(super) struct Observers(Mutex<HashMap<Arc<str>, Arc<watch::Sender<ObservedElection>>>>);
 
-// === impl Seen ===
+// === impl ObservedElection ===
 
-impl Seen {
+impl ObservedElection {
     /// Combines a view of an election with the leases of this sidecar.
     #[must_use]
     pub fn new(agent: &Agent, election: &str, view: View) -> Self {
@@ -77,7 +77,7 @@ impl Observers {
     }
 
     /// Shares the task that watches this election, if there is one.
-    fn join(&self, election: &str) -> Option<watch::Receiver<Seen>> {
+    fn join(&self, election: &str) -> Option<watch::Receiver<ObservedElection>> {
         lock(&self.0).get(election).map(|sender| sender.subscribe())
     }
 
@@ -99,13 +99,15 @@ impl Observers {
 pub(super) async fn watch(
     agent: &Arc<Agent>,
     election: &Arc<str>,
-) -> Result<watch::Receiver<Seen>, Failure> {
+) -> Result<watch::Receiver<ObservedElection>, Failure> {
     if let Some(receiver) = agent.observers.join(election) {
         return Ok(receiver);
     }
     let views = agent.backend.watch(election).await?;
     let view = agent.read(election, Consistency::Local).await?;
-    let sender = Arc::new(watch::Sender::new(Seen::new(agent, election, view)));
+    let sender = Arc::new(watch::Sender::new(ObservedElection::new(
+        agent, election, view,
+    )));
     let receiver = sender.subscribe();
     {
         let mut map = lock(&agent.observers.0);
@@ -124,7 +126,7 @@ pub(super) async fn watch(
 async fn observe(
     agent: &Agent,
     election: &Arc<str>,
-    sender: &watch::Sender<Seen>,
+    sender: &watch::Sender<ObservedElection>,
     mut views: watch::Receiver<View>,
 ) {
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
@@ -157,13 +159,18 @@ async fn observe(
 
 /// Shows a newer view, or combines the last one with the current leases. Clients are woken if
 /// anything but the age has changed.
-fn publish(agent: &Agent, election: &str, sender: &watch::Sender<Seen>, view: Option<View>) {
+fn publish(
+    agent: &Agent,
+    election: &str,
+    sender: &watch::Sender<ObservedElection>,
+    view: Option<View>,
+) {
     sender.send_if_modified(|seen| {
         let view = match view {
             Some(view) if view.version >= seen.view.version => view,
             _ => seen.view.clone(),
         };
-        let next = Seen::new(agent, election, view);
+        let next = ObservedElection::new(agent, election, view);
         let is_changed = next.view.version != seen.view.version
             || next.view.lease != seen.view.lease
             || next.is_leader != seen.is_leader

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Agent, Seen, observer};
+use super::{Agent, ObservedElection, observer};
 use crate::backend::{ClusterStatus, Consistency, Failure, View};
 
 impl Agent {
@@ -27,7 +27,7 @@ impl Agent {
     pub async fn watch(
         self: &Arc<Self>,
         election: &Arc<str>,
-    ) -> Result<watch::Receiver<Seen>, Failure> {
+    ) -> Result<watch::Receiver<ObservedElection>, Failure> {
         observer::watch(self, election).await
     }
 

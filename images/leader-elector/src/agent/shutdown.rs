@@ -9,8 +9,8 @@ use raft_leases::Boottime;
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::{Action, Agent, HeldLease, Loss};
-use crate::backend::Claim;
+use super::{Action, Agent, HeldLease, Loss, Withdrawal};
+use crate::backend::{Claim, Failure};
 
 /// How long [`Agent::liveness`] fails, unless the application proves earlier that it was restarted.
 /// This is enough for three checks with pauses of ten seconds.
@@ -104,26 +104,14 @@ impl Agent {
     }
 
     /// Gives up a lease that the application would have kept. The action for a loss starts and gets its
-    /// margin, and then others may lead.
+    /// margin, and then others may lead. Does nothing if the lease has ended or is already being
+    /// withdrawn, so the application is told only once.
     pub(crate) async fn withdraw(self: &Arc<Self>, election: &Arc<str>, held_lease: HeldLease) {
-        let margin = self
-            .config
-            .stop_margin
-            .min(held_lease.valid_for(Boottime::now()));
         let claim = Claim::of(election, &held_lease.lease);
-        let mut loss = Loss {
-            election: Arc::clone(election),
-            held_lease,
-            is_over: false,
-        };
+        let withdrawal = self.leases().withdraw(election, claim.session, claim.token);
+        let Some(withdrawal) = withdrawal else { return };
 
-        if !margin.is_zero() {
-            self.act(&loss);
-            tokio::time::sleep(margin).await;
-        }
-
-        loss.is_over = true;
-        self.act(&loss);
+        self.stop_application(&withdrawal).await;
         if let Err(failure) = self.resign(claim, None).await {
             warn!(
                 election = &**election,
@@ -131,6 +119,53 @@ impl Agent {
                 %failure,
                 "giving up the lease failed; the lease will expire"
             );
+        }
+        self.leases().end_withdrawal(election, claim.session);
+    }
+
+    /// Starts the action for a loss and gives it its margin. Afterwards this sidecar says that its
+    /// application does not lead, but the backend still has the lease.
+    pub(super) async fn stop_application(self: &Arc<Self>, withdrawal: &Withdrawal) {
+        let election = &withdrawal.election;
+        let held_lease = &withdrawal.held_lease;
+        let mut loss = Loss {
+            election: Arc::clone(election),
+            held_lease: held_lease.clone(),
+            is_over: false,
+        };
+
+        let valid_for = held_lease.valid_for(Boottime::now());
+        let margin = self.config.stop_margin.min(valid_for);
+        if !margin.is_zero() {
+            if !withdrawal.was_announced {
+                self.act(&loss);
+            }
+            tokio::time::sleep(margin).await;
+        }
+
+        // During the margin the application may have resigned, or may have been told of the expiry.
+        let lease = &held_lease.lease;
+        let ended_lease = self.leases().resign(election, lease.session, lease.token);
+        if ended_lease.is_some() {
+            self.report_resignation(election, lease.token);
+            loss.is_over = true;
+            self.act(&loss);
+        }
+    }
+
+    /// Refuses to renew a lease that is being withdrawn. The application keeps its deadline during the
+    /// margin, and has lost the lease after that.
+    pub(super) fn refuse_if_withdrawn(&self, claim: Claim<'_>) -> Result<(), Failure> {
+        let leases = self.leases();
+        if !leases.is_withdrawn(claim.election, claim.session) {
+            return Ok(());
+        }
+        match leases.token(claim.election, claim.session) {
+            Some(_) => Err(Failure::NoQuorum(
+                "this sidecar is giving up the lease, so the application must stop leading"
+                    .to_owned(),
+            )),
+            None => Err(Failure::Lost(None)),
         }
     }
 

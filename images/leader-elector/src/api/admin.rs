@@ -1,6 +1,7 @@
 //! Admin endpoints for operators: show the group, remove a member, transfer a lease.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Bytes;
@@ -9,16 +10,21 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::on;
+use management::duration::millis;
 use management::{AdminCall, Endpoint, Problem, Scope};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
 
 use super::response;
 use super::route::is_holder;
-use crate::agent::Agent;
-use crate::backend::{Consistency, Failure};
+use crate::agent::{Agent, TransferError, TransferRefusal, TransferStart};
+use crate::backend::{Consistency, Failure, View};
 use crate::config::is_name;
+
+/// Longest wait for the end of a transfer. The management interface cuts a request off after 30 seconds.
+const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(28);
 
 /// The endpoints that only this image has.
 const CALLS: &[AdminCall<Admin>] = &[
@@ -68,6 +74,15 @@ struct Admin {
 #[serde(deny_unknown_fields)]
 struct Transfer {
     to: Box<str>,
+}
+
+/// The answer to a transfer that goes on after its request.
+#[derive(Debug, Serialize)]
+struct TransferInProgress<'s> {
+    election: &'s str,
+    to: &'s str,
+    /// Time until the lease is handed over, unless the application resigns earlier.
+    remaining_ms: u64,
 }
 
 /// Describes the endpoints that only this image has.
@@ -124,34 +139,55 @@ async fn transfer(
     let Admin { agent, runtime } = admin;
     let election = Arc::<str>::from(election);
     let to = Arc::<str>::from(to);
-    let task = runtime.spawn(async move {
-        let view = agent.transfer(&election, &to).await?;
-        let held_lease = agent.held_lease(&election);
-        let held_lease = held_lease.as_ref();
-        let state =
-            response::ElectionState::new(&election, &view, held_lease, Consistency::Linearizable);
-        Ok::<_, Failure>(response::to_json(&state))
-    });
-    match task.await {
-        Ok(Ok(state)) => ([("content-type", "application/json")], state).into_response(),
-        Ok(Err(Failure::Lost(leader))) => {
-            let detail = match leader {
-                Some(lease) => format!(
-                    "this sidecar does not hold the lease; send the request to the sidecar of {}",
-                    lease.holder
-                ),
-                None => "the election has no leader, so there is no lease to hand over".to_owned(),
-            };
-            Problem::conflict(detail).into_response()
+    let task = runtime.spawn(async move { run_transfer(&agent, &election, &to).await });
+    task.await
+        .unwrap_or_else(|_| shutting_down().into_response())
+}
+
+/// Begins a transfer, and waits for its end if that is near.
+async fn run_transfer(agent: &Arc<Agent>, election: &Arc<str>, to: &Arc<str>) -> Response {
+    let until = Instant::now() + TRANSFER_WAIT_MAX;
+    let transfer = match agent.transfer(election, to).await {
+        Ok(TransferStart::Begun(transfer)) => transfer,
+        Ok(TransferStart::AlreadyLeads(view)) => return election_state(agent, election, &view),
+        Err(TransferRefusal::Backend(failure)) => {
+            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, failure.to_string())
+                .into_response();
         }
-        Ok(Err(Failure::NoCandidate)) => {
-            let detail = "the lease was given up, but the new candidate did not get it: it was not \
-                          waiting, or another one came first";
-            Problem::conflict(detail).into_response()
-        }
-        Ok(Err(failure)) => problem(&failure).into_response(),
-        Err(_) => shutting_down().into_response(),
+        Err(refusal) => return Problem::conflict(refusal.to_string()).into_response(),
+    };
+
+    if transfer.remaining() < TRANSFER_WAIT_MAX
+        && let Ok(result) = timeout_at(until, transfer.end()).await
+    {
+        return match result {
+            Ok(view) => election_state(agent, election, &view),
+            Err(error) => transfer_problem(&error).into_response(),
+        };
     }
+    let in_progress = TransferInProgress {
+        election,
+        to,
+        remaining_ms: millis(transfer.remaining()),
+    };
+    (StatusCode::ACCEPTED, Json(in_progress)).into_response()
+}
+
+fn election_state(agent: &Agent, election: &str, view: &View) -> Response {
+    let held_lease = agent.held_lease(election);
+    let held_lease = held_lease.as_ref();
+    let state = response::ElectionState::new(election, view, held_lease, Consistency::Linearizable);
+    let headers = [("content-type", "application/json")];
+    (headers, response::to_json(&state)).into_response()
+}
+
+/// The statuses differ from those of refusals, because the old leader has stopped.
+fn transfer_problem(error: &TransferError) -> Problem {
+    let status = match error {
+        TransferError::SuccessorGone(_) => StatusCode::BAD_GATEWAY,
+        TransferError::Unconfirmed(_) => StatusCode::GATEWAY_TIMEOUT,
+    };
+    Problem::new(status, error.to_string())
 }
 
 /// Parses the body of a transfer whatever its `Content-Type` is, because `curl -d` calls it a form.

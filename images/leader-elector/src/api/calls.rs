@@ -6,68 +6,53 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
-use hyper::Response;
-use hyper::body::{Bytes, Incoming};
+use axum::response::Response;
 use management::Slot;
 use raft_leases::Boottime;
-use serde::Serialize;
 
 use super::Api;
-use super::body::{self, Body, json};
+use super::body::{self, json};
 use super::compat::{self, Name, Names};
 use super::connection_lease::{ConnectionLease, Waiting};
-use super::events::{Source, Stream};
+use super::events::Source;
 use super::problem::Problem;
 use super::request::{
     AcquireBody, BODY_BYTES_MAX, CheckBody, RENEWALS_BYTES_MAX, RenewBody, Renewal, RenewalsBody,
     ResignBody, WAIT_MAX, parse,
 };
-use super::response::{ElectionState, ElectionStates, Held, Leads, to_json};
+use super::response::{
+    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, RenewalResult,
+    RenewalResults, Resigned, to_json,
+};
 use super::route::{Call, Scope, parameter};
 use super::watch::Watcher;
-use crate::agent::{Agent, Candidacy, HeldLease, Seen};
+use crate::agent::{Agent, Candidacy, HeldLease, ObservedElection};
 use crate::backend::{Claim, Consistency, Failure, Session};
 
-type Answer = Result<Response<Body>, Problem>;
+type Answer = Result<Response, Problem>;
 
 /// How long a stream waits for a lease if the client sets no limit: as long as the connection is
 /// open.
 const WAIT_OPEN: Duration = Duration::from_secs(365 * 24 * 3600);
 const EVENT_STREAM: &str = "text/event-stream";
 
-/// The response to several renewals, in their order.
-#[derive(Debug, Serialize)]
-struct RenewalResults<'s> {
-    /// A lease or an error for each renewal.
-    results: Vec<RenewalResult<'s>>,
-}
-
-/// The result of one of several renewals.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-enum RenewalResult<'s> {
-    /// The lease was renewed.
-    Held(Held<'s>),
-    /// The lease was not renewed, or the result is unknown.
-    Problem(Problem),
-}
-
 // === impl Api ===
 
 impl Api {
     /// Carries out a call.
-    pub(super) async fn call(&self, call: Call, parts: &Parts, body: Incoming) -> Answer {
+    pub(super) async fn call(&self, call: Call, parts: &Parts, body: Body) -> Answer {
         match call {
             Call::Renew(scope) => self.renew(scope, body).await,
-            // Boxed, because every connection reserves memory for its largest future.
+            // Boxed, so that a renewal does not allocate the memory of the largest future.
             other => Box::pin(self.call_other(other, parts, body)).await,
         }
     }
 
     /// Carries out a call that is less frequent than a renewal.
-    async fn call_other(&self, call: Call, parts: &Parts, body: Incoming) -> Answer {
+    async fn call_other(&self, call: Call, parts: &Parts, body: Body) -> Answer {
         match call {
             Call::Renew(scope) => self.renew(scope, body).await,
             Call::RenewAll => self.renew_all(body).await,
@@ -86,20 +71,13 @@ impl Api {
                     .is_some();
                 Ok(json(StatusCode::OK, compat::is_leader(leads)))
             }
-            Call::Sse => self.sse().await,
+            Call::Sse => self.sse(parts).await,
             Call::Health => self.health(),
-            Call::Ready => match self.agent.ready() {
-                Ok(()) => Ok(json(StatusCode::OK, r#"{"ready":true}"#)),
-                Err(reason) if self.config.ready_needs_quorum => {
-                    Err(Failure::NoQuorum(reason).into())
-                }
-                // The sidecar answers correctly, and the application may do other work than leading.
-                Err(_) => Ok(json(StatusCode::OK, r#"{"ready":true,"quorum":false}"#)),
-            },
+            Call::Ready => self.ready(),
         }
     }
 
-    async fn renew(&self, scope: Scope, body: Incoming) -> Answer {
+    async fn renew(&self, scope: Scope, body: Body) -> Answer {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
             let RenewBody { session, token } = parse(bytes)?;
@@ -116,7 +94,7 @@ impl Api {
         }
     }
 
-    async fn renew_all(&self, body: Incoming) -> Answer {
+    async fn renew_all(&self, body: Body) -> Answer {
         let bytes = body::read(body, RENEWALS_BYTES_MAX).await?;
         let body: RenewalsBody = parse(&bytes)?;
         body.check()?;
@@ -130,7 +108,7 @@ impl Api {
         Ok(json(StatusCode::OK, to_json(&RenewalResults { results })))
     }
 
-    async fn acquire(&self, scope: Scope, parts: &Parts, body: Incoming) -> Answer {
+    async fn acquire(&self, scope: Scope, parts: &Parts, body: Body) -> Answer {
         let election = self.election(scope);
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let body: AcquireBody = parse(&bytes)?;
@@ -142,12 +120,17 @@ impl Api {
             let held_lease = self.agent.acquire(candidacy).await?;
             return Ok(lease_response(&election, &held_lease));
         }
-        self.bind(candidacy, wait).await
+        self.bind(candidacy, wait, parts).await
     }
 
     /// Binds a lease to the connection. If the result is known at once, the response has its status.
     /// Otherwise the client gets an open stream.
-    async fn bind(&self, mut candidacy: Candidacy, wait: Option<Duration>) -> Answer {
+    async fn bind(
+        &self,
+        mut candidacy: Candidacy,
+        wait: Option<Duration>,
+        parts: &Parts,
+    ) -> Answer {
         let place = self.reserve_place()?;
         let election = Arc::clone(&candidacy.election);
         candidacy.wait = Duration::ZERO;
@@ -155,7 +138,7 @@ impl Api {
         let wait = wait.unwrap_or(WAIT_OPEN);
         let connection_lease = match self.agent.acquire(candidacy.clone()).await {
             Ok(held_lease) => ConnectionLease::elected(&self.agent, election, held_lease, place),
-            Err(Failure::Held { .. } | Failure::DuplicateId(_)) if !wait.is_zero() => {
+            Err(failure) if failure.is_held_by_other() && !wait.is_zero() => {
                 candidacy.wait = wait;
                 let agent = Arc::clone(&self.agent);
                 let waiting: Waiting = Box::pin(async move { agent.acquire(candidacy).await });
@@ -163,12 +146,11 @@ impl Api {
             }
             Err(failure) => return Err(failure.into()),
         };
-        Ok(event_stream(Source::ConnectionLease(Box::new(
-            connection_lease,
-        ))))
+        let source = Source::ConnectionLease(Box::new(connection_lease));
+        Ok(event_stream(source, parts))
     }
 
-    async fn resign(&self, scope: Scope, body: Incoming) -> Answer {
+    async fn resign(&self, scope: Scope, body: Body) -> Answer {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let mut successor = None;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
@@ -189,17 +171,17 @@ impl Api {
             )
             .await
         {
-            Ok(()) => Ok(json(StatusCode::OK, r#"{"leader":false}"#)),
+            Ok(()) => Ok(json(StatusCode::OK, to_json(&Resigned { leader: false }))),
             Err(Failure::Lost(leader)) => Err(Problem::not_holder(leader.as_ref())),
             Err(failure) => Err(failure.into()),
         }
     }
 
-    async fn check(&self, election: &Arc<str>, body: Incoming) -> Answer {
+    async fn check(&self, election: &Arc<str>, body: Body) -> Answer {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let CheckBody { token } = parse(&bytes)?;
         match self.agent.check(election, token).await? {
-            (_, None) => Ok(json(StatusCode::OK, r#"{"current":true}"#)),
+            (_, None) => Ok(json(StatusCode::OK, to_json(&Current { current: true }))),
             (view, Some(highest)) => Err(Problem::stale(view.lease.as_ref(), highest)),
         }
     }
@@ -248,7 +230,7 @@ impl Api {
         let place = self.reserve_place()?;
         let watcher = Watcher::new(&self.agent, election, since, place).await?;
         let Some(wait) = wait else {
-            return Ok(event_stream(Source::Watch(watcher)));
+            return Ok(event_stream(Source::Watch(watcher), parts));
         };
         let wait = if since.is_none() {
             Duration::ZERO
@@ -273,7 +255,7 @@ impl Api {
             .read(election, Consistency::Local)
             .await
             .unwrap_or_default();
-        let seen = Seen::new(&self.agent, election, view);
+        let seen = ObservedElection::new(&self.agent, election, view);
         Err(Problem::not_leader(seen.leader()))
     }
 
@@ -297,26 +279,42 @@ impl Api {
             .read(&election, Consistency::Local)
             .await
             .unwrap_or_default();
-        let seen = Seen::new(&self.agent, &election, view);
+        let seen = ObservedElection::new(&self.agent, &election, view);
         Ok(json(StatusCode::OK, to_json(&Name::of(&seen))))
     }
 
-    async fn sse(&self) -> Answer {
+    async fn sse(&self, parts: &Parts) -> Answer {
         let place = self.reserve_place()?;
         let seen = self.agent.watch(&self.agent.default_election()).await?;
-        Ok(event_stream(Source::Names(Names::new(seen, place))))
+        Ok(event_stream(Source::Names(Names::new(seen, place)), parts))
     }
 
     fn health(&self) -> Answer {
         let liveness = (self.config.live)().and_then(|()| self.agent.liveness());
         match liveness {
-            Ok(()) => Ok(json(StatusCode::OK, r#"{"live":true}"#)),
+            Ok(()) => Ok(json(StatusCode::OK, to_json(&Alive { live: true }))),
             Err(reason) => Err(Problem::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "not_live",
                 reason,
             )),
         }
+    }
+
+    fn ready(&self) -> Answer {
+        let quorum = match self.agent.ready() {
+            Ok(()) => None,
+            Err(reason) if self.config.ready_needs_quorum => {
+                return Err(Failure::NoQuorum(reason).into());
+            }
+            // The sidecar answers correctly, and the application may do other work than leading.
+            Err(_) => Some(false),
+        };
+        let ready = Ready {
+            ready: true,
+            quorum,
+        };
+        Ok(json(StatusCode::OK, to_json(&ready)))
     }
 
     fn election(&self, scope: Scope) -> Arc<str> {
@@ -410,15 +408,16 @@ fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: Failure) -> Problem {
     }
 }
 
-fn lease_response(election: &str, held_lease: &HeldLease) -> Response<Body> {
+fn lease_response(election: &str, held_lease: &HeldLease) -> Response {
     json(
         StatusCode::OK,
         to_json(&Held::new(election, held_lease, Boottime::now())),
     )
 }
 
-fn event_stream(source: Source) -> Response<Body> {
-    let mut response = Response::new(Body::Stream(Stream::new(source), None));
+fn event_stream(source: Source, parts: &Parts) -> Response {
+    let busy = parts.extensions.get().map(Slot::busy);
+    let mut response = Response::new(source.into_body(busy));
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,

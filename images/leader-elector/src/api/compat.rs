@@ -14,10 +14,11 @@ use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::sse::event;
-use crate::agent::Seen;
+use crate::agent::ObservedElection;
 
 /// The answer of the Kubernetes leader-elector.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Name<'s> {
     name: &'s str,
 }
@@ -31,7 +32,7 @@ struct Update<'s> {
 
 /// A stream of names.
 pub(super) struct Names {
-    seen: watch::Receiver<Seen>,
+    seen: watch::Receiver<ObservedElection>,
     /// The name in the last event.
     last_name: Option<Arc<str>>,
     _place: OwnedSemaphorePermit,
@@ -40,12 +41,12 @@ pub(super) struct Names {
 // === impl Name ===
 
 impl<'s> Name<'s> {
-    pub(super) fn of(seen: &'s Seen) -> Self {
+    pub(super) fn of(seen: &'s ObservedElection) -> Self {
         Self { name: name(seen) }
     }
 }
 
-fn name(seen: &Seen) -> &str {
+fn name(seen: &ObservedElection) -> &str {
     seen.leader().map_or("", |lease| &lease.holder)
 }
 
@@ -61,7 +62,10 @@ pub(super) fn is_leader(leads: bool) -> &'static str {
 // === impl Names ===
 
 impl Names {
-    pub(super) fn new(seen: watch::Receiver<Seen>, place: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(
+        seen: watch::Receiver<ObservedElection>,
+        place: OwnedSemaphorePermit,
+    ) -> Self {
         Self {
             seen,
             last_name: None,

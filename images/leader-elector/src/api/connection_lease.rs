@@ -16,7 +16,7 @@ use super::SLEEP_MAX;
 use super::problem::Problem;
 use super::response::Held;
 use super::sse::event;
-use crate::agent::{Agent, HeldLease, Seen};
+use crate::agent::{Agent, HeldLease, ObservedElection};
 use crate::backend::{Claim, Failure};
 
 /// A lease is renewed when this part of its time to live has passed.
@@ -38,14 +38,14 @@ pub(super) type Waiting = Pin<Box<dyn Future<Output = Result<HeldLease, Failure>
 enum Phase {
     Waiting(Waiting),
     Elected(HeldLease),
-    Leads(Leads),
+    Leading(Leading),
     Over,
 }
 
-struct Leads {
+struct Leading {
     held_lease: HeldLease,
     next_renewal: Boottime,
-    changes: watch::Receiver<Seen>,
+    changes: watch::Receiver<ObservedElection>,
 }
 
 // === impl ConnectionLease ===
@@ -98,7 +98,7 @@ impl ConnectionLease {
                     let held_lease = held_lease.clone();
                     return Some(self.begin(held_lease).await);
                 }
-                Phase::Leads(leads) => {
+                Phase::Leading(leads) => {
                     let next = leads.next(&self.agent, &self.election).await;
                     match next {
                         Ok(held_lease) => return Some(self.lease_event("renewed", &held_lease)),
@@ -119,7 +119,7 @@ impl ConnectionLease {
             Ok(changes) => {
                 let elected_event = self.lease_event("elected", &held_lease);
                 let next_renewal = Boottime::now() + held_lease.lease.ttl / RENEW_PARTS;
-                self.state = Phase::Leads(Leads {
+                self.state = Phase::Leading(Leading {
                     held_lease,
                     next_renewal,
                     changes,
@@ -145,7 +145,7 @@ impl ConnectionLease {
     fn give_up(&mut self) {
         let state = std::mem::replace(&mut self.state, Phase::Over);
         let held_lease = match state {
-            Phase::Elected(held_lease) | Phase::Leads(Leads { held_lease, .. }) => held_lease,
+            Phase::Elected(held_lease) | Phase::Leading(Leading { held_lease, .. }) => held_lease,
             Phase::Waiting(_) | Phase::Over => return,
         };
         let agent = Arc::clone(&self.agent);
@@ -175,9 +175,9 @@ impl Drop for ConnectionLease {
     }
 }
 
-// === impl Leads ===
+// === impl Leading ===
 
-impl Leads {
+impl Leading {
     /// Waits until the lease must be renewed, and renews it. Fails when the lease is over.
     async fn next(
         &mut self,

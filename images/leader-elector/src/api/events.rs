@@ -1,12 +1,12 @@
 //! Streams of server-sent events. The next event is chosen when the client can receive it, so a
 //! slow client gets fewer events, and delays no other client.
 
-use std::future::Future;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::convert::Infallible;
 use std::time::Duration;
 
-use hyper::body::Bytes;
+use axum::body::{Body, Bytes};
+use futures_util::stream::unfold;
+use management::listener::Busy;
 
 use super::compat::Names;
 use super::connection_lease::ConnectionLease;
@@ -15,14 +15,6 @@ use super::watch::Watcher;
 /// After this time without an event, a comment is sent. So proxies do not close the connection, and
 /// a dead client is noticed.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-
-/// The body of a stream.
-pub(super) struct Stream {
-    /// `None` at the end of the stream.
-    next: Option<Next>,
-}
-
-type Next = Pin<Box<dyn Future<Output = Option<(Bytes, Source)>> + Send>>;
 
 /// Source of the events.
 pub(super) enum Source {
@@ -34,41 +26,21 @@ pub(super) enum Source {
     Names(Names),
 }
 
-// === impl Stream ===
-
-impl Stream {
-    pub(super) fn new(source: Source) -> Self {
-        Self {
-            next: Some(Box::pin(source.next())),
-        }
-    }
-
-    pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        let Some(next) = &mut self.next else {
-            return Poll::Ready(None);
-        };
-        match next.as_mut().poll(context) {
-            Poll::Pending => Poll::Pending,
-            Poll::Ready(None) => {
-                self.next = None;
-                Poll::Ready(None)
-            }
-            Poll::Ready(Some((bytes, source))) => {
-                self.next = Some(Box::pin(source.next()));
-                Poll::Ready(Some(bytes))
-            }
-        }
-    }
-}
-
 // === impl Source ===
 
 impl Source {
+    /// Makes the body of a response. `busy` keeps the connection from counting as idle until the stream ends.
+    pub(super) fn into_body(self, busy: Option<Busy>) -> Body {
+        Body::from_stream(unfold((self, busy), |(mut source, busy)| async move {
+            let bytes = source.next().await?;
+            Some((Ok::<_, Infallible>(bytes), (source, busy)))
+        }))
+    }
+
     /// Returns the next event, or a comment after a while. `None` at the end of the stream.
-    async fn next(mut self) -> Option<(Bytes, Self)> {
+    async fn next(&mut self) -> Option<Bytes> {
         let event = tokio::time::timeout(KEEP_ALIVE, self.event()).await;
-        let bytes = event.unwrap_or_else(|_| Some(Bytes::from_static(b": keep-alive\n\n")))?;
-        Some((bytes, self))
+        event.unwrap_or_else(|_| Some(Bytes::from_static(b": keep-alive\n\n")))
     }
 
     /// Returns the next event. The future may be dropped and created again.

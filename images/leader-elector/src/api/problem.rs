@@ -18,8 +18,10 @@ pub struct Problem {
     shape: Box<Shape>,
 }
 
+/// Why a request has failed.
 #[derive(Clone, Debug, Serialize)]
-struct Shape {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problem"))]
+pub(super) struct Shape {
     /// The error code, on which programs can rely.
     error: &'static str,
     /// A sentence for people, which may change.
@@ -187,10 +189,11 @@ impl Serialize for Problem {
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         let (status, error) = match &failure {
-            Failure::Held { .. } => (StatusCode::CONFLICT, "held"),
+            Failure::Held { .. } | Failure::HeldInOtherNamespace { .. } => {
+                (StatusCode::CONFLICT, "held")
+            }
             Failure::DuplicateId(_) => (StatusCode::CONFLICT, "duplicate_id"),
             Failure::Lost(_) => (StatusCode::CONFLICT, "lost"),
-            Failure::NoCandidate => (StatusCode::CONFLICT, "no_candidate"),
             Failure::Refused(_) => (StatusCode::CONFLICT, "refused"),
             Failure::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, "invalid"),
             Failure::Limit(_) => (StatusCode::TOO_MANY_REQUESTS, "limit"),
@@ -203,6 +206,11 @@ impl From<Failure> for Problem {
             Failure::Held {
                 leader,
                 retry_after,
+            }
+            | Failure::HeldInOtherNamespace {
+                leader,
+                retry_after,
+                ..
             } => problem.with_leader(Some(&leader)).retry_after(retry_after),
             Failure::DuplicateId(leader) => problem.with_leader(Some(&leader)),
             Failure::Lost(leader) => problem.with_leader(leader.as_ref()),

@@ -27,18 +27,27 @@ pub const WAIT_MAX: Duration = Duration::from_secs(3600);
 
 /// The body of `acquire`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AcquireBody {
+    /// Name of the candidate. The default is `--id`.
     holder: Option<Box<str>>,
+    /// Time to live of the lease. The default is `--ttl`.
     ttl_ms: Option<u64>,
+    /// How long to wait for the lease while another candidate leads.
     wait_ms: Option<u64>,
+    /// Any JSON, which other clients see beside the name of the leader.
+    #[cfg_attr(test, schemars(with = "Option<Value>"))]
     metadata: Option<Box<RawValue>>,
+    /// Identifies this request, so that a repetition gets the same lease.
     request_id: Option<Box<str>>,
+    /// The session of an earlier answer, to go on with its lease.
     session: Option<SessionText>,
 }
 
 /// The body of `renew`.
 #[derive(Clone, Copy, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RenewBody {
     /// The session of the candidacy.
@@ -49,10 +58,12 @@ pub struct RenewBody {
 
 /// One of several renewals.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Renewal {
     /// Name of the election.
     #[serde(deserialize_with = "shared")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub election: Arc<str>,
     /// The session of the candidacy.
     pub session: SessionText,
@@ -62,6 +73,7 @@ pub struct Renewal {
 
 /// The body of `POST /v1/renew`.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RenewalsBody {
     /// The renewals. The response has the same order.
@@ -70,6 +82,7 @@ pub struct RenewalsBody {
 
 /// The body of `resign`.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ResignBody {
     /// The session of the candidacy.
@@ -82,6 +95,7 @@ pub struct ResignBody {
 
 /// The body of `check`.
 #[derive(Clone, Copy, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CheckBody {
     /// The token to check.

@@ -8,7 +8,8 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::agent::{HeldLease, Seen};
+use super::problem::Problem;
+use crate::agent::{HeldLease, ObservedElection};
 use crate::backend::{Consistency, Lease, Session, View};
 
 /// A session as 16 hexadecimal digits in lower case.
@@ -17,13 +18,16 @@ pub struct SessionText(pub Session);
 
 /// A lease of this sidecar, for its holder.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Held<'s> {
     leader: bool,
     election: &'s str,
     holder: &'s str,
     session: SessionText,
+    /// The fencing token, which is higher for each new lease of the election.
     token: u64,
     ttl_ms: u64,
+    /// How much longer the application may lead without a renewal.
     valid_for_ms: u64,
     /// The deadline on the clock `CLOCK_BOOTTIME` of this machine.
     deadline_boottime_ns: u64,
@@ -33,6 +37,7 @@ pub struct Held<'s> {
 
 /// Confirms that this sidecar leads. Has no session, because only the holder may know it.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Leads<'s> {
     is_leader: bool,
     election: &'s str,
@@ -44,13 +49,18 @@ pub struct Leads<'s> {
 
 /// The current leader, for all clients.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Leader {
     holder: Box<str>,
     token: u64,
+    /// The JSON that the leader has sent with `acquire`, or null.
+    #[cfg_attr(test, schemars(with = "serde_json::Value"))]
     metadata: Option<Box<RawValue>>,
 }
 
+/// An election, as this sidecar has seen it `age_ms` ago.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ElectionState<'s> {
     election: &'s str,
     leader: Option<Leader>,
@@ -61,10 +71,66 @@ pub struct ElectionState<'s> {
     consistency: &'static str,
 }
 
+/// All elections that this sidecar knows.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ElectionStates<'s> {
     /// The elections, sorted by name.
     pub elections: Vec<ElectionState<'s>>,
+}
+
+/// The response to several renewals, in their order.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct RenewalResults<'s> {
+    /// A lease or an error for each renewal.
+    pub(super) results: Vec<RenewalResult<'s>>,
+}
+
+/// The result of one of several renewals.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged)]
+pub(super) enum RenewalResult<'s> {
+    /// The lease was renewed.
+    Held(Held<'s>),
+    /// The lease was not renewed, or the result is unknown.
+    Problem(#[cfg_attr(test, schemars(with = "super::problem::Shape"))] Problem),
+}
+
+/// Confirms that the lease was given up.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Resigned {
+    /// Always false.
+    pub(super) leader: bool,
+}
+
+/// Confirms that a token belongs to the current lease.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Current {
+    /// Always true.
+    pub(super) current: bool,
+}
+
+/// Confirms that the sidecar works.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Alive {
+    /// Always true.
+    pub(super) live: bool,
+}
+
+/// Confirms that the sidecar answers requests.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Ready {
+    /// Always true.
+    pub(super) ready: bool,
+    /// False if leases cannot be acquired at the moment; otherwise missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) quorum: Option<bool>,
 }
 
 // === impl SessionText ===
@@ -179,7 +245,11 @@ impl<'s> ElectionState<'s> {
 
     /// Describes an election for a client that watches it.
     #[must_use]
-    pub fn seen(election: &'s str, seen: &Seen, held_lease: Option<&HeldLease>) -> Self {
+    pub fn seen(
+        election: &'s str,
+        seen: &ObservedElection,
+        held_lease: Option<&HeldLease>,
+    ) -> Self {
         Self::new(election, &seen.view, held_lease, Consistency::Local)
     }
 }

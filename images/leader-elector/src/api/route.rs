@@ -1,14 +1,25 @@
-//! Finds the call for a method and a path.
+//! Routes each request to a call of the table.
 
-use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use axum::Router;
+use axum::extract::rejection::RawPathParamsRejection;
+use axum::extract::{RawPathParams, Request};
 use axum::http::Method;
+use axum::response::Response;
+use axum::routing::any;
 use raft_leases::election::NAME_BYTES_MAX;
 
 use super::problem::Problem;
-use super::table::{Access, CALLS, ELECTION, Handler};
+use super::table::{Access, CALLS, ELECTION, Entry, Handler};
 use crate::config::is_name;
+
+/// The call that a request makes and the clients that may make it, or why there is no such call.
+pub(super) type Routed = Result<(Call, Access), Problem>;
+
+/// The decoded parts of a path that stand in place of a name in braces.
+type PathParameters = Result<RawPathParams, RawPathParamsRejection>;
 
 /// A call of the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,28 +66,6 @@ pub enum Scope {
 // === impl Call ===
 
 impl Call {
-    /// Finds the call for a method and a path, and the clients that may make it.
-    ///
-    /// # Errors
-    /// The path is unknown, does not allow the method, or has an invalid election name.
-    pub fn of(method: &Method, path: &str) -> Result<(Self, Access), Problem> {
-        let found = CALLS
-            .iter()
-            .find_map(|row| Some((&row.call, name_in(path, row.call.path)?)));
-        let (entry, name) = found.ok_or_else(Problem::no_such_path)?;
-        let call = match entry.handler {
-            Handler::Named(make) => make(election(name)?),
-            Handler::Plain(make) => make(),
-        };
-
-        let is_read = entry.method == Method::GET;
-        if method == entry.method || (is_read && method == Method::HEAD) {
-            return Ok((call, entry.scope));
-        }
-        let allowed = if is_read { "GET, HEAD" } else { entry.method };
-        Err(Problem::method_not_allowed(allowed))
-    }
-
     /// Finds the call if only names are answered. Like the original, this accepts every path.
     pub(super) fn name_of(path: &str) -> Self {
         if path == "/isLeader" {
@@ -87,23 +76,50 @@ impl Call {
     }
 }
 
-/// Compares a path with one of the table. Returns the part in place of the election's name, which is empty if the path
-/// of the table has no name; `None` if the paths differ.
-fn name_in<'p>(path: &'p str, pattern: &str) -> Option<&'p str> {
-    let Some((before, after)) = pattern.split_once(ELECTION) else {
-        return (path == pattern).then_some("");
+/// Makes a router that passes each request to `answer`, together with its call.
+pub(super) fn router<A, F>(answer: A) -> Router
+where
+    A: Fn(Routed, Request) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Response> + Send + 'static,
+{
+    let mut router = Router::new();
+    // The table has two rows for a call with two kinds of answer.
+    let mut paths = BTreeSet::new();
+    for row in CALLS.iter().filter(|row| paths.insert(row.call.path)) {
+        let answer = answer.clone();
+        let handler = any(move |parameters: PathParameters, request: Request| {
+            answer(call_of(&row.call, request.method(), parameters), request)
+        });
+        // An empty name is an invalid name, and not an unknown path.
+        if let Some(without_name) = row.call.path.strip_suffix(ELECTION) {
+            router = router.route(without_name, handler.clone());
+        }
+        router = router.route(row.call.path, handler);
+    }
+    router.fallback(move |request: Request| answer(Err(Problem::no_such_path()), request))
+}
+
+/// Makes the call for a request whose path is that of `entry`.
+fn call_of(entry: &Entry, method: &Method, parameters: PathParameters) -> Routed {
+    let call = match entry.handler {
+        Handler::Named(make) => make(election(parameters)?),
+        Handler::Plain(make) => make(),
     };
-    let name = path.strip_prefix(before)?.strip_suffix(after)?;
-    (!name.contains('/')).then_some(name)
+
+    let is_read = entry.method == Method::GET;
+    if method == entry.method || (is_read && method == Method::HEAD) {
+        return Ok((call, entry.scope));
+    }
+    let allowed = if is_read { "GET, HEAD" } else { entry.method };
+    Err(Problem::method_not_allowed(allowed))
 }
 
 /// Reads the name of an election in a path.
-fn election(segment: &str) -> Result<Arc<str>, Problem> {
-    let name = decode(segment).ok_or_else(|| Problem::invalid("the path is not well formed"))?;
-    if is_name(&name) {
-        Ok(name.as_ref().into())
-    } else {
-        Err(Problem::bad_election())
+fn election(parameters: PathParameters) -> Result<Arc<str>, Problem> {
+    let parameters = parameters.map_err(|_| Problem::invalid("the path is not well formed"))?;
+    match parameters.iter().next() {
+        Some((_, name)) if is_name(name) => Ok(name.into()),
+        _ => Err(Problem::bad_election()),
     }
 }
 
@@ -113,28 +129,6 @@ fn election(segment: &str) -> Result<Arc<str>, Problem> {
 pub fn is_holder(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@/".contains(&byte);
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
-}
-
-/// Decodes percent encoding.
-fn decode(text: &str) -> Option<Cow<'_, str>> {
-    if !text.contains('%') {
-        return Some(Cow::Borrowed(text));
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, tail)) = rest.split_first() {
-        rest = tail;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let (digits, tail) = rest.split_at_checked(2)?;
-        let digit = |byte: u8| char::from(byte).to_digit(16);
-        let value = digit(digits[0])? * 16 + digit(digits[1])?;
-        bytes.push(u8::try_from(value).ok()?);
-        rest = tail;
-    }
-    String::from_utf8(bytes).ok().map(Cow::Owned)
 }
 
 /// Returns a parameter of a query. The values of this API are never encoded.
@@ -148,15 +142,29 @@ pub fn parameter<'q>(query: Option<&'q str>, name: &str) -> Option<&'q str> {
 
 #[cfg(test)]
 mod tests {
+    use axum::body::Body;
+    use futures_util::FutureExt;
+    use tower::ServiceExt;
+
     use super::*;
 
     fn find(method: Method, path: &str) -> Result<Call, u16> {
-        let found = Call::of(&method, path).map(|(call, _)| call);
+        let router = router(async |routed: Routed, _| {
+            let mut response = Response::default();
+            response.extensions_mut().insert(routed);
+            response
+        });
+        let request = Request::builder().method(method).uri(path);
+        let answering = router.oneshot(request.body(Body::empty()).unwrap());
+        let mut response = answering.now_or_never().unwrap().unwrap();
+
+        let routed: Routed = response.extensions_mut().remove().unwrap();
+        let found = routed.map(|(call, _)| call);
         found.map_err(|problem| problem.status().as_u16())
     }
 
     #[test]
-    fn names_in_paths() {
+    fn election_names_in_paths_are_decoded_and_validated() {
         let read = |name: &str| Ok(Call::Read(name.into()));
         assert_eq!(
             find(Method::GET, "/v1/elections/a-b_c.d:e@f"),
@@ -169,6 +177,7 @@ mod tests {
             let path = format!("/v1/elections/{bad}");
             assert_eq!(find(Method::GET, &path), Err(422), "{path}");
         }
+        assert_eq!(find(Method::POST, "/v1/elections//renew"), Err(422));
         let longest = "a".repeat(NAME_BYTES_MAX);
         assert_eq!(
             find(Method::GET, &format!("/v1/elections/{longest}")),

@@ -1,4 +1,5 @@
 //! The table of all calls. It routes the requests, says which ones need the token, and is the table in the README.
+//! The OpenAPI document is made from it too.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use super::route::{Call, Scope};
 pub(super) const ELECTION: &str = "{e}";
 
 /// A call whose description is its answer after a success.
-type Entry = calls::Call<Access, Handler>;
+pub(super) type Entry = calls::Call<Access, Handler>;
 
 /// The clients that may make a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub(super) struct Row {
     /// Body, parameters or a header of the request.
     with: &'static str,
     /// The answers after a failure.
-    otherwise: &'static str,
+    pub(super) otherwise: &'static str,
 }
 
 pub(super) const CALLS: &[Row] = &[

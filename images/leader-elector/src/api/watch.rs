@@ -15,14 +15,14 @@ use super::SLEEP_MAX;
 use super::problem::Problem;
 use super::response::ElectionState;
 use super::sse::event;
-use crate::agent::{Agent, Seen};
+use crate::agent::{Agent, ObservedElection};
 use crate::backend::Consistency;
 
 /// A client that watches an election.
 pub(super) struct Watcher {
     agent: Arc<Agent>,
     election: Arc<str>,
-    seen: watch::Receiver<Seen>,
+    seen: watch::Receiver<ObservedElection>,
     /// Older versions are not sent.
     since: u64,
     /// Whether the first state was sent.
@@ -75,7 +75,7 @@ impl Watcher {
     }
 
     /// Returns the state as soon as it is newer than the client's, or the current one after `wait`.
-    pub(super) async fn poll(mut self, wait: Duration) -> (Arc<str>, Seen) {
+    pub(super) async fn poll(mut self, wait: Duration) -> (Arc<str>, ObservedElection) {
         let until = Boottime::now() + wait;
         let mut has_changed = false;
         let seen = loop {
@@ -101,7 +101,7 @@ impl Watcher {
 async fn first_version(
     agent: &Arc<Agent>,
     election: &Arc<str>,
-    seen: &watch::Receiver<Seen>,
+    seen: &watch::Receiver<ObservedElection>,
     since: Option<u64>,
 ) -> Result<u64, Problem> {
     let Some(since) = since else { return Ok(0) };

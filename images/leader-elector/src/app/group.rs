@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::Handle;
-use raft_leases::bootstrap::Hello;
+use management::{Critical, Handle};
+use raft_leases::bootstrap::{Hello, PodState};
 use raft_leases::replica::Options;
 use raft_leases::store::{DiskStore, MemoryStore, Store};
 use raft_leases::wire::Frame;
 use tracing::{info, warn};
 
+use super::work::Member;
 use crate::backend::raft::Raft;
 use crate::config::{Config, PeerAuth, RaftConfig};
 use crate::discovery::Discovery;
@@ -20,6 +21,10 @@ use crate::transport::{Inbox, Outbox, Transport};
 
 /// Number of log entries between two snapshots.
 const SNAPSHOT_EVERY: u64 = 1000;
+/// Pause between two runs of the health check `membership`.
+const CHECK_PAUSE: Duration = Duration::from_millis(250);
+/// Time limit of that check, which may wait for the leader of the group.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member whose ports are open and whose threads are not started.
 pub(super) struct Group {
@@ -29,7 +34,8 @@ pub(super) struct Group {
     mailbox: Mailbox,
     shared: Arc<Shared>,
     listen: SocketAddr,
-    election: Duration,
+    backend: Arc<Raft>,
+    follows_pods: bool,
 }
 
 // === impl Group ===
@@ -56,11 +62,12 @@ impl Group {
             advertise: raft.advertise.as_deref().unwrap_or_default().into(),
             expected: raft.expect,
             group: identity.group.clone(),
+            pod: raft.follows_pods.then(PodState::default),
         };
         let inbox_of_transport = Arc::new(InboxAdapter(mailbox.clone()));
         let transport = Transport::bind(
             raft.listen,
-            (&raft.auth).into(),
+            raft.auth.clone(),
             hello.clone(),
             inbox_of_transport,
         )
@@ -90,6 +97,7 @@ impl Group {
         let shared = driver.shared();
         let discovery = Discovery::new(&raft.discovery, raft.expect);
         let election = 2 * raft.election_timeout();
+        let backend = Arc::new(Raft::new(mailbox.clone(), Arc::clone(&shared), election));
         Ok(Self {
             driver,
             transport,
@@ -97,17 +105,14 @@ impl Group {
             mailbox,
             shared,
             listen,
-            election,
+            backend,
+            follows_pods: raft.follows_pods,
         })
     }
 
     /// The backend that uses this member.
     pub(super) fn backend(&self) -> Arc<Raft> {
-        Arc::new(Raft::new(
-            self.mailbox.clone(),
-            Arc::clone(&self.shared),
-            self.election,
-        ))
+        Arc::clone(&self.backend)
     }
 
     /// Data for the metrics and the management interface.
@@ -119,9 +124,9 @@ impl Group {
         }
     }
 
-    /// Sends inputs to the driver.
-    pub(super) fn mailbox(&self) -> Mailbox {
-        self.mailbox.clone()
+    /// The parts that a shutdown needs.
+    pub(super) fn member(&self) -> Member {
+        Member::new(self.mailbox.clone(), Arc::clone(&self.shared))
     }
 
     /// Starts the thread of the driver. The connections run on the runtime of the caller.
@@ -131,8 +136,22 @@ impl Group {
             transport,
             discovery,
             mailbox,
+            backend,
+            follows_pods,
             ..
         } = self;
+        let check = move || {
+            let backend = Arc::clone(&backend);
+            async move { backend.check_membership(follows_pods).await }
+        };
+        handle.check(
+            "membership",
+            Critical::Yes,
+            CHECK_PAUSE,
+            CHECK_TIMEOUT,
+            check,
+        );
+
         let beat = handle.heartbeat("driver");
         let handle_of_driver = handle.clone();
         handle.spawn_thread("driver", move || {
@@ -147,11 +166,7 @@ impl Group {
         handle.spawn("acquaintance", async move {
             loop {
                 let known = members.borrow_and_update().clone();
-                let input = Input::Peers {
-                    hellos: known.hellos,
-                    unanswered: known.unanswered,
-                };
-                if !mailbox.send(input) {
+                if !mailbox.send(Input::Peers(known)) {
                     // The mailbox is full, so the members are sent again after a short pause.
                     members.mark_changed();
                     tokio::time::sleep(Duration::from_millis(10)).await;

@@ -27,8 +27,8 @@ pub(super) fn summarize(loaded: &Loaded<Args>, config: &Config) -> anyhow::Resul
 }
 
 /// Reads the certificates and credentials of the backend, to report an unusable one as a configuration error.
-pub(super) fn check_files(backend: &BackendConfig) -> Result<(), ConfigError> {
-    let result = match backend {
+pub(super) fn check_files(config: &Config) -> Result<(), ConfigError> {
+    let result = match &config.backend {
         BackendConfig::Raft(raft) => match &raft.auth {
             PeerAuth::Tls(files) => transport::check_certificates(files),
             PeerAuth::Secret(_) | PeerAuth::None => Ok(()),
@@ -37,5 +37,9 @@ pub(super) fn check_files(backend: &BackendConfig) -> Result<(), ConfigError> {
         BackendConfig::Kubernetes(kubernetes) => Kubernetes::check(kubernetes),
         BackendConfig::Single { .. } => Ok(()),
     };
+    let result = result.and_then(|()| match &config.label {
+        Some(label) => Kubernetes::check(&label.server),
+        None => Ok(()),
+    });
     result.map_err(|error| ConfigError::message(Location::Start, format!("{error:#}")))
 }

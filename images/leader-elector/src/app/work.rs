@@ -1,24 +1,62 @@
-//! Gives up the leases of this sidecar for a pause, a drain or a shutdown.
+//! Gives up the leases of this sidecar for a pause, a drain or a shutdown, and its vote for the last two.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-use management::{Drain, Load, State};
+use management::{Drain, Listener, Load, State};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use crate::agent::Agent;
 use crate::api::Api;
-use crate::driver::{Input, Mailbox};
+use crate::driver::{Input, Mailbox, Shared};
+
+/// Longest time for which a shutdown waits until the group has taken over the vote of this member. A new pod usually
+/// starts within this time.
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(15);
+/// How often a shutdown checks whether the port of the API can be closed.
+const CLOSE_POLL: Duration = Duration::from_millis(10);
 
 /// The work that the management interface pauses and drains.
 pub(super) struct Work {
     pub(super) agent: Arc<Agent>,
     pub(super) api: Arc<Api>,
-    /// Sends inputs to the driver. Present with `--backend raft`.
-    pub(super) mailbox: Option<Mailbox>,
+    /// Present with `--backend raft`.
+    pub(super) member: Option<Member>,
     /// The lifecycle state of the process.
     pub(super) states: watch::Receiver<State>,
+    /// Cancelled when the process shuts down and acquires no further leases.
+    pub(super) stop_begun: CancellationToken,
 }
+
+/// This process as a member of the group.
+pub(super) struct Member {
+    mailbox: Mailbox,
+    shared: Arc<Shared>,
+    /// Set when the shutdown begins. After this time, the process ends even if it still has its vote.
+    handover_deadline: OnceLock<Instant>,
+}
+
+// === impl Member ===
+
+impl Member {
+    pub(super) fn new(mailbox: Mailbox, shared: Arc<Shared>) -> Self {
+        Self {
+            mailbox,
+            shared,
+            handover_deadline: OnceLock::new(),
+        }
+    }
+
+    /// Whether the shutdown waits for the group to take over the vote of this member.
+    fn is_handing_over(&self) -> bool {
+        let deadline = self.handover_deadline.get();
+        deadline.is_some_and(|it| Instant::now() < *it) && self.shared.is_vote_needed()
+    }
+}
+
+// === impl Work ===
 
 impl Work {
     /// Gives up all leases as soon as the process is asked to stop, without waiting for `--pre-drain`.
@@ -33,6 +71,16 @@ impl Work {
         }
     }
 
+    /// Closes the port of the API when a shutdown has given up all leases and the vote. Until then, the application
+    /// may have to resign or ask who leads. If the port stayed open, the process would end in the middle of requests.
+    pub(super) async fn close_at_end(self: Arc<Self>, listener: Arc<Listener>) {
+        self.stop_begun.cancelled().await;
+        while self.load().in_flight > 0 {
+            tokio::time::sleep(CLOSE_POLL).await;
+        }
+        listener.close();
+    }
+
     /// Allows or forbids leases, as the present state of the process demands.
     fn apply_state(&self) {
         // The state cannot change while it is borrowed, so two threads never apply different states.
@@ -41,7 +89,11 @@ impl Work {
             State::Starting | State::Running => self.agent.resume(),
             State::Paused => self.agent.pause(),
             State::Draining | State::Saving => self.agent.stop(),
-            _ => {}
+            _ => return,
+        }
+        if let Some(member) = &self.member {
+            let is_stopping = matches!(*state, State::Draining | State::Saving);
+            member.shared.set_stopping(is_stopping);
         }
     }
 }
@@ -49,19 +101,31 @@ impl Work {
 impl Drain for Work {
     fn load(&self) -> Load {
         let taken = self.api.counters().requests.load(Ordering::Relaxed);
+        let is_handing_over = self.member.as_ref().is_some_and(Member::is_handing_over);
         Load {
-            in_flight: self.agent.in_flight(),
+            in_flight: self.agent.in_flight() + u64::from(is_handing_over),
             taken,
         }
     }
 
     fn stop_accepting(&self) {
         self.agent.stop();
-        if let Some(mailbox) = &self.mailbox {
+        if let Some(member) = &self.member {
             // The Raft leader hands over the leadership of the group. If this input is lost, the members elect
             // a new leader.
-            let _ = mailbox.send(Input::TransferLeadership);
+            let _ = member.mailbox.send(Input::TransferLeadership);
         }
+    }
+
+    fn begin_stop(&self, within: Duration) {
+        if let Some(member) = &self.member {
+            // The wait ends before the drain does, because a vote that stays is not work that was cut off.
+            let wait = HANDOVER_WAIT_MAX.min(within.mul_f32(0.8));
+            member
+                .handover_deadline
+                .get_or_init(|| Instant::now() + wait);
+        }
+        self.stop_begun.cancel();
     }
 
     fn pause(&self) {

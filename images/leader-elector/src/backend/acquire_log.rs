@@ -29,7 +29,7 @@ impl AcquireLog {
         if matches!(failure, Failure::Held { .. }) {
             return self.note_success(election);
         }
-        if !failure.is_of_store() {
+        if !failure.is_store_failure() {
             return;
         }
 

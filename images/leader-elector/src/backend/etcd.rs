@@ -1,8 +1,8 @@
 //! Stores leases in etcd 3.4 or later, through its HTTP gateway.
 //!
-//! The session of a candidate is the id of its lease in etcd. Waiting candidates have keys in a
-//! queue, which etcd deletes when their etcd leases end. A resignation grants the lease to the next
-//! candidate in the same transaction; see `table`.
+//! The session of a candidate determines the id of its lease in etcd; see `lease_id`. Waiting
+//! candidates have keys in a queue, which etcd deletes when their etcd leases end. A resignation
+//! grants the lease to the next candidate in the same transaction; see `table`.
 //!
 //! etcd measures leases with its own clock, in whole seconds, and starts them anew when its leader
 //! changes. So a lease may end late there, but never early.
@@ -10,8 +10,11 @@
 mod candidacy;
 mod follow;
 mod gateway;
+mod lease_id;
 mod lines;
 mod message;
+mod orphans;
+mod requests;
 mod table;
 
 use std::sync::Arc;
@@ -74,7 +77,11 @@ impl Etcd {
         tasks.spawn(async move {
             stop_of_task
                 .run_until_cancelled(async {
-                    tokio::join!(cache_to_follow.follow(), cache_to_follow.check())
+                    tokio::join!(
+                        cache_to_follow.follow(),
+                        cache_to_follow.check(),
+                        cache_to_follow.delete_orphans()
+                    )
                 })
                 .await;
         });
@@ -99,10 +106,10 @@ impl Etcd {
             let state = state.map_err(|error| read_failure(may_be_done, error))?;
             let own_record = state.leader.as_ref().filter(|leader| {
                 let has_token = token == 0 || leader.token == token;
-                leader.session == session && has_token
+                leader.belongs_to(session) && has_token
             });
             let Some(leader) = own_record else {
-                let is_waiting = state.queue.iter().any(|record| record.session == session);
+                let is_waiting = state.queue.iter().any(|record| record.belongs_to(session));
                 if is_waiting || may_be_done {
                     cache.revoke(session).await.map_err(change_failure)?;
                     return Ok(());
@@ -184,6 +191,20 @@ impl Backend for Etcd {
         })
     }
 
+    fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
+        Box::pin(async move {
+            check_name(election)?;
+            let state = self.cache.state(election).await.map_err(no_effect)?;
+            for record in &state.queue {
+                let has_name = *record.value.holder == **holder;
+                if has_name && !self.cache.is_orphan(record).await.map_err(no_effect)? {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+    }
+
     fn read<'a>(&'a self, election: &'a Arc<str>, consistency: Consistency) -> Reply<'a, View> {
         Box::pin(async move {
             check_name(election)?;
@@ -217,6 +238,10 @@ impl Backend for Etcd {
             elections.retain(|(name, _)| self.cache.check_format(name).is_ok());
             Ok(elections)
         })
+    }
+
+    fn known_elections(&self) -> Vec<(Arc<str>, View)> {
+        self.cache.views.list()
     }
 
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {

@@ -8,7 +8,10 @@
 //! There is no queue. Waiting candidates watch the object and try to get the lease when it is free,
 //! so their order is random.
 
+pub(crate) mod client;
+
 mod change;
+mod former;
 mod object;
 mod observe;
 mod server;
@@ -25,6 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::former::FormerNamespace;
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects, no_effect};
 use self::server::{Error, Server};
@@ -72,9 +76,7 @@ impl Kubernetes {
     /// A certificate or the kubeconfig file cannot be read.
     pub fn check(config: &KubernetesConfig) -> anyhow::Result<()> {
         // The client starts a task, which ends with the runtime.
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = management::blocking::runtime(1)?;
         let _guard = runtime.enter();
         Server::new(config).map(drop)
     }
@@ -90,7 +92,8 @@ impl Kubernetes {
         id: Arc<str>,
         default: Arc<str>,
     ) -> anyhow::Result<Self> {
-        let objects = Arc::new(LeaseObjects::new(Server::new(config)?));
+        let former_namespace = FormerNamespace::new(config)?;
+        let objects = Arc::new(LeaseObjects::new(Server::new(config)?, former_namespace));
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
         let followers = Arc::<Followers>::default();
@@ -180,6 +183,10 @@ impl Drop for Follower {
 
 /// Checks again and again whether the API server answers, and ends watches that are not needed.
 async fn check(objects: &LeaseObjects, election: &Arc<str>, followers: &Followers) {
+    if let Some(former_namespace) = &objects.former_namespace {
+        // This logs a leader in that namespace at the start, and begins to measure its lease.
+        let _ = former_namespace.allow_acquire(election).await;
+    }
     loop {
         let silence = objects.server.silence();
         let has_answered = objects.server.health().is_ok() && silence < CHECK_EVERY;
@@ -299,6 +306,10 @@ impl Backend for Kubernetes {
             elections.retain(|(name, _)| !unreadable.contains(&**name));
             Ok(elections)
         })
+    }
+
+    fn known_elections(&self) -> Vec<(Arc<str>, View)> {
+        self.objects.views.list()
     }
 
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {

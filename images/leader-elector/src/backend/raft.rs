@@ -1,8 +1,10 @@
 //! Stores leases in the group of sidecars.
 
+mod readiness;
 mod waiting;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use raft_leases::Boottime;
@@ -24,6 +26,8 @@ pub struct Raft {
     patience: Duration,
     /// After hearing nothing from the Raft leader for this time, the group counts as unavailable.
     silence: Duration,
+    /// Whether this member has once been ready with `--follow-pods`.
+    has_joined: AtomicBool,
 }
 
 /// Answer to a request for a lease.
@@ -46,6 +50,7 @@ impl Raft {
             shared,
             patience,
             silence: election * 2,
+            has_joined: AtomicBool::new(false),
         }
     }
 
@@ -139,12 +144,16 @@ impl Raft {
     }
 
     fn why_not_ready(&self) -> String {
-        match self.shared.phase() {
+        let reason = match self.shared.phase() {
             Phase::Starting => {
                 "this sidecar has just started and is looking for the other members".to_owned()
             }
             Phase::Waiting(reason) => reason.to_owned(),
             Phase::Member => self.shared.why_no_leader(Boottime::now()),
+        };
+        match self.shared.refusal() {
+            Some(refusal) => format!("{reason}; {refusal}"),
+            None => reason,
         }
     }
 }
@@ -210,6 +219,23 @@ impl Backend for Raft {
         })
     }
 
+    fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
+        Box::pin(async move {
+            self.refresh().await?;
+            let (reply, is_waiting) = oneshot::channel();
+            let election = Arc::clone(election);
+            let holder = Arc::clone(holder);
+            let read_queue = move |replica: &Replica| {
+                let _ = reply.send(replica.table().is_waiting(&election, &holder));
+            };
+            self.send(Input::Inspect(Box::new(read_queue)))?;
+            match tokio::time::timeout(self.patience, is_waiting).await {
+                Ok(Ok(is_waiting)) => Ok(is_waiting),
+                _ => Err(Failure::NoQuorum(self.why_not_ready())),
+            }
+        })
+    }
+
     fn read<'a>(&'a self, election: &'a Arc<str>, consistency: Consistency) -> Reply<'a, View> {
         Box::pin(async move {
             if consistency == Consistency::Local {
@@ -230,6 +256,10 @@ impl Backend for Raft {
 
     fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
         Box::pin(async move { Ok(self.shared.views()) })
+    }
+
+    fn known_elections(&self) -> Vec<(Arc<str>, View)> {
+        self.shared.views()
     }
 
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {

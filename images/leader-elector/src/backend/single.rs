@@ -221,6 +221,10 @@ impl Backend for Single {
         })
     }
 
+    fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
+        Box::pin(async move { Ok(self.core().is_waiting(election, holder)) })
+    }
+
     fn read<'a>(&'a self, election: &'a Arc<str>, _: Consistency) -> Reply<'a, View> {
         Box::pin(async move { Ok(self.core().view(election, Boottime::now())) })
     }
@@ -231,6 +235,10 @@ impl Backend for Single {
 
     fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
         Box::pin(async move { Ok(self.core().views(Boottime::now())) })
+    }
+
+    fn known_elections(&self) -> Vec<(Arc<str>, View)> {
+        self.core().views(Boottime::now())
     }
 
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_leases::Boottime;
+use retry_policy::{Backoff, RetryPolicy};
 
 #[cfg(test)]
 mod tests;
@@ -33,7 +34,7 @@ pub struct Campaign {
     ttl: Duration,
     is_candidate: bool,
     phase: Phase,
-    back_off: Duration,
+    backoff: Backoff,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,11 +62,15 @@ impl Campaign {
         let phase = Phase::Free {
             from: Boottime::default(),
         };
+        let policy = RetryPolicy {
+            first_pause: BACK_OFF,
+            pause_max: ttl,
+        };
         Self {
             ttl,
             is_candidate: false,
             phase,
-            back_off: BACK_OFF,
+            backoff: policy.backoff(),
         }
     }
 
@@ -74,7 +79,7 @@ impl Campaign {
         if is_candidate && !self.is_candidate && matches!(self.phase, Phase::Free { .. }) {
             // After a recovery, the application does not wait because of earlier failures.
             self.phase = Phase::Free { from: now };
-            self.back_off = BACK_OFF;
+            self.backoff.reset();
         }
         self.is_candidate = is_candidate;
     }
@@ -99,7 +104,7 @@ impl Campaign {
         self.phase = Phase::Leads {
             renew: next_renewal.max(now + self.ttl / RETRY_PARTS),
         };
-        self.back_off = BACK_OFF;
+        self.backoff.reset();
     }
 
     /// Stores that a renewal failed. The candidate may still hold the lease.
@@ -120,9 +125,8 @@ impl Campaign {
     /// Stores that an attempt to acquire the lease has failed. The next one comes after a pause.
     pub fn failed(&mut self, now: Boottime) {
         self.phase = Phase::Free {
-            from: now + self.back_off,
+            from: now + self.backoff.next_pause(),
         };
-        self.back_off = (self.back_off * 2).min(self.ttl);
     }
 
     /// Stores that the lease was lost. The next attempt comes after a pause, because the reason for the loss may

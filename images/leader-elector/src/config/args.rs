@@ -68,6 +68,11 @@ pub struct Args {
     #[arg(long)]
     pub ready_needs_quorum: bool,
 
+    /// Keep the label KEY=true on this Kubernetes pod while its application leads the first
+    /// election, so that a Service can select the leader. Works with every backend
+    #[arg(long, value_name = "KEY")]
+    pub leader_label: Option<String>,
+
     /// Kubernetes namespace of the Lease objects (backend kubernetes). The default is the namespace
     /// of the current context in --kubeconfig, then that of the pod, and then `default`
     #[arg(long, value_name = "NAMESPACE")]
@@ -151,7 +156,7 @@ pub struct Args {
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub max_voters: u16,
 
-    /// Number of voting members that --dead-after leaves in the group, even if they do not answer
+    /// Number of voting members that --dead-after and --follow-pods leave in the group, even if they do not answer
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub min_voters: u16,
 
@@ -159,6 +164,11 @@ pub struct Args {
     /// always stay. 0s never removes a member
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub dead_after: Duration,
+
+    /// Let the group follow its pods through rollouts and scaling: a member that stops, or has left DNS and is
+    /// silent, gives up its vote. A new member is ready when it has the vote that the group needs
+    #[arg(long)]
+    pub follow_pods: bool,
 
     /// Take part in votes without an application. A witness never holds a lease. Useful as the
     /// third member of two instances

@@ -18,7 +18,7 @@ const PREFIX_BYTES_MAX: usize = 256;
 /// Maximum number of etcd endpoints.
 const ENDPOINTS_MAX: usize = 16;
 /// Flags that have an effect only with `--backend raft`.
-const RAFT_FLAGS: [&str; 21] = [
+const RAFT_FLAGS: [&str; 22] = [
     "peer-listen",
     "advertise",
     "peers",
@@ -29,6 +29,7 @@ const RAFT_FLAGS: [&str; 21] = [
     "max-voters",
     "min-voters",
     "dead-after",
+    "follow-pods",
     "witness",
     "peer-secret-file",
     "peer-cert",
@@ -102,6 +103,9 @@ pub struct KubernetesConfig {
     pub url: String,
     /// The namespace of the Lease objects.
     pub namespace: String,
+    /// The namespace that the versions up to commit 2c55cfe use with the same settings, if it is another
+    /// one. This sidecar does not lead an election that has a leader there.
+    pub former_namespace: Option<String>,
     /// File with the bearer token. The file is read again after the token was replaced.
     pub token_file: Option<PathBuf>,
     /// Certificate of the authority that has signed the API server's certificate. The default is the
@@ -134,7 +138,9 @@ pub(super) fn config(
     let backend = match flags.args.backend {
         BackendKind::Raft => BackendConfig::Raft(Box::new(raft::config(flags, id, warnings)?)),
         BackendKind::Etcd => BackendConfig::Etcd(etcd(flags)?),
-        BackendKind::Kubernetes => BackendConfig::Kubernetes(kubernetes(flags, elections, env)?),
+        BackendKind::Kubernetes => {
+            BackendConfig::Kubernetes(kubernetes(flags, elections, env, warnings)?)
+        }
         BackendKind::Single => BackendConfig::Single {
             token_floor: flags.args.token_floor,
         },
@@ -207,12 +213,30 @@ fn kubernetes(
     flags: &Flags<'_>,
     elections: &[Arc<str>],
     env: &dyn Environment,
+    warnings: &mut Vec<String>,
 ) -> Result<KubernetesConfig, ConfigError> {
-    let args = flags.args;
     if let Some(name) = elections.iter().find(|name| !is_dns_name(name)) {
         let expected = "a name of a Lease in Kubernetes: lower-case letters, digits, - and .";
         return Err(flags.invalid_value("election", name, expected));
     }
+    let config = api_server(flags, env)?;
+    if let Some(former) = &config.former_namespace {
+        let namespace = &config.namespace;
+        warnings.push(format!(
+            "Lease objects are in the namespace {namespace} of --kubeconfig, but earlier versions \
+             use {former}, so this sidecar does not lead an election that has a leader in {former}; \
+             set --election-namespace to choose one namespace"
+        ));
+    }
+    Ok(config)
+}
+
+/// Checks how the API server is reached, and finds the namespace of the Lease objects.
+pub(super) fn api_server(
+    flags: &Flags<'_>,
+    env: &dyn Environment,
+) -> Result<KubernetesConfig, ConfigError> {
+    let args = flags.args;
     let account = Path::new(SERVICE_ACCOUNT);
     let url = match &args.kubernetes_url {
         Some(url) => {
@@ -233,16 +257,14 @@ fn kubernetes(
         }
         None => None,
     };
-    let read_pod_namespace = || {
-        let text = std::fs::read_to_string(account.join("namespace")).ok()?;
-        Some(text.trim().to_owned())
-    };
-    let namespace = args
+    let namespace_without_context = args
         .election_namespace
         .clone()
-        .or(context_namespace)
-        .or_else(read_pod_namespace)
+        .or_else(pod_namespace)
         .unwrap_or_else(|| "default".to_owned());
+    let namespace = context_namespace
+        .filter(|_| args.election_namespace.is_none())
+        .unwrap_or_else(|| namespace_without_context.clone());
     if namespace.len() > 63 || namespace.contains('.') || !is_dns_name(&namespace) {
         return Err(flags.invalid_value(
             "election-namespace",
@@ -250,6 +272,7 @@ fn kubernetes(
             "the name of a Kubernetes namespace",
         ));
     }
+    let former_namespace = Some(namespace_without_context).filter(|former| *former != namespace);
     let token_file = match &args.kubernetes_token_file {
         Some(path) => {
             check_readable(flags, "kubernetes-token-file", path)?;
@@ -268,10 +291,17 @@ fn kubernetes(
         kubeconfig: args.kubeconfig.clone(),
         url,
         namespace,
+        former_namespace,
         token_file,
         ca,
         token_floor: args.token_floor,
     })
+}
+
+/// The namespace of the pod in which this process runs.
+pub(super) fn pod_namespace() -> Option<String> {
+    let text = std::fs::read_to_string(Path::new(SERVICE_ACCOUNT).join("namespace")).ok()?;
+    Some(text.trim().to_owned())
 }
 
 /// The namespace in the current context of a kubeconfig file. If the file has errors, the start of
@@ -333,7 +363,9 @@ fn refuse_foreign(flags: &Flags<'_>, warnings: &mut Vec<String>) -> Result<(), C
         (BackendKind::Kubernetes, "kubernetes", &KUBERNETES_FLAGS),
     ];
     for (backend, name, backend_flags) in groups {
+        let is_for_label = backend == BackendKind::Kubernetes && flags.args.leader_label.is_some();
         if backend != kind
+            && !is_for_label
             && let Some(flag) = backend_flags.iter().find(|flag| flags.is_set(flag))
         {
             return Err(flags.error(flag, format!("is used only with --backend {name}")));

@@ -2,31 +2,40 @@
 
 use std::path::Path;
 
-use management::{ConfigError, Secret, read_text};
+use management::{ConfigError, Secret, WatchedFile, read_text};
 
 use super::{Flags, SECRET_BYTES_MIN};
 
 /// Maximum size of a file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Reads a secret. Space around it is ignored, because editors add line breaks.
-pub(super) fn secret(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<Secret, ConfigError> {
-    let text = read(flags, flag, path)?;
+/// Reads a secret that follows the changes of its file.
+pub(super) fn watched_secret(
+    flags: &Flags<'_>,
+    flag: &str,
+    path: &Path,
+) -> Result<WatchedFile<Secret>, ConfigError> {
+    WatchedFile::open(path, read_secret).map_err(|message| flags.error(flag, message))
+}
+
+/// Space around the secret is ignored, because editors add line breaks.
+fn read_secret(path: &Path) -> Result<Secret, String> {
+    let text = read(path)?;
     let text = text.trim();
     if text.len() < SECRET_BYTES_MIN {
-        let message = format!(
+        return Err(format!(
             "the secret in {} has {} bytes, expected at least {SECRET_BYTES_MIN}",
             path.display(),
             text.len()
-        );
-        return Err(flags.error(flag, message));
+        ));
     }
     Ok(Secret::from(text.to_owned()))
 }
 
 /// Checks that a file can be read and looks like a certificate or a key.
 pub(super) fn pem(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<(), ConfigError> {
-    if read(flags, flag, path)?.contains("-----BEGIN ") {
+    let text = read(path).map_err(|message| flags.error(flag, message))?;
+    if text.contains("-----BEGIN ") {
         return Ok(());
     }
     Err(flags.error(
@@ -35,7 +44,7 @@ pub(super) fn pem(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<(), Conf
     ))
 }
 
-fn read(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<String, ConfigError> {
+fn read(path: &Path) -> Result<String, String> {
     read_text(path, FILE_BYTES_MAX)
-        .map_err(|error| flags.error(flag, format!("reading {} failed: {error}", path.display())))
+        .map_err(|error| format!("reading {} failed: {error}", path.display()))
 }

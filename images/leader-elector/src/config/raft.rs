@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::{ConfigError, Secret};
+use management::{ConfigError, Secret, WatchedFile};
 
 use super::values::{host_port, name};
 use super::{Flags, PEERS_MAX, Storage, files, in_units};
@@ -39,6 +39,8 @@ pub struct RaftConfig {
     pub min_voters: u16,
     /// After being silent for this time, a member is removed, if `min_voters` others remain.
     pub dead_after: Option<Duration>,
+    /// Whether members give up their votes when their pods stop or are gone.
+    pub follows_pods: bool,
     /// Whether the member has no application and never holds a lease.
     pub witness: bool,
     /// Folder for the state of the group, or `None` to keep it in memory.
@@ -82,7 +84,7 @@ pub struct PeerConfig {
 #[derive(Clone, Debug)]
 pub enum PeerAuth {
     /// With a secret that all members know.
-    Secret(Secret),
+    Secret(WatchedFile<Secret>),
     /// With certificates of one authority.
     Tls(TlsFiles),
     /// Not at all, because of `--insecure-peers` or because there is only one member.
@@ -165,6 +167,13 @@ pub(super) fn config(
                 .to_owned(),
         );
     }
+    if matches!(discovery, DiscoveryConfig::Dns { .. }) && !args.follow_pods {
+        warnings.push(
+            "members that leave the name of --peers-dns keep their votes, so a rolling update of a Deployment \
+             leaves the group without a majority; set --follow-pods"
+                .to_owned(),
+        );
+    }
     if args.storage == Storage::Disk {
         check_data_dir(flags, warnings)?;
     }
@@ -177,6 +186,7 @@ pub(super) fn config(
         max_voters: args.max_voters,
         min_voters: args.min_voters,
         dead_after: Some(args.dead_after).filter(|after| !after.is_zero()),
+        follows_pods: args.follow_pods,
         witness: args.witness,
         data_dir: (args.storage == Storage::Disk).then(|| args.data_dir.clone()),
         tick: args.tick,
@@ -361,7 +371,7 @@ fn auth(flags: &Flags<'_>, is_alone: bool) -> Result<PeerAuth, ConfigError> {
         return Err(flags.error(second, format!("cannot be used together with --{first}")));
     }
     if let Some(path) = &args.peer_secret_file {
-        return files::secret(flags, "peer-secret-file", path).map(PeerAuth::Secret);
+        return files::watched_secret(flags, "peer-secret-file", path).map(PeerAuth::Secret);
     }
     if let Some(first_tls_flag) = first_tls_flag {
         let (Some(cert), Some(key), Some(ca)) = (&args.peer_cert, &args.peer_key, &args.peer_ca)

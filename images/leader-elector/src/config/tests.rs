@@ -62,6 +62,17 @@ fn members_must_authenticate_each_other() {
 }
 
 #[test]
+fn peers_dns_advises_to_follow_the_pods() {
+    let advises = |flags: &str| {
+        let warnings = config(flags).warnings;
+        warnings.iter().any(|it| it.contains("--follow-pods"))
+    };
+    let flags = "--peers-dns app:4041 --expect 3 --insecure-peers";
+    assert!(advises(flags));
+    assert!(!advises(&format!("{flags} --follow-pods")));
+}
+
+#[test]
 fn a_secret_is_trimmed_and_long_enough() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("secret");
@@ -70,7 +81,7 @@ fn a_secret_is_trimmed_and_long_enough() {
     let PeerAuth::Secret(secret) = raft(&flags).auth else {
         panic!("no secret")
     };
-    assert_eq!(secret.expose(), "0123456789abcdef");
+    assert_eq!(secret.last_valid().expose(), "0123456789abcdef");
     fs::write(&file, " short \n").unwrap();
     assert!(error(&flags).contains("has 5 bytes, expected at least 16"));
     fs::remove_file(&file).unwrap();
@@ -145,7 +156,7 @@ fn a_list_of_peers_fits_this_member() {
 }
 
 #[test]
-fn times_fit_each_other() {
+fn durations_are_checked_against_their_limits_and_each_other() {
     let message = error(&format!("{ALONE} --ttl 999ms"));
     assert!(
         message.starts_with("--ttl: found `999ms`, expected from 1s"),
@@ -265,16 +276,33 @@ fn leases_are_in_the_namespace_of_the_kubeconfigs_context() {
             file.display()
         );
         match config(&flags).backend {
-            BackendConfig::Kubernetes(backend) => backend.namespace,
+            BackendConfig::Kubernetes(backend) => (backend.namespace, backend.former_namespace),
             other => panic!("{flags} gave {other:?}"),
         }
     };
-    assert_eq!(namespace(", namespace: elect", ""), "elect");
-    assert_eq!(
-        namespace(", namespace: elect", "--election-namespace prod"),
-        "prod"
-    );
-    assert_eq!(namespace("", ""), "default");
+    for (context, flags, expected, expected_former) in [
+        (", namespace: elect", "", "elect", Some("default")),
+        (
+            ", namespace: elect",
+            "--election-namespace prod",
+            "prod",
+            None,
+        ),
+        (
+            ", namespace: elect",
+            "--election-namespace elect",
+            "elect",
+            None,
+        ),
+        (", namespace: default", "", "default", None),
+        ("", "", "default", None),
+    ] {
+        let (namespace, former) = namespace(context, flags);
+        assert_eq!(
+            (&*namespace, former.as_deref()),
+            (expected, expected_former)
+        );
+    }
 }
 
 #[test]
@@ -375,4 +403,24 @@ fn each_backend_has_its_own_flags() {
     let name = "--backend kubernetes --kubernetes-url http://localhost:1 --election A_b";
     assert!(error(name).contains("a name of a Lease"));
     assert!(error("--backend single --token-floor 9007199254740992").contains("below 2^53"));
+}
+
+#[test]
+fn the_leader_label_works_with_every_backend_and_needs_a_valid_key() {
+    let flags = format!("{ALONE} --kubernetes-url http://localhost:1 --leader-label");
+    let label = config(&format!("{flags} example.com/Is_leader")).label;
+    assert_eq!(label.unwrap().pod, "app-0");
+
+    for key in [
+        "role=leader",
+        "a/b/c",
+        "Example.com/leader",
+        "leader-",
+        "a,b",
+    ] {
+        let error = error(&format!("{flags} {key}"));
+        assert!(error.contains("the key of a Kubernetes label"), "{error}");
+    }
+    let outside = error(&format!("{ALONE} --leader-label leader"));
+    assert!(outside.contains("unknown outside of a pod"), "{outside}");
 }

@@ -35,6 +35,11 @@ pub(super) fn id(flags: &Flags<'_>, env: &dyn Environment) -> Result<Arc<str>, C
     if let Some(id) = &flags.args.id {
         return name(flags, "id", id);
     }
+    name(flags, "id", &pod_name(env))
+}
+
+/// The name of the pod, or else of the host.
+pub(super) fn pod_name(env: &dyn Environment) -> String {
     let variable = |name| env.get(name).filter(|value| !value.is_empty());
     let host_name = || {
         rustix::system::uname()
@@ -42,10 +47,9 @@ pub(super) fn id(flags: &Flags<'_>, env: &dyn Environment) -> Result<Arc<str>, C
             .to_string_lossy()
             .into_owned()
     };
-    let id = variable("POD_NAME")
+    variable("POD_NAME")
         .or_else(|| variable("HOSTNAME"))
-        .unwrap_or_else(host_name);
-    name(flags, "id", &id)
+        .unwrap_or_else(host_name)
 }
 
 pub(super) fn elections(flags: &Flags<'_>) -> Result<Vec<Arc<str>>, ConfigError> {
@@ -118,7 +122,7 @@ pub(super) fn api(flags: &Flags<'_>) -> Result<ApiConfig, ConfigError> {
         }
     };
     let token = match &flags.args.http_token_file {
-        Some(path) => Some(files::secret(flags, "http-token-file", path)?),
+        Some(path) => Some(files::watched_secret(flags, "http-token-file", path)?),
         None if loopback || flags.args.http_names_only => None,
         None => {
             let message = format!(

@@ -141,7 +141,7 @@ async fn a_file_is_watched() {
 }
 
 #[test]
-fn a_broken_file_is_no_list() {
+fn a_missing_invalid_or_oversized_file_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("members");
     assert!(members(&path).unwrap_err().contains("No such file"));

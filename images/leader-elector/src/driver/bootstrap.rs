@@ -1,10 +1,9 @@
 //! Makes a member of a group out of a process with an empty data folder.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use raft_leases::bootstrap::{Decision, Hello, Identity, decide, is_stranded};
+use raft_leases::bootstrap::{Decision, Identity, decide, is_stranded};
 use raft_leases::replica::{Replica, logger};
 use raft_leases::store::Store;
 use raft_leases::{Boottime, token_base};
@@ -49,12 +48,16 @@ pub fn random() -> anyhow::Result<u64> {
 
 impl Driver {
     /// Checks whether this member can create a group, or join one.
-    pub(super) fn find_group(
-        &mut self,
-        hellos: &BTreeMap<u64, Hello>,
-        unanswered: usize,
-    ) -> anyhow::Result<()> {
-        let group = match decide(&self.hello, hellos, unanswered) {
+    pub(super) fn find_group(&mut self) -> anyhow::Result<()> {
+        let hellos = &self.known.hellos;
+        let unanswered = self.known.unanswered;
+        let decision = match decide(&self.hello, hellos, unanswered) {
+            Decision::Join(group) if !self.may_join(&group) => {
+                Decision::Wait("the existing group has no majority, so it cannot admit this member")
+            }
+            decision => decision,
+        };
+        let group = match decision {
             Decision::Wait(reason) => {
                 if self.shared.set_phase(Phase::Waiting(reason)) {
                     info!(
@@ -69,7 +72,7 @@ impl Driver {
             Decision::Found(group) => {
                 info!(
                     founders = group.founders.len(),
-                    group = ?group.id,
+                    group = %group.id,
                     "creating a new group with the other members"
                 );
                 group
@@ -77,13 +80,13 @@ impl Driver {
             Decision::Adopt(group) => {
                 info!(
                     founders = group.founders.len(),
-                    group = ?group.id,
+                    group = %group.id,
                     "taking part in the new group that another member has created"
                 );
                 group
             }
             Decision::Join(group) => {
-                info!(group = ?group.id, "joining an existing group as a new member");
+                info!(group = %group.id, "joining an existing group as a new member");
                 group
             }
         };
@@ -133,14 +136,14 @@ impl Driver {
     }
 
     /// Warns if the other founders have created another group without this member.
-    pub(super) fn check_for_other_group(&mut self, hellos: &BTreeMap<u64, Hello>) {
+    pub(super) fn check_for_other_group(&mut self) {
         let Some(group) = &self.identity.group else {
             return;
         };
-        let is_stranded = is_stranded(self.identity.id, group, hellos);
+        let is_stranded = is_stranded(self.identity.id, group, &self.known.hellos);
         if self.shared.set_stranded(is_stranded) && is_stranded {
             warn!(
-                group = ?group.id,
+                group = %group.id,
                 "this member is alone in its group, and the others work in another one; stop it, \
                  empty its data folder and start it again"
             );

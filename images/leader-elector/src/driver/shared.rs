@@ -9,9 +9,11 @@ use management::{NamedMutex, lock};
 use raft_leases::Boottime;
 use raft_leases::bootstrap::Group;
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
+use raft_leases::pods::AwaitedVote;
 use raft_leases::replica::Status;
 use tokio::sync::watch;
 
+use super::KnownPeers;
 use crate::backend::View;
 
 /// Maximum number of elections in this copy, in addition to those that are held or watched. The
@@ -37,7 +39,13 @@ pub struct Shared {
     phase: Mutex<Phase>,
     group: Mutex<Option<Group>>,
     status: NamedMutex<Status>,
-    reachable: Mutex<Vec<u64>>,
+    known: Mutex<KnownPeers>,
+    /// When a member last connected or disconnected.
+    known_since: Mutex<Boottime>,
+    /// Whether this process is about to end. The lifecycle writes this, and the driver reads it.
+    is_stopping: AtomicBool,
+    is_vote_needed: AtomicBool,
+    awaited_vote: Mutex<Option<AwaitedVote>>,
     elections: NamedMutex<HashMap<Arc<str>, WatchedElection>>,
     /// The version of all elections that are not in the map.
     forgotten_version: AtomicU64,
@@ -96,7 +104,36 @@ impl Shared {
     /// Ids of the members that answer.
     #[must_use]
     pub fn reachable(&self) -> Vec<u64> {
-        lock(&self.reachable).clone()
+        lock(&self.known).hellos.keys().copied().collect()
+    }
+
+    /// The connected members, and the addresses that do not answer.
+    pub(super) fn known(&self) -> KnownPeers {
+        lock(&self.known).clone()
+    }
+
+    /// When a member last connected or disconnected.
+    pub(crate) fn known_since(&self) -> Boottime {
+        *lock(&self.known_since)
+    }
+
+    /// Announces that this process is about to end, or takes that back.
+    pub(crate) fn set_stopping(&self, is_stopping: bool) {
+        self.is_stopping.store(is_stopping, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Whether this member should hand its vote over before it ends. Never true without `--follow-pods`.
+    pub(crate) fn is_vote_needed(&self) -> bool {
+        self.is_vote_needed.load(Ordering::Relaxed)
+    }
+
+    /// Why this member will soon get a vote. Always `None` without `--follow-pods`.
+    pub(crate) fn awaited_vote(&self) -> Option<AwaitedVote> {
+        *lock(&self.awaited_vote)
     }
 
     /// When this member last heard from the leader of the group.
@@ -200,7 +237,11 @@ impl Shared {
             phase: Mutex::default(),
             group: Mutex::default(),
             status: NamedMutex::new("group status", Status::default()),
-            reachable: Mutex::default(),
+            known: Mutex::default(),
+            known_since: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            is_vote_needed: AtomicBool::new(false),
+            awaited_vote: Mutex::default(),
             elections: NamedMutex::new("elections", HashMap::new()),
             forgotten_version: AtomicU64::new(0),
             contact: AtomicU64::new(0),
@@ -232,8 +273,20 @@ impl Shared {
         *self.status.lock() = status;
     }
 
-    pub(super) fn set_reachable(&self, ids: &[u64]) {
-        *lock(&self.reachable) = ids.to_vec();
+    pub(super) fn set_known(&self, now: Boottime, known: KnownPeers) {
+        let mut previous = lock(&self.known);
+        if !previous.hellos.keys().eq(known.hellos.keys()) {
+            *lock(&self.known_since) = now;
+        }
+        *previous = known;
+    }
+
+    pub(super) fn set_vote_needed(&self, is_needed: bool) {
+        self.is_vote_needed.store(is_needed, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_awaited_vote(&self, vote: Option<AwaitedVote>) {
+        *lock(&self.awaited_vote) = vote;
     }
 
     pub(super) fn set_contact(&self, now: Boottime) {

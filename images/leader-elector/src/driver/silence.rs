@@ -1,6 +1,7 @@
 //! Explains why this member hears from no leader of the group, and decides whether it may go on
 //! alone.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_leases::Boottime;
@@ -13,10 +14,15 @@ const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
 impl Shared {
     /// Why this member hears from no leader.
     pub(crate) fn why_no_leader(&self, now: Boottime) -> String {
+        let known = self.known();
         let (reached, voters) = self.reached_voters();
-        if reached <= 1 && voters > 1 {
+        if known.hellos.is_empty() && voters > 1 {
             return "no other member answers: this member is cut off from the network, or all \
                     others are down"
+                .to_owned();
+        }
+        if voters == 0 {
+            return "this member has asked to join the group, and no leader of the group has answered yet"
                 .to_owned();
         }
         if reached <= voters / 2 {
@@ -24,16 +30,49 @@ impl Shared {
                 "only {reached} of {voters} voting members answer, and more than half are needed"
             );
         }
-        if now.since(self.contact()) < ELECTION_TIME_MAX {
+        if now.since(self.contact().max(self.known_since())) < ELECTION_TIME_MAX {
             return "the members are electing a leader of their group, which usually takes less \
                     than a second"
                 .to_owned();
         }
-        format!(
-            "the other members answer but do not accept this one: another process has joined the \
-             group under the same name, {}",
-            self.name()
-        )
+        if known
+            .hellos
+            .values()
+            .any(|hello| hello.name == *self.name())
+        {
+            return format!(
+                "the other members answer but do not accept this one: another process has joined the \
+                 group under the same name, {}",
+                self.name()
+            );
+        }
+        "the other members answer, but no leader of the group reaches this one; check that all members can \
+         connect to each other, and that each one has its own --id"
+            .to_owned()
+    }
+
+    /// Says that other members refuse this one, if they do.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let refusing = self.known().refusing;
+        (refusing > 0).then(|| {
+            format!(
+                "authentication with {refusing} of the other members failed: all members need the same \
+                 --peer-secret-file, or certificates that --peer-ca has signed"
+            )
+        })
+    }
+
+    /// The name of a voter that other members reach and this one does not. Always `None` without `--follow-pods`.
+    pub(crate) fn unreached_voter(&self) -> Option<Arc<str>> {
+        let status = self.status();
+        let hellos = self.known().hellos;
+        let pods = hellos.values().filter_map(|hello| hello.pod.as_ref());
+        let id = pods
+            .flat_map(|pod| &pod.contacts)
+            .map(|(id, _)| id)
+            .filter(|id| status.voters.contains(id))
+            .find(|id| **id != self.id() && !hellos.contains_key(id))?;
+        Some(Arc::clone(&status.members.get(id)?.name))
     }
 
     /// Whether this member may go on alone.
@@ -86,33 +125,67 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::driver::KnownPeers;
+    use raft_leases::bootstrap::Hello;
     use raft_leases::replica::Status;
 
-    #[test]
-    fn the_reason_names_the_cause() {
-        let shared = Shared::new("a".into(), 1);
+    const LONG_AFTER: Boottime = Boottime(Duration::from_secs(1_000));
+
+    /// The member `a` in a group whose voters have the ids 1 to 5.
+    fn member(id: u64) -> Shared {
+        let shared = Shared::new("a".into(), id);
         shared.set_status(Status {
             voters: vec![1, 2, 3, 4, 5],
             ..Status::default()
         });
-        let long_after = Boottime(Duration::from_secs(1_000));
+        shared
+    }
+
+    /// Connected members. The one with the id 7 is also called `a`.
+    fn connected(ids: &[u64]) -> KnownPeers {
+        let hello = |id| Hello {
+            id,
+            name: if id == 7 { "a" } else { "b" }.into(),
+            witness: false,
+            advertise: "".into(),
+            expected: 3,
+            group: None,
+            pod: None,
+        };
+        KnownPeers {
+            hellos: ids.iter().map(|&id| (id, hello(id))).collect(),
+            ..KnownPeers::default()
+        }
+    }
+
+    #[test]
+    fn the_reason_names_the_cause() {
         let cases = [
-            (&[][..], "cut off", true),
-            (&[9, 8, 7], "cut off", true),
-            (&[2], "only 2 of 5", true),
-            (&[2, 3], "another process", false),
+            (1, &[][..], "cut off", true),
+            (1, &[9, 8], "only 1 of 5", true),
+            (1, &[2], "only 2 of 5", true),
+            (6, &[2], "only 1 of 5", true),
+            (1, &[2, 3], "no leader of the group reaches", false),
+            (1, &[2, 3, 7], "another process", false),
         ];
-        for (reachable, words, recovers) in cases {
-            shared.set_reachable(reachable);
-            let text = shared.why_no_leader(long_after);
+        for (id, reachable, words, recovers) in cases {
+            let shared = member(id);
+            shared.set_known(Boottime::default(), connected(reachable));
+            let text = shared.why_no_leader(LONG_AFTER);
             assert!(text.contains(words), "{reachable:?}: {text}");
             assert_eq!(
-                shared.may_recover(long_after).is_ok(),
+                shared.may_recover(LONG_AFTER).is_ok(),
                 recovers,
                 "{reachable:?}"
             );
         }
-        assert!(shared.why_no_leader(Boottime::default()).contains("elect"));
+    }
+
+    #[test]
+    fn members_that_have_just_connected_are_electing_a_leader() {
+        let shared = member(1);
+        shared.set_known(LONG_AFTER, connected(&[2, 3]));
+        assert!(shared.why_no_leader(LONG_AFTER).contains("electing"));
     }
 
     #[test]
@@ -123,9 +196,7 @@ mod tests {
             voters: vec![1, 2, 3],
             ..Status::default()
         });
-        let refusal = shared
-            .may_recover(Boottime(Duration::from_secs(1_000)))
-            .unwrap_err();
+        let refusal = shared.may_recover(LONG_AFTER).unwrap_err();
         assert!(refusal.contains("a majority"), "{refusal}");
     }
 }

@@ -1,6 +1,7 @@
 //! Receives frames on the connections that other members have opened.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 
 use management::Slot;
@@ -12,9 +13,9 @@ use tokio_rustls::TlsAcceptor;
 
 use super::counters::{Gauge, add};
 use super::handshake::{Failure, Role, Session, Socket, append_hello, open, send};
-use super::packet::{Checker, Cutter, Kind};
+use super::packet::{Kind, PacketSplitter, PacketVerifier};
 use super::table::{Entry, Shared};
-use super::{Credentials, HANDSHAKE_TIMEOUT, Refused, set_socket_options};
+use super::{Credentials, HANDSHAKE_TIMEOUT, Refused, set_socket_options, with_full_address};
 
 /// Serves a connection until it closes.
 pub(super) async fn serve(shared: Arc<Shared>, stream: TcpStream, slot: Slot) {
@@ -54,6 +55,7 @@ async fn connection(
     set_socket_options(&stream)?;
     let mut changes = shared.own_hello.subscribe();
     let own_hello = changes.borrow_and_update().clone();
+    let mut secret_expiry = pin!(shared.credentials.expiry());
     let handshake = async {
         let mut stream: Box<dyn Socket> = match &shared.credentials {
             Credentials::Tls(certificates) => {
@@ -104,6 +106,7 @@ async fn connection(
                 0 => return Ok(()),
                 count => add(&counters.bytes_in, count),
             },
+            () = &mut secret_expiry => return Ok(()),
             Ok(()) = changes.changed() => {
                 let own_hello = changes.borrow_and_update().clone();
                 let mut bytes = Vec::new();
@@ -122,8 +125,8 @@ fn handle_packets(
     entry: &Entry,
     id: u64,
     from: SocketAddr,
-    checker: &mut Checker,
-    cutter: &mut Cutter,
+    checker: &mut PacketVerifier,
+    cutter: &mut PacketSplitter,
 ) -> Result<(), Refused> {
     while let Some(bytes) = cutter.take(FRAME_BYTES_MAX)? {
         let packet = checker.check(bytes)?;
@@ -152,17 +155,4 @@ fn handle_packets(
         shared.inbox.frame(id, frame);
     }
     Ok(())
-}
-
-/// Completes the address in a hello. A member that knows only its port is reached at the address from which it
-/// has connected.
-fn with_full_address(mut hello: Hello, from: SocketAddr) -> Hello {
-    if let Some(port) = hello
-        .advertise
-        .strip_prefix(':')
-        .and_then(|port| port.parse().ok())
-    {
-        hello.advertise = SocketAddr::new(from.ip(), port).to_string().into();
-    }
-    hello
 }

@@ -1,12 +1,14 @@
 //! Connects to other members, and sends frames to them.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use management::LoggedReasons;
 use raft_leases::bootstrap::Hello;
 use raft_leases::wire::FRAME_BYTES_MAX;
+use retry_policy::RetryPolicy;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,15 +18,16 @@ use super::counters::{Gauge, add};
 use super::handshake::{Failure, Role, Session, Socket, open, send};
 use super::packet::Kind;
 use super::route::Route;
-use super::table::Shared;
-use super::{Credentials, HANDSHAKE_TIMEOUT, Refused, set_socket_options};
+use super::table::{DialFailure, Shared};
+use super::{Credentials, HANDSHAKE_TIMEOUT, Refused, set_socket_options, with_full_address};
 
 /// Longest wait for a connection to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// First pause after a failure. Each further pause is twice as long, up to [`PAUSE_MAX`].
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// Longest pause. A restarted member is found after this time, unless it connects first.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Pauses after failures. A restarted member is found after the longest one, unless it connects first.
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_millis(50),
+    pause_max: Duration::from_secs(2),
+};
 /// How long an address counts as this member's own before it is tried again.
 const OWN_ADDRESS_PAUSE: Duration = Duration::from_secs(10);
 
@@ -32,22 +35,24 @@ const OWN_ADDRESS_PAUSE: Duration = Duration::from_secs(10);
 enum End {
     /// This member has connected to itself.
     Own,
-    /// The other side has closed it.
+    /// The other side has closed it, or its secret has expired.
     Closed,
 }
 
 /// Keeps a connection to the member that answers at `address`.
 pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = RETRY.backoff();
     let mut logged_reasons = LoggedReasons::default();
     loop {
         let start = Instant::now();
-        let wait = match connect(&shared, &address).await {
+        let result = connect(&shared, &address).await;
+        shared.set_obstacle(&address, result.as_ref().err().and_then(obstacle));
+        let wait = match result {
             Ok(End::Own) => OWN_ADDRESS_PAUSE,
             Ok(End::Closed) => {
                 logged_reasons.clear();
-                pause = PAUSE_MIN;
-                jitter(pause)
+                backoff.reset();
+                jitter(RETRY.first_pause)
             }
             Err(failure) => {
                 if let Some(reason) = failure.reason() {
@@ -63,22 +68,30 @@ pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
                     );
                 }
                 // After a connection that has lasted for a while, the pauses begin anew.
-                if start.elapsed() > PAUSE_MAX + HANDSHAKE_TIMEOUT {
-                    pause = PAUSE_MIN;
+                if start.elapsed() > RETRY.pause_max + HANDSHAKE_TIMEOUT {
+                    backoff.reset();
                 }
-                let wait = jitter(pause);
-                pause = (pause * 2).min(PAUSE_MAX);
-                wait
+                jitter(backoff.next_pause())
             }
         };
         tokio::select! {
             () = sleep(wait) => {}
             () = shared.new_connection.notified() => {
                 // Several members may have been woken at the same time.
-                sleep(jitter(PAUSE_MIN / 10)).await;
+                sleep(jitter(RETRY.first_pause / 10)).await;
             }
         }
     }
+}
+
+/// The cause of a failure, if it says more than that the member is down.
+fn obstacle(failure: &Failure) -> Option<DialFailure> {
+    if matches!(failure, Failure::Lookup(_)) {
+        return Some(DialFailure::UnknownHost);
+    }
+    failure
+        .is_authentication_failure()
+        .then_some(DialFailure::Authentication)
 }
 
 /// A random time between half and all of a pause, so that members do not connect at the same time.
@@ -90,6 +103,8 @@ fn jitter(pause: Duration) -> Duration {
 async fn connect(shared: &Arc<Shared>, address: &str) -> Result<End, Failure> {
     let stream = connect_to_any(address).await?;
     set_socket_options(&stream)?;
+    let peer = stream.peer_addr()?;
+    let secret_expiry = shared.credentials.expiry();
     let own_hello = shared.own_hello.borrow().clone();
     let handshake = async {
         let mut stream: Box<dyn Socket> = match &shared.credentials {
@@ -131,13 +146,16 @@ async fn connect(shared: &Arc<Shared>, address: &str) -> Result<End, Failure> {
     if is_own_address {
         return Ok(End::Own);
     }
-    serve(shared, address, stream, session, &own_hello).await
+    tokio::select! {
+        result = serve(shared, address, peer, stream, session, &own_hello) => result,
+        () = secret_expiry => Ok(End::Closed),
+    }
 }
 
 /// Opens a TCP connection to the first address of a host that answers.
-async fn connect_to_any(address: &str) -> io::Result<TcpStream> {
+async fn connect_to_any(address: &str) -> Result<TcpStream, Failure> {
     let mut last_error = io::ErrorKind::NotFound.into();
-    for address in resolver::look_up(address).await? {
+    for address in resolver::look_up(address).await.map_err(Failure::Lookup)? {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last_error = error,
@@ -149,13 +167,14 @@ async fn connect_to_any(address: &str) -> io::Result<TcpStream> {
             }
         }
     }
-    Err(last_error)
+    Err(Failure::Io(last_error))
 }
 
 /// Sends queued frames and reads changes of the other member, until the connection closes.
 async fn serve(
     shared: &Arc<Shared>,
     address: &str,
+    peer: SocketAddr,
     mut stream: Box<dyn Socket>,
     session: Session,
     sent_hello: &Arc<Hello>,
@@ -174,7 +193,7 @@ async fn serve(
     add(&counters.dialed, 1);
     let _open = Gauge::up(&counters.open_out);
     let route = Arc::new(Route::new(key, hello.group_id()));
-    let entry = shared.add_dialed(address, hello, Arc::clone(&route));
+    let entry = shared.add_dialed(address, with_full_address(hello, peer), Arc::clone(&route));
     let mut own_hello = shared.own_hello.subscribe();
     // The hello may have changed since the handshake.
     if *own_hello.borrow_and_update() != *sent_hello {
@@ -191,7 +210,7 @@ async fn serve(
             if packet.kind != Kind::Hello || hello.id != id {
                 return Err(Refused::Malformed.into());
             }
-            entry.set_hello(hello);
+            entry.set_hello(with_full_address(hello, peer));
         }
         tokio::select! {
             () = route.filled.notified() => {

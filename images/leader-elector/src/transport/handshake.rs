@@ -24,7 +24,7 @@ use raft_leases::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST};
 use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::packet::{Checker, Cutter, Key, Kind};
+use super::packet::{Key, Kind, PacketSplitter, PacketVerifier};
 use super::{Credentials, Refused};
 
 const MAGIC: &[u8; 8] = b"lelector";
@@ -66,15 +66,23 @@ pub(super) enum Role {
 /// Why a connection did not open, or has ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    #[error(transparent)]
-    Io(#[from] io::Error),
+    #[error("{}", tls::in_words(.0.to_string()))]
+    Io(io::Error),
     /// One side has refused the certificate of the other. The message says why.
-    #[error(transparent)]
+    #[error("{}", tls::in_words(.0.to_string()))]
     Tls(io::Error),
     #[error(
         "the other member speaks {theirs} of the peer protocol, and this one {ours}; upgrade the older one of the two"
     )]
     Version { ours: Versions, theirs: Versions },
+    /// The other side has closed the connection instead of proving that it knows the secret.
+    #[error(
+        "the other side closed the connection during authentication, perhaps because --peer-secret-file differs: {0}"
+    )]
+    Rejected(io::Error),
+    /// The host name has no address.
+    #[error(transparent)]
+    Lookup(io::Error),
     #[error(transparent)]
     Refused(#[from] Refused),
 }
@@ -88,8 +96,8 @@ pub(super) struct Session {
     pub(super) process: Process,
     /// Signs the packets that are sent. The hello had sequence 0.
     pub(super) key: Key,
-    pub(super) checker: Checker,
-    pub(super) cutter: Cutter,
+    pub(super) checker: PacketVerifier,
+    pub(super) cutter: PacketSplitter,
 }
 
 // === impl Versions ===
@@ -120,13 +128,16 @@ impl fmt::Display for Versions {
 
 // === impl Failure ===
 
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
 impl Failure {
     /// Wraps an error of the TLS handshake.
     pub(super) fn tls(error: io::Error) -> Self {
-        let is_tls_error = error
-            .get_ref()
-            .is_some_and(|inner| inner.is::<rustls::Error>());
-        if is_tls_error {
+        if is_tls_error(&error) {
             Self::Tls(error)
         } else {
             Self::Io(error)
@@ -136,12 +147,27 @@ impl Failure {
     /// The reason under which the failure is counted, or `None` if the connection just broke.
     pub(super) fn reason(&self) -> Option<Refused> {
         match self {
-            Self::Io(_) => None,
+            Self::Io(_) | Self::Rejected(_) | Self::Lookup(_) => None,
             Self::Tls(_) => Some(Refused::Auth),
             Self::Version { .. } => Some(Refused::Version),
             Self::Refused(reason) => Some(*reason),
         }
     }
+
+    /// Whether the two sides do not accept each other's secret or certificate.
+    pub(super) fn is_authentication_failure(&self) -> bool {
+        match self {
+            // In TLS 1.3, a client learns only after the handshake that its certificate was refused.
+            Self::Io(error) => is_tls_error(error),
+            Self::Rejected(_) => true,
+            _ => self.reason() == Some(Refused::Auth),
+        }
+    }
+}
+
+fn is_tls_error(error: &io::Error) -> bool {
+    let inner = error.get_ref();
+    inner.is_some_and(|inner| inner.is::<rustls::Error>())
 }
 
 /// A random number that identifies a process.
@@ -180,9 +206,10 @@ pub(super) async fn open(
         Role::Dialer => (&ours, &theirs),
         Role::Acceptor => (&theirs, &ours),
     };
-    let derive = |label: &[u8]| match credentials {
-        Credentials::Secret(secret) => prove(secret, label, dialers, acceptors),
-        _ => None,
+    let secret = credentials.secret();
+    let derive = |label: &[u8]| {
+        let secret = secret.as_ref()?.expose().as_bytes();
+        prove(secret, label, dialers, acceptors)
     };
     let key = |label| Key::new(version, derive(label).map(finish).as_ref());
     let dialer_proof = derive(b"dialer proves");
@@ -195,11 +222,11 @@ pub(super) async fn open(
         append_hello(&dialer_key, own, 0, &mut bytes);
         send(stream, &bytes).await?;
         verify(stream, acceptor_proof).await?;
-        let checker = Checker::new(acceptor_key);
+        let checker = PacketVerifier::new(acceptor_key);
         return hello(stream, process, dialer_key, checker).await;
     }
     verify(stream, dialer_proof).await?;
-    let checker = Checker::new(dialer_key);
+    let checker = PacketVerifier::new(dialer_key);
     let session = hello(stream, process, acceptor_key, checker).await?;
     let mut bytes = acceptor_proof.map_or_else(Vec::new, |proof| finish(proof).to_vec());
     append_hello(&session.key, own, 0, &mut bytes);
@@ -210,7 +237,7 @@ pub(super) async fn open(
 /// Appends a signed hello.
 pub(super) fn append_hello(key: &Key, own: &Hello, sequence: u64, bytes: &mut Vec<u8>) {
     let start = bytes.len();
-    let hello = own.to_bytes();
+    let hello = own.to_bytes_in(key.version());
     key.append(bytes, Kind::Hello, own.group_id(), sequence, |bytes| {
         bytes.extend(hello)
     });
@@ -222,9 +249,9 @@ async fn hello(
     stream: &mut (impl Socket + ?Sized),
     process: Process,
     key: Key,
-    mut checker: Checker,
+    mut checker: PacketVerifier,
 ) -> Result<Session, Failure> {
-    let mut cutter = Cutter::default();
+    let mut cutter = PacketSplitter::default();
     loop {
         if let Some(bytes) = cutter.take(HELLO_BYTES_MAX)? {
             let packet = checker.check(bytes)?;
@@ -327,12 +354,9 @@ async fn verify(
         return Ok(());
     };
     let mut proof = [0; 32];
-    stream.read_exact(&mut proof).await.map_err(|error| {
-        let message = format!(
-            "the other side closed the connection during authentication, perhaps because \
-             --peer-secret-file differs: {error}"
-        );
-        io::Error::new(error.kind(), message)
-    })?;
+    stream
+        .read_exact(&mut proof)
+        .await
+        .map_err(Failure::Rejected)?;
     Ok(expected.verify_slice(&proof).map_err(|_| Refused::Auth)?)
 }

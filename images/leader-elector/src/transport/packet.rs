@@ -46,7 +46,7 @@ pub(super) struct Key {
 }
 
 /// Checks the packets of one connection.
-pub(super) struct Checker {
+pub(super) struct PacketVerifier {
     key: Key,
     sequence: u64,
 }
@@ -61,7 +61,7 @@ pub(super) struct Packet<'b> {
 
 /// Divides a stream of bytes into packets.
 #[derive(Default)]
-pub(super) struct Cutter {
+pub(super) struct PacketSplitter {
     bytes: Vec<u8>,
     /// Number of bytes that were already returned.
     taken: usize,
@@ -77,7 +77,6 @@ impl Key {
         Self { version, code }
     }
 
-    #[cfg(test)]
     pub(super) fn version(&self) -> u16 {
         self.version
     }
@@ -121,9 +120,9 @@ impl Key {
     }
 }
 
-// === impl Checker ===
+// === impl PacketVerifier ===
 
-impl Checker {
+impl PacketVerifier {
     pub(super) fn new(key: Key) -> Self {
         Self { key, sequence: 0 }
     }
@@ -168,9 +167,9 @@ impl Checker {
     }
 }
 
-// === impl Cutter ===
+// === impl PacketSplitter ===
 
-impl Cutter {
+impl PacketSplitter {
     /// Reads more bytes. Returns their number, or 0 at the end of the stream. Dropping the future loses
     /// no data.
     pub(super) async fn fill(

@@ -92,7 +92,7 @@ impl Route {
 
     /// Queues a hello, which is never dropped.
     pub(super) fn greet(&self, own: &Hello) {
-        let hello = own.to_bytes();
+        let hello = own.to_bytes_in(self.key.version());
         let append = |bytes: &mut Vec<u8>| bytes.extend(hello);
         lock(&self.queue).append(&self.key, Kind::Hello, own.group_id(), append);
         self.filled.notify_one();

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use super::handshake::{Process, Session, Versions};
 use super::route::Route;
-use super::{Counters, Credentials, Inbox, Known, Refused, lock};
+use super::{Counters, Credentials, Inbox, KnownPeers, Refused, lock};
 
 /// Data that all connections share.
 pub(super) struct Shared {
@@ -18,7 +18,7 @@ pub(super) struct Shared {
     pub(super) inbox: Arc<dyn Inbox>,
     pub(super) counters: Arc<Counters>,
     pub(super) own_hello: watch::Sender<Arc<Hello>>,
-    pub(super) known: watch::Sender<Known>,
+    pub(super) known: watch::Sender<KnownPeers>,
     /// Notifies that the addresses to connect to may have changed.
     pub(super) changed: Notify,
     /// Notifies that a member has connected, so that other attempts to reach it are made at once.
@@ -36,6 +36,19 @@ struct Table {
     targets: BTreeSet<String>,
     /// Addresses at which this member reaches itself.
     own_addresses: BTreeSet<String>,
+    /// The member that last answered at each address of `targets`.
+    last_answers: BTreeMap<String, u64>,
+    /// Why the last attempt to connect to an address of `targets` has failed.
+    obstacles: BTreeMap<String, DialFailure>,
+}
+
+/// A reason for which no member answers at an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DialFailure {
+    /// The lookup of the host name has failed.
+    UnknownHost,
+    /// The two sides do not accept each other's secret or certificate.
+    Authentication,
 }
 
 struct Connection {
@@ -73,7 +86,7 @@ impl Shared {
             inbox,
             counters: Arc::default(),
             own_hello: watch::Sender::new(Arc::new(own_hello)),
-            known: watch::Sender::new(Known::default()),
+            known: watch::Sender::new(KnownPeers::default()),
             changed: Notify::new(),
             new_connection: Notify::new(),
             table: Mutex::default(),
@@ -118,6 +131,9 @@ impl Shared {
 
     fn add(self: &Arc<Self>, hello: Hello, target: Option<Target>) -> Entry {
         let number = self.update(|table| {
+            if let Some(Target { address, .. }) = &target {
+                table.last_answers.insert(address.clone(), hello.id);
+            }
             let number = table.next_number();
             let connection = Connection {
                 hello,
@@ -148,17 +164,27 @@ impl Shared {
         });
     }
 
+    /// Stores why the last attempt to connect to an address has failed.
+    pub(super) fn set_obstacle(&self, address: &str, obstacle: Option<DialFailure>) {
+        self.update(|table| match obstacle {
+            Some(obstacle) => table.obstacles.insert(address.to_owned(), obstacle),
+            None => table.obstacles.remove(address),
+        });
+    }
+
     pub(super) fn set_targets(&self, targets: BTreeSet<String>) {
         self.update(|table| table.targets = targets);
     }
 
     /// The addresses to which this member should be connected: those that discovery has found, those
-    /// that undiscovered members have sent, and existing connections without which a member could not
-    /// be reached.
+    /// that undiscovered members have sent, those that members of the group pass on, and existing
+    /// connections without which a member could not be reached.
     pub(super) fn target_addresses(&self) -> BTreeSet<String> {
         let table = lock(&self.table);
-        let own_id = self.own_hello.borrow().id;
+        let own_hello = self.own_hello.borrow().clone();
+        let own_id = own_hello.id;
         let mut addresses = table.targets.clone();
+        addresses.extend(table.missing_contacts(&own_hello));
         for connection in table.connections.values() {
             let hello = &connection.hello;
             let address = &*hello.advertise;
@@ -185,10 +211,8 @@ impl Shared {
             let target = connection.target.as_ref()?;
             Some(Arc::clone(&target.route))
         });
-        let known = Known {
-            hellos: BTreeMap::from_iter(table.newest(|it| Some(it.hello.clone()))),
-            unanswered: table.unanswered(),
-        };
+        table.forget_former_targets();
+        let known = table.known();
         // Published while the table is locked, so that an older state never replaces a newer one.
         self.known.send_if_modified(|old| {
             let is_new = *old != known;
@@ -227,17 +251,50 @@ impl Table {
         targets.any(|it| it.address != address && self.targets.contains(&it.address))
     }
 
-    /// Number of addresses at which no member answers.
-    fn unanswered(&self) -> usize {
+    /// The addresses of members that other members of the group reach, and this one does not.
+    fn missing_contacts(&self, own: &Hello) -> Vec<String> {
+        let hellos = self.connections.values().map(|it| &it.hello);
+        hellos
+            .filter(|hello| hello.group_id() == own.group_id())
+            .filter_map(|hello| hello.pod.as_ref())
+            .flat_map(|pod| &pod.contacts)
+            .filter(|(id, _)| *id != own.id && !self.routes.contains_key(id))
+            .map(|(_, address)| address.to_string())
+            .collect()
+    }
+
+    fn forget_former_targets(&mut self) {
+        let targets = &self.targets;
+        self.last_answers.retain(|it, _| targets.contains(it));
+        self.obstacles.retain(|it, _| targets.contains(it));
+    }
+
+    fn known(&self) -> KnownPeers {
+        let mut known = KnownPeers {
+            hellos: BTreeMap::from_iter(self.newest(|it| Some(it.hello.clone()))),
+            ..KnownPeers::default()
+        };
+        for address in self.unanswered() {
+            let obstacle = self.obstacles.get(address);
+            known.unanswered += 1;
+            known.refusing += usize::from(obstacle == Some(&DialFailure::Authentication));
+            if obstacle != Some(&DialFailure::UnknownHost) {
+                known.silent.push(self.last_answers.get(address).copied());
+            }
+        }
+        known
+    }
+
+    /// The addresses at which no member answers.
+    fn unanswered(&self) -> impl Iterator<Item = &String> {
         let targets = self
             .connections
             .values()
             .filter_map(|it| it.target.as_ref());
         let connected_addresses: BTreeSet<&String> = targets.map(|it| &it.address).collect();
-        let unanswered = self.targets.iter().filter(|address| {
+        self.targets.iter().filter(move |address| {
             !connected_addresses.contains(address) && !self.own_addresses.contains(*address)
-        });
-        unanswered.count()
+        })
     }
 }
 

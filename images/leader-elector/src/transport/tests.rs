@@ -4,9 +4,11 @@ mod hostile;
 mod tls;
 mod versions;
 
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use management::{Secret, WatchedFile};
 use raft_leases::bootstrap::{Founder, Group};
 use raft_leases::wire::PROTOCOL_VERSION;
 use tokio::sync::mpsc;
@@ -16,7 +18,7 @@ use super::handshake::Versions;
 use super::*;
 
 /// Time limit for every condition, long enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A member that stores received frames.
 struct Node {
@@ -24,7 +26,7 @@ struct Node {
     name: &'static str,
     address: SocketAddr,
     outbox: Outbox,
-    known: watch::Receiver<Known>,
+    known: watch::Receiver<KnownPeers>,
     counters: Arc<Counters>,
     targets: watch::Sender<Vec<Target>>,
     frames: mpsc::UnboundedReceiver<(u64, Frame)>,
@@ -48,8 +50,11 @@ impl Inbox for Channels {
     }
 }
 
-fn secret(text: &str) -> Auth {
-    Auth::Secret(text.as_bytes().into())
+/// A secret that never changes.
+fn secret(text: &str) -> PeerAuth {
+    let text = text.to_owned();
+    let read = move |_: &Path| Ok::<_, String>(Secret::from(text.clone()));
+    PeerAuth::Secret(WatchedFile::open(Path::new("/dev/null"), read).unwrap())
 }
 
 fn group(number: u64) -> Group {
@@ -68,16 +73,17 @@ fn hello(id: u64, name: &str, group: Option<Group>) -> Hello {
         advertise: "".into(),
         expected: 3,
         group,
+        pod: None,
     }
 }
 
 impl Node {
     /// A member of group 1.
-    async fn start(id: u64, name: &'static str, auth: Auth) -> Self {
+    async fn start(id: u64, name: &'static str, auth: PeerAuth) -> Self {
         Self::with(hello(id, name, Some(group(1))), name, auth).await
     }
 
-    async fn with(hello: Hello, name: &'static str, auth: Auth) -> Self {
+    async fn with(hello: Hello, name: &'static str, auth: PeerAuth) -> Self {
         Self::speaking(Versions::OWN, hello, name, auth).await
     }
 
@@ -86,7 +92,7 @@ impl Node {
         versions: Versions,
         mut hello: Hello,
         name: &'static str,
-        auth: Auth,
+        auth: PeerAuth,
     ) -> Self {
         let (frame, frames) = mpsc::unbounded_channel();
         let (lost, gone) = mpsc::unbounded_channel();
@@ -130,8 +136,8 @@ impl Node {
             .send_replace(addresses.iter().map(target).collect());
     }
 
-    async fn knows(&mut self, condition: impl Fn(&Known) -> bool) {
-        let known = timeout(PATIENCE, self.known.wait_for(|known| condition(known))).await;
+    async fn knows(&mut self, condition: impl Fn(&KnownPeers) -> bool) {
+        let known = timeout(WAIT_MAX, self.known.wait_for(|known| condition(known))).await;
         known
             .unwrap_or_else(|_| {
                 panic!(
@@ -149,13 +155,13 @@ impl Node {
                 tokio::task::yield_now().await;
             }
         };
-        timeout(PATIENCE, sending)
+        timeout(WAIT_MAX, sending)
             .await
             .unwrap_or_else(|_| panic!("{to} is not reached"));
     }
 
     async fn receives(&mut self, from: u64, text: &str) {
-        let frame = timeout(PATIENCE, self.frames.recv())
+        let frame = timeout(WAIT_MAX, self.frames.recv())
             .await
             .expect("nothing is received");
         assert_eq!(frame, Some((from, Frame::Remove(text.into()))));
@@ -168,7 +174,7 @@ impl Node {
                 tokio::task::yield_now().await;
             }
         };
-        timeout(PATIENCE, waiting)
+        timeout(WAIT_MAX, waiting)
             .await
             .unwrap_or_else(|_| panic!("no {reason:?}"));
     }
@@ -220,7 +226,7 @@ async fn members_talk_with_a_secret() {
 
 #[tokio::test]
 async fn members_talk_without_authentication() {
-    let auth = || Auth::Insecure;
+    let auth = || PeerAuth::None;
     all_talk(&mut [
         Node::start(1, "a", auth()).await,
         Node::start(2, "b", auth()).await,
@@ -246,7 +252,7 @@ async fn large_frames_arrive() {
     a.send(2, "after").await;
     b.receives(1, "small").await;
     assert!(
-        timeout(PATIENCE, b.frames.recv()).await.unwrap()
+        timeout(WAIT_MAX, b.frames.recv()).await.unwrap()
             == Some((1, Frame::Raft(message.clone())))
     );
     b.receives(1, "after").await;
@@ -279,7 +285,7 @@ async fn a_member_that_returns_at_another_address_is_found() {
     a.send(2, "one").await;
     let old = b.address;
     drop(b);
-    let gone = timeout(PATIENCE, a.gone.recv())
+    let gone = timeout(WAIT_MAX, a.gone.recv())
         .await
         .expect("the end of the member is not noticed");
     assert_eq!(gone, Some(2));
@@ -341,7 +347,7 @@ async fn changes_are_sent_on_open_connections() {
 
 #[tokio::test]
 async fn members_of_different_groups_know_each_other_but_do_not_talk() {
-    let auth = || Auth::Insecure;
+    let auth = || PeerAuth::None;
     let mut a = Node::start(1, "a", auth()).await;
     let mut b = Node::with(hello(2, "b", Some(group(2))), "b", auth()).await;
     a.find(&[b.address]);
@@ -369,7 +375,7 @@ async fn members_with_different_secrets_never_connect() {
 #[tokio::test]
 async fn a_member_with_a_secret_refuses_one_without() {
     let b = secret("a secret of sixteen");
-    let a = Auth::Insecure;
+    let a = PeerAuth::None;
     let a = Node::start(1, "a", a).await;
     let b = Node::start(2, "b", b).await;
     a.find(&[b.address]);

@@ -10,15 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
-};
+use rustls::pki_types::CertificateDer;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tls::{Identity, NameCheck, Setup, Verifier};
 use tokio::time::Instant;
 
 use super::lock;
@@ -40,14 +34,6 @@ pub(super) struct Certificates {
 pub(super) struct Configs {
     pub(super) client: Arc<ClientConfig>,
     pub(super) server: Arc<ServerConfig>,
-}
-
-/// Checks certificates like webpki, but ignores the name if the member was reached by address.
-#[derive(Debug)]
-struct Verifier {
-    roots: Arc<RootCertStore>,
-    provider: Arc<CryptoProvider>,
-    webpki: Arc<WebPkiServerVerifier>,
 }
 
 // === impl Certificates ===
@@ -89,9 +75,8 @@ impl Certificates {
 
 impl Configs {
     fn read(files: &TlsFiles) -> anyhow::Result<Self> {
-        let provider = Arc::new(ring::default_provider());
         let chain = certificates(&files.cert)?;
-        let key = PrivateKeyDer::from_pem_file(&files.key).with_context(|| {
+        let key = tls::read_key(&files.key).with_context(|| {
             format!("reading the private key in {} failed", files.key.display())
         })?;
         let mut roots = RootCertStore::empty();
@@ -100,27 +85,15 @@ impl Configs {
                 .add(authority)
                 .with_context(|| files.ca.display().to_string())?;
         }
-        let roots = Arc::new(roots);
-        let client_verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
-                .build()?;
-        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(client_verifier)
-            .with_single_cert(chain.clone(), key.clone_key())?;
-        let webpki =
-            WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
-                .build()?;
-        let verifier = Verifier {
-            roots,
-            provider: Arc::clone(&provider),
-            webpki,
+
+        let setup = Setup::default();
+        let identity = || Identity {
+            chain: chain.clone(),
+            key: key.clone_key(),
         };
-        let client = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_client_auth_cert(chain, key)?;
+        let server = setup.mutual_server(identity(), roots.clone())?;
+        let verifier = Verifier::new(roots, NameCheck::UnlessAddress);
+        let client = setup.client(verifier, Some(identity()))?;
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),
@@ -130,68 +103,11 @@ impl Configs {
 
 fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let context = || format!("reading the certificates in {} failed", path.display());
-    let certificates = CertificateDer::pem_file_iter(path)
-        .with_context(context)?
-        .collect::<Result<Vec<_>, _>>()
-        .with_context(context)?;
+    let certificates = tls::read_certificates(path).with_context(context)?;
     ensure!(
         !certificates.is_empty(),
         "the file {} has no certificate in PEM format",
         path.display()
     );
     Ok(certificates)
-}
-
-// === impl Verifier ===
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if !matches!(server_name, ServerName::IpAddress(_)) {
-            let webpki = &self.webpki;
-            return webpki.verify_server_cert(
-                end_entity,
-                intermediates,
-                server_name,
-                ocsp_response,
-                now,
-            );
-        }
-        rustls::client::verify_server_cert_signed_by_trust_anchor(
-            &ParsedCertificate::try_from(end_entity)?,
-            &self.roots,
-            intermediates,
-            now,
-            self.provider.signature_verification_algorithms.all,
-        )?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.webpki.supported_verify_schemes()
-    }
 }

@@ -1,15 +1,13 @@
 //! Tests of the endpoints for operators.
 
-use std::time::Duration;
-
 use leader_elector::IMAGE;
 use leader_elector::api::admin;
 use management::{Builder, Handle, SharedArgs};
 
-use crate::support::{Connection, Reply, Sidecar, one, two_wait};
+use crate::support::{Connection, Reply, Sidecar, one};
 
 /// Starts a management interface with the endpoints of the sidecar.
-fn management_of(sidecar: &Sidecar) -> Handle {
+pub(crate) fn management_of(sidecar: &Sidecar) -> Handle {
     let mut shared = SharedArgs::defaults(&IMAGE);
     shared.probe_addr = ([127, 0, 0, 1], 0).into();
     shared.admin_addr = ([127, 0, 0, 1], 0).into();
@@ -19,7 +17,7 @@ fn management_of(sidecar: &Sidecar) -> Handle {
     handle
 }
 
-async fn call(handle: &Handle, method: &str, path: &str, body: &str) -> Reply {
+pub(crate) async fn call(handle: &Handle, method: &str, path: &str, body: &str) -> Reply {
     // `curl -d` sends this type.
     let headers = [
         ("Content-Type", "application/x-www-form-urlencoded"),
@@ -54,59 +52,6 @@ async fn the_group_is_shown_and_members_are_listed() {
 }
 
 #[tokio::test]
-async fn a_lease_can_be_transferred_to_a_waiting_candidate() {
-    let (store, sidecar) = one().await;
-    let handle = management_of(&sidecar);
-    sidecar.lead("jobs", "").await;
-    let _waiting = two_wait(&store).await;
-    let path = "/elections/jobs/transfer";
-    let reply = call(&handle, "POST", path, r#"{"to":"c"}"#).await;
-    assert_eq!(
-        (reply.status, reply.json()["leader"]["holder"].as_str()),
-        (200, Some("c"))
-    );
-    assert!(!sidecar.leads("jobs").await);
-    // Another candidate leads now, so this sidecar must not hand over the lease.
-    let reply = call(&handle, "POST", path, r#"{"to":"b"}"#).await;
-    assert_eq!(reply.status, 409, "{}", reply.body);
-    assert!(
-        reply.body.contains("send the request to the sidecar of c"),
-        "{}",
-        reply.body
-    );
-    for (status, body) in [(400, "x"), (400, "{}"), (422, r#"{"to":"a b"}"#)] {
-        assert_eq!(
-            call(&handle, "POST", path, body).await.status,
-            status,
-            "{body}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn a_transfer_to_an_unknown_candidate_fails() {
-    let (_store, sidecar) = one().await;
-    let handle = management_of(&sidecar);
-    sidecar
-        .lead(
-            "jobs",
-            &format!(r#"{{"ttl_ms":{}}}"#, Duration::from_secs(60).as_millis()),
-        )
-        .await;
-    let same = call(&handle, "POST", "/elections/jobs/transfer", r#"{"to":"a"}"#).await;
-    assert_eq!(same.status, 200, "the candidate already holds the lease");
-    assert!(sidecar.leads("jobs").await);
-    let reply = call(
-        &handle,
-        "POST",
-        "/elections/jobs/transfer",
-        r#"{"to":"ghost"}"#,
-    )
-    .await;
-    assert_eq!(reply.status, 409, "{}", reply.body);
-}
-
-#[tokio::test]
 async fn a_transfer_without_a_candidate_says_what_to_send() {
     let (_store, sidecar) = one().await;
     let handle = management_of(&sidecar);
@@ -117,6 +62,10 @@ async fn a_transfer_without_a_candidate_says_what_to_send() {
         for part in ["missing field `to`", "name the waiting candidate"] {
             assert!(reply.body.contains(part), "{}", reply.body);
         }
+    }
+    for (status, body) in [(400, "x"), (422, r#"{"to":"a b"}"#)] {
+        let reply = call(&handle, "POST", "/elections/jobs/transfer", body).await;
+        assert_eq!(reply.status, status, "{body}");
     }
     assert!(sidecar.leads("jobs").await);
 }

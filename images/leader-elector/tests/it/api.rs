@@ -41,7 +41,7 @@ async fn acquire_answers_the_lease_and_its_deadline() {
 }
 
 #[tokio::test]
-async fn acquire_takes_what_the_application_gives() {
+async fn acquire_uses_the_fields_of_the_request() {
     let (_store, sidecar) = one().await;
     let body = r#"{"holder":"ns/app-0","ttl_ms":5000,"metadata":{"zone":"b", "port":1},
         "request_id":"r-1","session":"00000000000000ff","wait_ms":0}"#;
@@ -144,7 +144,7 @@ async fn values_past_their_limits_are_refused() {
 }
 
 #[tokio::test]
-async fn a_request_sent_again_finds_what_it_got() {
+async fn a_repeated_request_gets_the_same_lease() {
     let (_store, sidecar) = one().await;
     let body = r#"{"request_id":"once"}"#;
     let (first, _) = sidecar.lead("jobs", body).await;
@@ -243,7 +243,7 @@ async fn a_client_that_disconnects_before_the_answer_leaves_no_lease() {
 }
 
 #[tokio::test]
-async fn renew_goes_on_and_says_when_it_is_over() {
+async fn renew_extends_a_lease_and_reports_its_loss() {
     let (_store, sidecar) = one().await;
     let (lease, renewal) = sidecar.lead("jobs", "").await;
     let reply = sidecar.post("/v1/elections/jobs/renew", &renewal).await;

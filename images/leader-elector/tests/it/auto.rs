@@ -75,7 +75,7 @@ async fn application(tasks: &mut JoinSet<()>) -> (String, Arc<AtomicBool>) {
 }
 
 #[tokio::test]
-async fn it_leads_while_the_health_endpoint_answers() {
+async fn the_sidecar_leads_while_the_health_endpoint_answers() {
     let mut tasks = JoinSet::new();
     let (url, well) = application(&mut tasks).await;
     let (store, sidecar) = campaigning(vec![Probe::http(&url).unwrap()]).await;
@@ -93,7 +93,7 @@ async fn it_leads_while_the_health_endpoint_answers() {
 }
 
 #[tokio::test]
-async fn it_leads_while_the_port_accepts() {
+async fn the_sidecar_leads_while_the_port_accepts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let (store, sidecar) = campaigning(vec![Probe::Port(port)]).await;
@@ -104,7 +104,7 @@ async fn it_leads_while_the_port_accepts() {
 }
 
 #[tokio::test]
-async fn it_leads_while_the_file_exists() {
+async fn the_sidecar_leads_while_the_file_exists() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("well");
     let (store, sidecar) = campaigning(vec![Probe::File(file.clone())]).await;
@@ -130,7 +130,7 @@ async fn all_probes_must_pass() {
 }
 
 #[tokio::test]
-async fn without_a_probe_it_leads_and_renews() {
+async fn without_a_probe_the_sidecar_leads_and_renews() {
     let store = Store::start();
     let mut config = crate::support::config("a");
     config.ttl = Duration::from_secs(2);

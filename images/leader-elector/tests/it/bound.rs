@@ -80,7 +80,7 @@ async fn a_connection_that_ends_while_it_waits_leaves_the_queue() {
 }
 
 #[tokio::test]
-async fn without_a_wait_a_refusal_is_an_answer_and_with_one_an_event() {
+async fn a_refusal_is_a_response_without_a_wait_and_an_event_after_one() {
     let (store, sidecar) = one().await;
     let other = Sidecar::start(store.single.clone(), "b").await;
     sidecar.lead("jobs", "").await;
@@ -140,7 +140,7 @@ async fn a_holder_that_is_cut_off_is_told_at_its_deadline() {
 }
 
 #[tokio::test]
-async fn a_sidecar_that_stops_gives_everything_up_first() {
+async fn a_stopping_sidecar_first_resigns_all_leases() {
     let (store, sidecar) = one().await;
     let other = Sidecar::start(store.single.clone(), "b").await;
     let mut events = bind(&sidecar, "").await;

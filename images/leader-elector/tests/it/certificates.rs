@@ -6,15 +6,16 @@ use std::net::SocketAddr;
 use testing::{Child, child, free_address, http, wait};
 
 use crate::support::apiserver::ApiServer;
+use crate::support::etcd::Server;
 
 /// Starts a sidecar that finds no certificates of the system. Returns the address of its health
 /// checks.
-fn start(flags: &[&str]) -> (Child, SocketAddr) {
+fn start(backend: &str, flags: &[&str]) -> (Child, SocketAddr) {
     let [listen, probe, admin] = [free_address(), free_address(), free_address()];
     let [http, probe_addr, admin] = [listen, probe, admin].map(|address| address.to_string());
     let common = [
         "--backend",
-        "kubernetes",
+        backend,
         "--id",
         "a",
         "--http",
@@ -32,9 +33,9 @@ fn start(flags: &[&str]) -> (Child, SocketAddr) {
     (Child::start(command), probe)
 }
 
-/// Waits until the sidecar reports this status of its connection to the API server.
+/// Waits until the sidecar reports this status of its connection to the backend.
 fn wait_for_status(sidecar: &mut Child, probe: SocketAddr, status: &str) {
-    wait::until("the sidecar has asked the API server", || {
+    wait::until("the sidecar has asked the backend", || {
         assert!(sidecar.is_running(), "the sidecar has ended");
         let answer = http::get(probe, "/readyz");
         answer.is_ok_and(|answer| answer.json()["checks"]["quorum"]["status"] == status)
@@ -44,7 +45,7 @@ fn wait_for_status(sidecar: &mut Child, probe: SocketAddr, status: &str) {
 #[test]
 fn an_api_server_without_tls_needs_no_certificates() {
     let server = ApiServer::start();
-    let (mut sidecar, probe) = start(&["--kubernetes-url", &server.url()]);
+    let (mut sidecar, probe) = start("kubernetes", &["--kubernetes-url", &server.url()]);
     wait_for_status(&mut sidecar, probe, "pass");
 }
 
@@ -62,6 +63,32 @@ fn a_ca_file_replaces_the_certificates_of_the_system() {
         "--kubernetes-ca",
         ca,
     ];
-    let (mut sidecar, probe) = start(&flags);
+    let (mut sidecar, probe) = start("kubernetes", &flags);
     wait_for_status(&mut sidecar, probe, "fail");
+}
+
+#[tokio::test]
+async fn a_replaced_authority_of_etcd_is_used_without_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let [cert, key, ca] = ["cert", "key", "ca"].map(|name| folder.path().join(name));
+    let address = free_address();
+    let generate = || rcgen::generate_simple_self_signed(vec![address.ip().to_string()]).unwrap();
+    let own = generate();
+    fs::write(&cert, own.cert.pem()).unwrap();
+    fs::write(&key, own.signing_key.serialize_pem()).unwrap();
+    fs::write(&ca, generate().cert.pem()).unwrap();
+    let _etcd = Server::with_tls(address, &cert, &key).await;
+
+    let url = format!("https://{address}");
+    let flags = ["--etcd-endpoints", &url, "--etcd-ca", ca.to_str().unwrap()];
+    let (mut sidecar, probe) = start("etcd", &flags);
+    wait::until("the sidecar has refused the certificate", || {
+        sidecar
+            .log()
+            .iter()
+            .any(|line| line.contains("invalid peer certificate"))
+    });
+
+    fs::copy(&cert, &ca).unwrap();
+    wait_for_status(&mut sidecar, probe, "pass");
 }

@@ -51,14 +51,15 @@ macro_rules! conformance {
         $crate::conformance::conformance!(@ $place:
             leases: exclusivity tokens_grow renewals_keep_a_lease a_lease_runs_out_on_time
                 a_resignation_frees_at_once a_session_is_resumed_elsewhere
-                a_request_sent_again_finds_its_lease a_lost_lease_stays_lost a_name_led_twice
-                a_refusal_tells_what_is_left_of_the_lease many_elections;
+                a_request_sent_again_finds_its_lease a_lost_lease_stays_lost a_duplicate_holder_name_is_refused
+                a_refusal_has_the_remaining_time_of_the_lease many_elections;
             queue: a_waiting_candidate_gets_a_resigned_lease
                 a_waiting_candidate_gets_an_expired_lease
                 a_candidate_that_stops_waiting_gets_no_lease waiting_ends_in_time the_first_goes_first
-                a_successor_is_chosen priority_goes_before_patience;
+                a_successor_is_chosen a_transfer_reaches_its_successor_or_changes_nothing
+                priority_goes_before_waiting_time;
             views: reads_see_writes a_watch_never_goes_back elections_are_listed;
-            failures: an_outage_is_told_and_survived a_lease_survives_a_short_outage;
+            failures: an_outage_is_reported_and_survived a_lease_survives_a_short_outage;
         );
     };
     (@ $place:ty: $($module:ident: $($case:ident)*;)*) => {
@@ -105,7 +106,7 @@ pub(crate) fn asks(election: &str, holder: &str, session: u64) -> Acquire {
 }
 
 /// A request for a lease that expires soon.
-pub(crate) fn brief(election: &str, holder: &str, session: u64) -> Acquire {
+pub(crate) fn short_request(election: &str, holder: &str, session: u64) -> Acquire {
     Acquire {
         ttl: SHORT,
         ..asks(election, holder, session)
@@ -138,9 +139,9 @@ pub(crate) async fn resign(
 }
 
 /// A request that runs beside the test. Dropping this disconnects the client.
-pub(crate) struct Beside<T>(tokio::task::JoinSet<T>);
+pub(crate) struct BackgroundRequest<T>(tokio::task::JoinSet<T>);
 
-impl<T: Send + 'static> Beside<T> {
+impl<T: Send + 'static> BackgroundRequest<T> {
     pub(crate) fn start(future: impl Future<Output = T> + Send + 'static) -> Self {
         let mut set = tokio::task::JoinSet::new();
         set.spawn(future);
@@ -160,9 +161,9 @@ impl<T: Send + 'static> Beside<T> {
 pub(crate) fn waits(
     backend: &Arc<dyn Backend>,
     acquire: Acquire,
-) -> Beside<Result<Grant, Failure>> {
+) -> BackgroundRequest<Result<Grant, Failure>> {
     let backend = Arc::clone(backend);
-    Beside::start(async move { backend.acquire(acquire, PATIENT).await })
+    BackgroundRequest::start(async move { backend.acquire(acquire, PATIENT).await })
 }
 
 /// Waits until the queue has this many candidates, if the backend shows that.

@@ -64,7 +64,7 @@ async fn a_lease_that_is_renewed_and_resigned_at_another_sidecar_is_lost_here_at
 }
 
 #[tokio::test]
-async fn a_request_with_a_session_that_leads_can_be_broken_off() {
+async fn cancelling_a_request_of_the_leading_session_keeps_its_lease() {
     let (store, faulty, sidecar) = one_faulty().await;
     let (lease, _) = sidecar.lead("jobs", "").await;
     faulty.set(Fault::Stuck);

@@ -1,5 +1,6 @@
 //! Tests with a real etcd.
 
+mod lease_ids;
 mod upgrade;
 
 use std::sync::Arc;
@@ -306,7 +307,7 @@ fn a_waiting_candidate_survives_a_restart_of_etcd() {
 }
 
 #[test]
-fn a_backup_that_was_put_back_is_believed_and_tokens_grow_on() {
+fn a_restored_backup_is_followed_and_tokens_still_grow() {
     run::<Store>(async |place| {
         let [a, b] = place.sidecars();
         let mut watch = a.watch(&"e".into()).await.unwrap();
@@ -345,7 +346,7 @@ fn a_backup_that_was_put_back_is_believed_and_tokens_grow_on() {
 }
 
 #[test]
-fn names_that_are_no_keys_are_refused() {
+fn names_that_are_invalid_as_keys_are_refused() {
     run::<Store>(async |place| {
         let [a, _] = place.sidecars();
         for name in ["a/b", "", "a b"] {
@@ -359,7 +360,7 @@ fn names_that_are_no_keys_are_refused() {
 }
 
 #[test]
-fn a_lease_that_is_there_already_is_long_enough() {
+fn an_existing_etcd_lease_that_is_too_short_gets_the_requested_ttl() {
     run::<Store>(async |place| {
         let [a, _] = place.sidecars();
         let there = json!({ "ID": "7", "TTL": "1" });

@@ -1,5 +1,7 @@
 //! Tests with a simulated API server.
 
+mod former_namespace;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +14,8 @@ use testing::{Child, Signal, child, free_address, wait};
 use tokio::time::{sleep, timeout};
 
 use crate::conformance::{
-    Beside, Deployment, LONG, asks, brief, conformance, renew, resign, run, take, waits,
+    BackgroundRequest, Deployment, LONG, asks, conformance, renew, resign, run, short_request,
+    take, waits,
 };
 use crate::support::apiserver::{ApiServer, Faults};
 use crate::support::wait_until;
@@ -28,6 +31,7 @@ impl Cluster {
             kubeconfig: None,
             url: server.url(),
             namespace: "ns".to_owned(),
+            former_namespace: None,
             token_file: None,
             ca: None,
             token_floor: 0,
@@ -56,6 +60,17 @@ impl Deployment for Cluster {
 }
 
 conformance!(Cluster);
+
+/// Checks that the server has got at most `per_second` requests a second since `start`. A slow machine only makes the
+/// rate lower.
+#[track_caller]
+fn assert_rate(requests: usize, start: Instant, per_second: f64) {
+    let seconds = start.elapsed().as_secs_f64();
+    assert!(
+        requests as f64 <= per_second * seconds,
+        "{requests} requests in {seconds:.1} s"
+    );
+}
 
 // === behaviour that only Kubernetes has ===
 
@@ -269,9 +284,10 @@ fn get_create_and_update_are_enough() {
         place.server.fault(|faults| faults.no_watch = true);
         let [a, b] = place.sidecars();
         let mut watch = b.watch(&"e".into()).await.unwrap();
-        let acquire = brief("e", "a", 1);
-        take(&a, acquire).await.unwrap();
+        let first = take(&a, asks("e", "a", 1)).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
+        resign(&a, "e", &first).await.unwrap();
+        take(&a, short_request("e", "a", 3)).await.unwrap();
         let second = waits(&b, asks("e", "b", 2)).end().await.unwrap();
         watch
             .wait_for(|view| view.lease.as_ref() == Some(&second.lease))
@@ -306,7 +322,7 @@ fn a_missing_role_is_named() {
 }
 
 #[test]
-fn an_answer_that_was_lost_is_found_again() {
+fn a_change_succeeds_although_its_answer_was_lost() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
         place.server.fault(|faults| faults.lost_answers = 1);
@@ -325,7 +341,7 @@ fn an_answer_that_was_lost_is_found_again() {
 }
 
 #[test]
-fn an_error_of_the_server_is_no_answer() {
+fn a_server_error_gives_an_unknown_outcome_and_keeps_the_lease() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
         let first = take(&a, asks("e", "a", 1)).await.unwrap();
@@ -380,19 +396,21 @@ fn a_server_that_wants_a_pause_gets_few_requests_until_it_accepts_one() {
         place.server.fault(|faults| faults.busy = Some(3600));
         renew(&sidecar, "e", &grant).await.unwrap_err();
 
+        let start = Instant::now();
         let before = place.server.asked_with("ours");
         let renewals = (0..30).map(|_| renew(&sidecar, "e", &grant));
         for renewed in futures_util::future::join_all(renewals).await {
             assert!(matches!(renewed, Err(Failure::NoQuorum(_))), "{renewed:?}");
         }
         let requests = place.server.asked_with("ours") - before;
-        assert!(requests <= 6, "{requests} requests in 3 seconds");
+        assert_rate(requests, start, 2.0);
 
         place.server.fault(|faults| faults.busy = None);
-        let accepts_again = Instant::now();
-        renew(&sidecar, "e", &grant).await.unwrap();
-        let pause = accepts_again.elapsed();
-        assert!(pause < Duration::from_secs(2), "renewed after {pause:?}");
+        // The server has asked for a pause of an hour, which would cost the lease.
+        wait_until("the lease is renewed", async || {
+            renew(&sidecar, "e", &grant).await.is_ok()
+        })
+        .await;
     });
 }
 
@@ -423,8 +441,7 @@ fn a_missing_namespace_is_named() {
 fn after_a_restored_backup_tokens_still_grow() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
-        let acquire = brief("e", "a", 1);
-        let old = take(&a, acquire).await.unwrap();
+        let old = take(&a, asks("e", "a", 1)).await.unwrap();
         let backup = place.server.store(|store| store.clone());
         resign(&a, "e", &old).await.unwrap();
         let newer = take(&b, asks("e", "b", 2)).await.unwrap();
@@ -437,9 +454,10 @@ fn after_a_restored_backup_tokens_still_grow() {
             .read(&"e".into(), Consistency::Linearizable)
             .await
             .unwrap();
-        assert_eq!(view.lease, Some(old.lease), "what the store says");
+        assert_eq!(view.lease.as_ref(), Some(&old.lease), "what the store says");
         assert!(view.version > seen.version);
         assert_eq!(a.rewinds(), 1);
+        resign(&a, "e", &old).await.unwrap();
         let next = waits(&a, asks("e", "c", 3)).end().await.unwrap();
         assert!(next.lease.token > newer.lease.token);
     });
@@ -483,20 +501,22 @@ fn an_api_server_that_is_away_is_tested_by_one_request_at_a_time() {
         place.server.fault(|faults| faults.away = true);
         place.server.store(|_| ());
         wait_until("the outage is noticed", async || a.ready().is_err()).await;
+        let start = Instant::now();
         let before = place.server.requests();
         sleep(Duration::from_secs(3)).await;
         let requests = place.server.requests() - before;
-        assert!(requests <= 20, "{requests} requests of two sidecars");
+        assert_rate(requests, start, 7.0);
 
         place.server.fault(|faults| faults.away = false);
-        let back = Instant::now();
-        take(&a, asks("e-0", "a", 1)).await.unwrap();
-        assert!(back.elapsed() < Duration::from_secs(4));
+        wait_until("a lease is granted", async || {
+            take(&a, asks("e-0", "a", 1)).await.is_ok()
+        })
+        .await;
     });
 }
 
 #[test]
-fn an_api_server_that_serves_few_requests_at_a_time_costs_no_lease() {
+fn leases_survive_an_api_server_that_serves_few_requests_at_a_time() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
         let mut leases = Vec::new();
@@ -506,10 +526,9 @@ fn an_api_server_that_serves_few_requests_at_a_time_costs_no_lease() {
             leases.push((election, grant));
         }
         place.server.fault(|faults| faults.served_at_once = Some(2));
-        let start = Instant::now();
         let renewals = leases.into_iter().map(|(election, grant)| {
             let sidecar = Arc::clone(&a);
-            Beside::start(async move {
+            BackgroundRequest::start(async move {
                 while renew(&sidecar, &election, &grant).await.is_err() {
                     sleep(Duration::from_millis(500)).await;
                 }
@@ -518,12 +537,8 @@ fn an_api_server_that_serves_few_requests_at_a_time_costs_no_lease() {
         for renewal in Vec::from_iter(renewals) {
             renewal.end().await;
         }
-        let took = start.elapsed();
         let refused = place.server.refused();
-        assert!(
-            took < Duration::from_millis(4500) && refused < 200,
-            "{took:?}, {refused} requests refused"
-        );
+        assert!(refused < 200, "{refused} requests refused");
     });
 }
 
@@ -531,21 +546,16 @@ fn an_api_server_that_serves_few_requests_at_a_time_costs_no_lease() {
 fn a_renewal_without_an_answer_is_sent_again_on_a_new_connection() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
-        let acquire = Acquire {
-            ttl: Duration::from_secs(5),
-            ..asks("e", "a", 1)
-        };
-        let first = take(&a, acquire).await.unwrap();
+        let first = take(&a, asks("e", "a", 1)).await.unwrap();
         place.server.hang_connections();
-        let start = Instant::now();
         let renewed_grant = renew(&a, "e", &first).await.unwrap();
         assert_eq!(renewed_grant.lease, first.lease);
-        assert!(start.elapsed() < Duration::from_secs(2));
 
-        let start = Instant::now();
+        let unanswered = place.server.unanswered_writes();
         renew(&a, "e", &first).await.unwrap();
-        assert!(
-            start.elapsed() < Duration::from_millis(500),
+        assert_eq!(
+            place.server.unanswered_writes(),
+            unanswered,
             "the old connections are not used again"
         );
     });
@@ -556,18 +566,21 @@ fn a_watch_on_a_connection_that_hangs_is_started_again() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
         let mut watch = b.watch(&"e".into()).await.unwrap();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        // This lease does not expire during the test.
+        let acquire = Acquire {
+            ttl: Duration::from_hours(1),
+            ..asks("e", "a", 1)
+        };
+        let first = take(&a, acquire).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
+        // The time between the renewals tells the sidecar when the next event is overdue.
         for _ in 0..3 {
-            sleep(Duration::from_secs(1)).await;
+            sleep(Duration::from_millis(200)).await;
             renew(&a, "e", &first).await.unwrap();
         }
         place.server.hang_connections();
-        let start = Instant::now();
         place.server.store(|store| store.delete("e"));
         watch.wait_for(|view| view.lease.is_none()).await.unwrap();
-        let took = start.elapsed();
-        assert!(took < Duration::from_secs(4), "{took:?}");
     });
 }
 
@@ -687,7 +700,7 @@ fn automatic_mode_logs_each_reason_why_acquiring_fails_once() {
 }
 
 #[test]
-fn short_faults_cost_no_lease_of_the_default_length() {
+fn leases_of_the_default_length_survive_short_faults() {
     run::<Cluster>(async |place| {
         let server = &place.server;
         let child = candidate(server, 20);

@@ -34,7 +34,7 @@ async fn one_watcher_too_many_is_refused_and_may_come_later() {
 }
 
 #[tokio::test]
-async fn for_one_connection_too_many_an_idle_one_goes_and_no_watcher() {
+async fn at_the_connection_limit_an_idle_connection_is_closed_but_no_watcher() {
     let store = Store::start();
     let config = config("a");
     let api = ApiConfig::default();
@@ -69,7 +69,7 @@ async fn a_body_in_chunks_is_limited_like_any_other() {
 }
 
 #[tokio::test]
-async fn no_body_gives_a_failure_of_ours_or_another_shape() {
+async fn random_bodies_cause_no_server_error_and_no_malformed_error() {
     let (_store, sidecar) = one().await;
     let mut random = Rng::from_environment();
     let calls = ["acquire", "renew", "resign", "check"];

@@ -27,7 +27,7 @@ async fn cut_off(action: Action, margin: Duration) -> (Store, Sidecar) {
 }
 
 /// Receives a POST request and answers it.
-async fn posted(listener: &TcpListener) -> Value {
+pub(crate) async fn posted(listener: &TcpListener) -> Value {
     let take = async {
         let (stream, _) = listener.accept().await.unwrap();
         let mut stream = BufReader::new(stream);
@@ -54,7 +54,7 @@ async fn posted(listener: &TcpListener) -> Value {
     timeout(WAIT_MAX, take).await.unwrap()
 }
 
-async fn webhook() -> (TcpListener, Action) {
+pub(crate) async fn webhook() -> (TcpListener, Action) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/lost", listener.local_addr().unwrap());
     (listener, Action::webhook(&url).unwrap())
@@ -103,7 +103,7 @@ async fn with_a_margin_the_webhook_is_called_before_and_after_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_resignation_is_no_loss() {
+async fn a_resignation_does_not_run_the_action_for_a_loss() {
     let (listener, action) = webhook().await;
     let store = Store::start();
     let mut config = config("a");
@@ -208,7 +208,7 @@ async fn an_application_that_does_not_stop_in_time_is_killed_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn liveness_fails_until_the_application_is_new() {
+async fn liveness_fails_until_the_application_has_restarted() {
     let (_store, sidecar) = cut_off(Action::Liveness, Duration::ZERO).await;
     assert!(sidecar.agent.liveness().is_ok());
     wait_until("liveness fails", async || sidecar.agent.liveness().is_err()).await;

@@ -5,6 +5,7 @@
 mod admin;
 mod api;
 mod auto;
+mod behaviour;
 mod bound;
 mod certificates;
 mod compat;
@@ -19,12 +20,14 @@ mod lost;
 mod management;
 mod offered;
 mod pause;
+mod pods;
 mod raft;
 mod readme;
 mod reasons;
 mod released;
 mod single;
 mod support;
+mod transfer;
 #[cfg(feature = "old-binary")]
 mod upgrade;
 mod watch;

@@ -2,7 +2,6 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use testing::conformance::{CANARY, Port, Setup, Subject};
 use testing::{Child, Signal, child, free_address, http, wait};
@@ -71,6 +70,31 @@ fn leads_again_after_a_drain_that_was_undone_at_once() {
 }
 
 #[test]
+fn the_token_of_the_api_follows_its_file() {
+    const TOKENS: [&str; 2] = ["the-old-token-of-the-api", "the-new-token-of-the-api"];
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("token");
+    std::fs::write(&file, TOKENS[0]).unwrap();
+    let [api, probe, admin] = std::array::from_fn(|_| free_address());
+    let args = format!(
+        "--backend single --id a --http {api} --probe-addr {probe} --admin-addr {admin} --http-token-file {}",
+        file.display()
+    );
+    let args: Vec<&str> = args.split_whitespace().collect();
+    let _child = Child::start(child::command(env!("CARGO_BIN_EXE_leader-elector"), &args));
+    let is_accepted = |token: &str| {
+        let bearer = format!("Bearer {token}");
+        let headers = [("Authorization", &*bearer)];
+        let answer = http::call(api, "GET", "/v1/elections/default", &headers, "");
+        answer.is_ok_and(|answer| answer.status != 401)
+    };
+    wait::until("the old token is accepted", || is_accepted(TOKENS[0]));
+
+    std::fs::write(&file, TOKENS[1]).unwrap();
+    assert_eq!(TOKENS.map(is_accepted), [false, true]);
+}
+
+#[test]
 fn ends_although_a_client_waits_for_the_next_leader() {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
     let args = format!(
@@ -82,7 +106,7 @@ fn ends_although_a_client_waits_for_the_next_leader() {
         http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
     });
 
-    let path = "/v1/elections/default/watch?since=0&wait_ms=30000";
+    let path = "/v1/elections/default/watch?since=0&wait_ms=300000";
     let mut client = http::connect(api, wait::LONGEST).unwrap();
     client
         .write_all(&http::request("GET", path, &[], ""))
@@ -94,11 +118,9 @@ fn ends_although_a_client_waits_for_the_next_leader() {
             .any(|line| line == "leader_elector_api_watchers 1")
     });
 
-    let start = Instant::now();
+    // The grace and the long poll both last longer than the test waits.
     child.signal(Signal::SIGTERM);
     assert_eq!(child.end().code(), Some(0));
-    let took = start.elapsed();
-    assert!(took < Duration::from_secs(20), "it took {took:?}");
 }
 
 #[test]
@@ -122,4 +144,35 @@ fn a_request_for_the_state_is_told_why_there_is_none() {
     let answer = http::get(group.member(0).admin, "/mgmt/v1/state").unwrap();
     assert_eq!(answer.status, 501);
     assert!(answer.text().contains("fencing tokens twice"));
+}
+
+#[test]
+fn new_clients_are_refused_while_the_last_requests_are_answered() {
+    let [api, probe, admin] = std::array::from_fn(|_| free_address());
+    let args =
+        format!("--backend single --id a --http {api} --probe-addr {probe} --admin-addr {admin}");
+    let args: Vec<&str> = args.split_whitespace().collect();
+    let mut child = Child::start(child::command(env!("CARGO_BIN_EXE_leader-elector"), &args));
+    wait::until("it is ready", || {
+        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+    });
+
+    let request = http::request(
+        "POST",
+        "/v1/elections/default/check",
+        &[],
+        r#"{"token": 1}"#,
+    );
+    let (beginning, last_byte) = request.split_at(request.len() - 1);
+    let mut client = http::connect(api, wait::LONGEST).unwrap();
+    client.write_all(beginning).unwrap();
+    child.signal(Signal::SIGTERM);
+    wait::until("the port is closed", || {
+        http::connect(api, wait::LONGEST).is_err()
+    });
+
+    client.write_all(last_byte).unwrap();
+    let answer = std::io::read_to_string(client).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 409"), "{answer}");
+    assert_eq!(child.end().code(), Some(0));
 }

@@ -36,6 +36,16 @@ fn a_paused_sidecar_gives_up_its_lease_and_still_votes() {
     until("the lease is renewed", || {
         group.member(1).renew(&second_lease).0 == 200
     });
+
+    let member = group.member(1);
+    until("the status names the leader and the missing member", || {
+        let (_, status) = member.get(member.admin, "/mgmt/v1/status");
+        let tables = &status["service"]["tables"];
+        let first_member = &tables[1]["rows"][0];
+        tables[0]["rows"][0]["cells"][1] == "app-1 (this sidecar)"
+            && first_member["cells"][0] == "app-2"
+            && first_member["level"] == "trouble"
+    });
 }
 
 #[test]

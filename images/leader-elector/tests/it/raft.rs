@@ -86,6 +86,7 @@ impl Deployment for Group {
                 advertise: "".into(),
                 expected: 3,
                 group: None,
+                pod: None,
             };
             hellos.insert(id, hello.clone());
             let options = options(id, name);
@@ -113,10 +114,10 @@ impl Deployment for Group {
             std::thread::spawn(move || driver.run(|| {}));
         }
         for mailbox in network.mailboxes.lock().unwrap().values() {
-            assert!(mailbox.send(Input::Peers {
+            assert!(mailbox.send(Input::Peers(driver::KnownPeers {
                 hellos: hellos.clone(),
-                unanswered: 0
-            }));
+                ..driver::KnownPeers::default()
+            })));
         }
         let first = network.mailboxes.lock().unwrap()[&first].clone();
         let place = Self {

@@ -63,7 +63,7 @@ fn alternate(flags: &str, reasons: [&str; 2], answer: fn(usize) -> (u16, String)
 const REFUSALS: [&str; 2] = ["the first reason", "another reason"];
 
 #[test]
-fn of_etcd() {
+fn each_failure_of_etcd_is_logged_once() {
     let answer = |reason: usize| {
         let refusal = json!({ "code": 7, "message": REFUSALS[reason] });
         (403, refusal.to_string())
@@ -73,7 +73,7 @@ fn of_etcd() {
 }
 
 #[test]
-fn of_kubernetes() {
+fn each_failure_of_kubernetes_is_logged_once() {
     let answer = |reason: usize| {
         let status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
@@ -86,7 +86,7 @@ fn of_kubernetes() {
 }
 
 #[test]
-fn of_the_applications_health_check() {
+fn each_failure_of_the_applications_health_check_is_logged_once() {
     let answer = |reason: usize| ([500, 404][reason], String::new());
     let flags = "--backend=single --mode=auto --app-health-interval=50ms \
                  --app-health-url=http://SERVER/";
@@ -94,7 +94,7 @@ fn of_the_applications_health_check() {
 }
 
 #[test]
-fn of_the_webhook() {
+fn each_failure_of_the_webhook_is_logged_once() {
     let is_ill = Arc::new(AtomicBool::new(false));
     let application_is_ill = Arc::clone(&is_ill);
     let application = Server::start(move |_| {
@@ -132,7 +132,7 @@ fn of_the_webhook() {
 }
 
 #[test]
-fn of_another_member() {
+fn each_failure_of_another_member_is_logged_once() {
     let peer = free_address();
     let flags = format!(
         "--peers=a=127.0.0.1:1,b={peer} --insecure-peers --storage=memory --peer-listen=127.0.0.1:0"

@@ -8,4 +8,9 @@ testing::released!(
     group_killed_in_2c55cfe: "2c55cfe/group-killed",
     single_member_stopped_in_2c55cfe: "2c55cfe/single-clean",
     single_member_killed_with_high_tokens_in_2c55cfe: "2c55cfe/single-killed-high-tokens",
+    etcd_killed_in_7fc959d: "7fc959d/etcd-killed",
+    group_killed_in_7fc959d: "7fc959d/group-killed",
+    kubernetes_killed_in_7fc959d: "7fc959d/kubernetes-killed",
+    single_clean_in_7fc959d: "7fc959d/single-clean",
+    single_killed_high_tokens_in_7fc959d: "7fc959d/single-killed-high-tokens",
 );

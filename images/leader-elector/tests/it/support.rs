@@ -118,7 +118,7 @@ impl Sidecar {
         let api = Api::new(Arc::clone(&agent), api);
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&agent).run());
-        tasks.spawn(Arc::clone(&api).serve(listener));
+        tasks.spawn(Arc::clone(&api).serve(Arc::new(listener)));
         Self {
             addr,
             agent,

@@ -135,7 +135,7 @@ impl Clients {
     }
 
     /// Waits until all clients have had some success.
-    fn go_on(&self) {
+    fn wait_for_progress(&self) {
         let renewals = self.renewals.load(Ordering::Relaxed);
         let turns = self.tokens.lock().unwrap().len();
         wait::until("the clients go on", || {
@@ -169,7 +169,7 @@ fn a_group_is_upgraded_member_by_member_and_back() {
             let clients = &clients;
             running.push(scope.spawn(move || clients.take_turns(number)));
         }
-        clients.go_on();
+        clients.wait_for_progress();
 
         for program in [Path::new(PROGRAM), &old] {
             for number in 0..3 {
@@ -178,7 +178,7 @@ fn a_group_is_upgraded_member_by_member_and_back() {
                 group.introduce();
                 group.await_ready(number);
                 *clients.members.lock().unwrap() = addresses(&group);
-                clients.go_on();
+                clients.wait_for_progress();
                 assert!(running.iter().all(|client| !client.is_finished()));
             }
         }

@@ -76,11 +76,12 @@ impl World {
             advertise: "".into(),
             expected,
             group,
+            pod: None,
         }
     }
 
     /// `to` receives the current hello of `from`, which replaces older ones with the same name.
-    fn hear(&mut self, from: usize, to: usize) {
+    fn deliver_hello(&mut self, from: usize, to: usize) {
         if from == to || !self.nodes[from].up || !self.nodes[to].up {
             return;
         }
@@ -162,7 +163,7 @@ impl World {
                 self.wipe(one);
             }
             4..=9 => self.decide(one),
-            _ => self.hear(other, one),
+            _ => self.deliver_hello(other, one),
         }
     }
 
@@ -171,7 +172,7 @@ impl World {
         self.nodes.iter_mut().for_each(|node| node.up = true);
         for _ in 0..8 {
             for node in 0..self.nodes.len() {
-                (0..self.nodes.len()).for_each(|from| self.hear(from, node));
+                (0..self.nodes.len()).for_each(|from| self.deliver_hello(from, node));
                 self.decide(node);
             }
         }

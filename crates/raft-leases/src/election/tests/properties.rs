@@ -139,7 +139,7 @@ impl Observer {
 
 proptest! {
     #[test]
-    fn promises_hold_for_any_log(log in any_log()) {
+    fn invariants_hold_for_any_log(log in any_log()) {
         let mut test_table = TestTable::default();
         let mut observer = Observer {
             token_last: 0,
@@ -180,7 +180,7 @@ proptest! {
 
     /// A command that is delivered twice may renew a lease, but has no other effect.
     #[test]
-    fn commands_delivered_twice_do_no_harm(log in any_log()) {
+    fn a_repeated_command_changes_nothing(log in any_log()) {
         let mut once = TestTable::default();
         let mut twice = TestTable::default();
         for command in log {

@@ -47,7 +47,7 @@ fn the_deadline_counts_from_before_the_request_was_sent() {
 }
 
 #[test]
-fn a_grant_that_comes_after_its_deadline_is_of_no_use() {
+fn a_grant_that_arrives_after_its_deadline_is_ignored() {
     let mut leases = Leases::default();
     assert_eq!(
         leases.confirm(at(9000), &election(), grant(1, 7, 0)),
@@ -57,7 +57,7 @@ fn a_grant_that_comes_after_its_deadline_is_of_no_use() {
 }
 
 #[test]
-fn answers_out_of_order_take_nothing_back() {
+fn answers_out_of_order_do_not_shorten_the_deadline() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
     leases.confirm(at(3000), &election(), grant(1, 7, 3000));
@@ -73,7 +73,7 @@ fn answers_out_of_order_take_nothing_back() {
 }
 
 #[test]
-fn a_renewal_overtaken_by_a_resignation_brings_nothing_back() {
+fn a_renewal_answered_after_a_resignation_does_not_restore_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
     assert!(leases.resign("e", Session(1), 7).is_some());
@@ -86,7 +86,7 @@ fn a_renewal_overtaken_by_a_resignation_brings_nothing_back() {
 }
 
 #[test]
-fn resigning_another_candidacy_ends_nothing() {
+fn resigning_another_candidacy_keeps_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(2, 8, 0));
     assert_eq!(leases.resign("e", Session(1), 7), None);
@@ -107,7 +107,7 @@ fn a_later_lease_of_the_same_election_displaces_the_earlier_one() {
 }
 
 #[test]
-fn the_end_is_announced_by_the_margin_and_said_once() {
+fn the_end_of_a_lease_is_announced_at_the_margin_and_reported_once() {
     let mut leases = Leases::default();
     let margin = Duration::from_secs(2);
     leases.confirm(at(0), &election(), grant(1, 7, 0));
@@ -215,7 +215,7 @@ fn a_view_ends_a_lease_only_if_it_is_newer_than_the_grant() {
 }
 
 #[test]
-fn an_answer_overtaken_by_the_news_of_the_end_brings_nothing_back() {
+fn an_answer_that_arrives_after_the_end_does_not_restore_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
     assert!(leases.end_lease(at(100), "e", Session(1), 7).is_some());
@@ -242,11 +242,30 @@ fn time_that_passed_in_suspend_counts() {
 }
 
 #[test]
-fn the_holder_stops_before_the_slowest_replica_may_take_the_lease_for_over() {
+fn the_holder_stops_before_any_replica_may_expire_the_lease() {
     // The clock of the holder is 5 % slow, and that of the replica 5 % fast. In true time, the deadline
     // of the holder is ttl * 0.9 / 0.95, and the replica waits for ttl / 1.05.
     let ttl = TTL.as_secs_f64();
     let holder = deadline(at(0), TTL).0.as_secs_f64() / 0.95;
     let replica = ttl / 1.05;
     assert!(holder < replica, "{holder} is not before {replica}");
+}
+
+#[test]
+fn a_withdrawn_lease_keeps_its_deadline_and_is_announced_once() {
+    let mut leases = Leases::default();
+    leases.confirm(at(0), &election(), grant(1, 7, 0));
+    assert_eq!(leases.withdraw(&election(), Session(1), 6), None);
+    let withdrawal = leases.withdraw(&election(), Session(1), 7).unwrap();
+    assert_eq!(withdrawal.held_lease.deadline, at(9000));
+    assert!(!withdrawal.was_announced);
+    assert_eq!(leases.withdraw(&election(), Session(1), 7), None);
+
+    // The answer to a renewal that was sent before the withdrawal.
+    let late = leases.confirm(at(3500), &election(), grant(1, 7, 3000));
+    assert_eq!(late, Confirmation::default());
+    assert_eq!(leases.expire(at(8999), TTL), []);
+    assert_eq!(leases.expire(at(9000), TTL).len(), 1);
+    let after_the_end = leases.confirm(at(9100), &election(), grant(1, 7, 9050));
+    assert_eq!(after_the_end, Confirmation::default());
 }

@@ -10,10 +10,11 @@ use tokio_util::task::TaskTracker;
 
 use super::follow::{Cache, QueuePlace};
 use super::gateway::{Error, Repeat};
-use super::message::{KeptAlive, Range, TimeToLive, Txn, encode};
-use super::table::{ElectionState, GrantedTokens, Record, RecordValue, check_format, lease_id};
+use super::lease_id::LeaseId;
+use super::message::Txn;
+use super::table::{ElectionState, Key, Record, RecordValue};
 use super::{ATTEMPTS_MAX, change_failure, contended, no_effect, read_failure};
-use crate::backend::{Acquire, Claim, Failure, Grant, Lease, Session};
+use crate::backend::{Acquire, Claim, Failure, Grant, Session};
 use serde_json::json;
 
 /// Shortest pause between two renewals of a place in the queue.
@@ -73,13 +74,18 @@ impl Cache {
                 .await
                 .map_err(|error| read_failure(may_be_done, error))?;
             if let Some(leader) = state.leader.as_ref().filter(|leader| leader.is_of(acquire)) {
-                if state.tokens.needs_new_token(leader) {
-                    self.replace_token(&acquire.election, leader, state.tokens)
+                // An earlier copy of the request may have got the lease under another session.
+                let session = if leader.belongs_to(acquire.session) {
+                    acquire.session
+                } else {
+                    leader.session
+                };
+                if state.tokens.needs_repair(leader, session) {
+                    self.repair_leader(&acquire.election, leader, session, state.tokens)
                         .await
                         .map_err(change_failure)?;
                     continue;
                 }
-                let session = leader.session;
                 let token = leader.token;
                 let claim = Claim {
                     election: &acquire.election,
@@ -136,8 +142,7 @@ impl Cache {
         let Some(removed) = self.removed_leader(election) else {
             return Ok(());
         };
-        let answer = self.time_to_live(removed.record.session).await;
-        if answer.is_ok_and(|etcd_lease| etcd_lease.granted_ttl == 0) {
+        if self.has_lease(removed.record.lease_id).await == Ok(false) {
             return Ok(());
         }
         Err(Failure::Held {
@@ -197,7 +202,9 @@ impl Cache {
                 let session = acquire.session;
                 let revision = txn.header.revision;
                 let record = Record {
+                    key: Key::Leader,
                     session,
+                    lease_id: LeaseId::of(session),
                     revision,
                     token: value.token,
                     value,
@@ -224,7 +231,8 @@ impl Cache {
     async fn grant_lease(&self, acquire: &Acquire) -> Result<(), Failure> {
         let seconds = u64::try_from(acquire.ttl.as_millis().div_ceil(1000)).unwrap_or(u64::MAX);
         let seconds = seconds.max(1);
-        let request = json!({ "ID": lease_id(acquire.session), "TTL": seconds.to_string() });
+        let id = LeaseId::of(acquire.session);
+        let request = json!({ "ID": id.to_string(), "TTL": seconds.to_string() });
         for _ in 0..ATTEMPTS_MAX {
             let call =
                 self.gateway
@@ -236,7 +244,7 @@ impl Cache {
                 Err(error) => return Err(no_effect(error)),
             }
             // The session has used this etcd lease before. It can be used again if it is not shorter.
-            match self.keep_alive(acquire.session).await.map_err(no_effect)? {
+            match self.keep_alive(id).await.map_err(no_effect)? {
                 Some(remaining_seconds) if remaining_seconds >= seconds => return Ok(()),
                 Some(_) => self.revoke(acquire.session).await.map_err(no_effect)?,
                 None => {}
@@ -259,9 +267,11 @@ impl Cache {
             changes.mark_unchanged();
             let mut awaits_deleted_lease = false;
             match self.queue_place(&acquire.election, session) {
-                QueuePlace::Leads(record, tokens) if tokens.needs_new_token(&record) => {
+                QueuePlace::Leads(record, tokens) if tokens.needs_repair(&record, session) => {
                     // If the store does not answer, the next keep-alive is followed by another try.
-                    let result = self.replace_token(&acquire.election, &record, tokens).await;
+                    let result = self
+                        .repair_leader(&acquire.election, &record, session, tokens)
+                        .await;
                     self.log_failed_change(&acquire.election, result);
                 }
                 QueuePlace::Leads(record, _) => {
@@ -298,9 +308,9 @@ impl Cache {
                 () = sleep_until(until) => return WaitResult::TimeIsUp,
                 () = sleep_until(next_keep_alive) => {
                     next_keep_alive = Instant::now() + keep_alive_pause;
-                    match self.keep_alive(session).await {
-                        Ok(Some(_)) => {}
-                        Ok(None) => return WaitResult::Gone,
+                    match self.keep_session(session).await {
+                        Ok(live_ids) if live_ids.is_empty() => return WaitResult::Gone,
+                        Ok(_) => {}
                         Err(error) => {
                             self.acquire_log.note_failure(&acquire.election, &no_effect(error));
                         }
@@ -339,11 +349,12 @@ impl Cache {
 
     /// The failure for a candidate while another one leads.
     async fn held_failure(&self, leader: &Record, acquire: &Acquire) -> Failure {
+        let lease_id = leader.lease_id;
         let leader = self.keys.lease(leader);
         if leader.holder == acquire.holder && !acquire.wait {
             return Failure::DuplicateId(leader);
         }
-        let remaining = match self.time_to_live(leader.session).await {
+        let remaining = match self.time_to_live(lease_id).await {
             Ok(answer) => Duration::from_secs(answer.ttl),
             Err(_) => leader.ttl,
         };
@@ -351,141 +362,6 @@ impl Cache {
         Failure::Held {
             leader,
             retry_after,
-        }
-    }
-
-    // === requests ===
-
-    /// Renews a lease. This extends the etcd lease and then checks whether the session still leads. The
-    /// check is needed, because the etcd lease continues after a transfer, and the answer to the
-    /// extension may come from an etcd member that is cut off.
-    pub(super) async fn confirm(&self, claim: Claim<'_>) -> Result<Grant, Failure> {
-        let Claim {
-            election,
-            session,
-            token,
-        } = claim;
-        let since = Boottime::now();
-        let is_alive = self
-            .keep_alive(session)
-            .await
-            .map_err(change_failure)?
-            .is_some();
-        let leader = self.leader(election).await.map_err(change_failure)?;
-        let lease = leader.map(|leader| self.keys.lease(&leader));
-        let is_own = |lease: &Lease| lease.session == session && [0, lease.token].contains(&token);
-        match lease {
-            Some(lease) if is_alive && is_own(&lease) => Ok(Grant { lease, since }),
-            other => Err(Failure::Lost(other)),
-        }
-    }
-
-    /// Extends an etcd lease. Returns its remaining seconds, or `None` if it does not exist.
-    pub(super) async fn keep_alive(&self, session: Session) -> Result<Option<u64>, Error> {
-        let request = json!({ "ID": lease_id(session) });
-        let call = self
-            .gateway
-            .call::<KeptAlive>("/v3/lease/keepalive", &request, Repeat::Yes);
-        match call.await {
-            Ok(message) => Ok(Some(message.result.ttl).filter(|seconds| *seconds > 0)),
-            Err(Error::NoLease) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Reads how long an etcd lease lasts, without extending it.
-    async fn time_to_live(&self, session: Session) -> Result<TimeToLive, Error> {
-        let request = json!({ "ID": lease_id(session) });
-        self.gateway
-            .call("/v3/lease/timetolive", &request, Repeat::Yes)
-            .await
-    }
-
-    /// Ends an etcd lease. etcd then deletes all its keys.
-    pub(super) async fn revoke(&self, session: Session) -> Result<(), Error> {
-        let request = json!({ "ID": lease_id(session) });
-        let call =
-            self.gateway
-                .call::<serde_json::Value>("/v3/lease/revoke", &request, Repeat::Yes);
-        match call.await {
-            Ok(_) | Err(Error::NoLease) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Reads the state of an election.
-    pub(super) async fn state(&self, election: &Arc<str>) -> Result<ElectionState, Error> {
-        let (from, to) = self.keys.election(election);
-        let request = json!({ "key": encode(from.as_bytes()), "range_end": encode(to.as_bytes()) });
-        let range: Range = self
-            .gateway
-            .call("/v3/kv/range", &request, Repeat::Yes)
-            .await?;
-        let state = ElectionState::of(&self.keys, &range.kvs);
-        state.check_format()?;
-        Ok(state)
-    }
-
-    /// Reads the leader of an election, and publishes the answer.
-    pub(super) async fn leader(&self, election: &Arc<str>) -> Result<Option<Record>, Error> {
-        let sent_at = Boottime::now();
-        let (from, _) = self.keys.election(election);
-        let request = json!({ "key": encode(format!("{from}leader").as_bytes()) });
-        let range: Range = self
-            .gateway
-            .call("/v3/kv/range", &request, Repeat::Yes)
-            .await?;
-        let mut leader = None;
-        if let Some(kv) = range.kvs.first() {
-            check_format(kv)?;
-            leader = Record::read(&self.keys, kv);
-        }
-        self.publish_leader(
-            election,
-            range.header.revision,
-            leader.as_ref(),
-            sent_at,
-            true,
-        );
-        Ok(leader)
-    }
-
-    /// Ends a lease and grants it to another candidate in one transaction. Returns false if the
-    /// election was changed in the meantime.
-    pub(super) async fn hand_over(
-        &self,
-        election: &Arc<str>,
-        from: Option<&Record>,
-        to: Option<&Record>,
-        tokens: GrantedTokens,
-    ) -> Result<bool, Error> {
-        self.change(self.keys.hand_over(election, from, to, tokens))
-            .await
-    }
-
-    /// Gives the holder of an election a new token. Returns false if the election was changed in the
-    /// meantime.
-    async fn replace_token(
-        &self,
-        election: &Arc<str>,
-        leader: &Record,
-        tokens: GrantedTokens,
-    ) -> Result<bool, Error> {
-        self.change(self.keys.replace_token(election, leader, tokens))
-            .await
-    }
-
-    /// Sends a transaction. Returns false if a compared value has changed.
-    async fn change(&self, request: serde_json::Value) -> Result<bool, Error> {
-        match self
-            .gateway
-            .call::<Txn>("/v3/kv/txn", &request, Repeat::No)
-            .await
-        {
-            Ok(txn) => Ok(txn.succeeded),
-            // The candidate or holder that the transaction names is gone.
-            Err(Error::NoLease) => Ok(false),
-            Err(error) => Err(error),
         }
     }
 }

@@ -143,6 +143,19 @@ impl Cache {
         removed_leader.filter(|leader| Boottime::now() < leader.ends)
     }
 
+    /// The holders and waiting candidates whose etcd leases may be forgotten, with their elections.
+    pub(super) fn possible_orphans(&self) -> Vec<(Arc<str>, Record)> {
+        let mut records = Vec::new();
+        for (name, CachedElection { state, .. }) in &lock(&self.inner).elections {
+            for record in state.leader.iter().chain(&state.queue) {
+                if record.lease_id.may_be_forgotten() && state.check_format().is_ok() {
+                    records.push((Arc::clone(name), record.clone()));
+                }
+            }
+        }
+        records
+    }
+
     /// Looks for a removed holder in the answer to a read, which may be ahead of the watch.
     pub(super) fn note_removal(&self, election: &str, state: &ElectionState) {
         let mut inner = lock(&self.inner);
@@ -167,14 +180,14 @@ impl Cache {
         if let Some(leader) = state
             .leader
             .as_ref()
-            .filter(|leader| leader.session == session)
+            .filter(|leader| leader.belongs_to(session))
         {
             return QueuePlace::Leads(leader.clone(), state.tokens);
         }
         let Some(position) = state
             .queue
             .iter()
-            .position(|record| record.session == session)
+            .position(|record| record.belongs_to(session))
         else {
             return QueuePlace::Unknown;
         };

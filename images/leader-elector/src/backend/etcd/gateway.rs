@@ -40,12 +40,16 @@ const UNAUTHENTICATED: u32 = 16;
 const NO_SPACE: &str = "database space exceeded";
 /// Maximum length of an unexpected answer in an error message.
 const TEXT_CHARS_MAX: usize = 200;
+/// Shortest pause between two reads of the certificates while connections fail.
+const CERTIFICATES_READ_PAUSE: Duration = Duration::from_secs(1);
 
 /// An etcd cluster with several endpoints.
 #[derive(Debug)]
 pub(super) struct Gateway {
-    client: Client,
-    endpoints: Vec<String>,
+    client: Mutex<Client>,
+    /// When the certificates were last read.
+    last_read: Mutex<Instant>,
+    config: EtcdConfig,
     /// Index of the endpoint that has answered last.
     preferred: AtomicUsize,
     login: Option<Login>,
@@ -97,23 +101,10 @@ impl Gateway {
     /// # Errors
     /// A certificate cannot be read.
     pub(super) fn new(config: &EtcdConfig) -> anyhow::Result<Self> {
-        let endpoints = config.endpoints.clone();
-        let mut builder = http_client::builder(&endpoints)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_keepalive(KEEPALIVE)
-            .tcp_keepalive_interval(KEEPALIVE)
-            .tcp_keepalive_retries(2);
-        if let Some(path) = &config.ca {
-            builder = builder.tls_certs_only(http_client::authorities(path)?);
-        }
-        if let Some((cert, key)) = &config.identity {
-            builder = builder.identity(http_client::identity(cert, key)?);
-        }
-        let client =
-            http_client::build(builder).context("setting up the HTTP client for etcd failed")?;
         Ok(Self {
-            client,
-            endpoints,
+            client: Mutex::new(client(config)?),
+            last_read: Mutex::new(Instant::now()),
+            config: config.clone(),
             preferred: AtomicUsize::new(0),
             is_out_of_space: AtomicBool::new(false),
             login: config.login.clone().map(|(user, password_file)| Login {
@@ -135,7 +126,7 @@ impl Gateway {
         let mut last_error = Error::NotDone("no etcd endpoint is configured".to_owned());
         loop {
             let mut have_all_refused = true;
-            for _ in 0..self.endpoints.len() {
+            for _ in 0..self.config.endpoints.len() {
                 let endpoint = self.preferred.load(Ordering::Relaxed);
                 let error = match self.attempt(endpoint, path, body, until).await {
                     Ok(bytes) => return read(&bytes),
@@ -183,7 +174,7 @@ impl Gateway {
 
     /// Sends the next requests to the endpoint after this one.
     fn prefer_next_endpoint(&self, endpoint: usize) {
-        let next = (endpoint + 1) % self.endpoints.len();
+        let next = (endpoint + 1) % self.config.endpoints.len();
         // If this fails, another request has already chosen the next endpoint.
         let _ =
             self.preferred
@@ -242,14 +233,34 @@ impl Gateway {
         path: &str,
         body: &Value,
     ) -> Result<Response, http_client::Error> {
-        let url = format!("{}{path}", self.endpoints[endpoint % self.endpoints.len()]);
-        let mut request = self.client.post(url).json(body);
+        let url = format!(
+            "{}{path}",
+            self.config.endpoints[endpoint % self.config.endpoints.len()]
+        );
+        let mut request = lock(&self.client).post(url).json(body);
         // etcd refuses a login that shows an expired token.
         let login = self.login.as_ref().filter(|_| path != LOGIN);
         if let Some(token) = login.and_then(|login| lock(&login.token).clone()) {
             request = request.header(AUTHORIZATION, token);
         }
-        Ok(request.send().await?)
+        let response = request.send().await;
+        if response.is_err() {
+            self.read_certificates_again();
+        }
+        Ok(response?)
+    }
+
+    /// Lets later requests use the present certificates, because a connection may have failed for old ones.
+    fn read_certificates_again(&self) {
+        let has_certificates = self.config.ca.is_some() || self.config.identity.is_some();
+        let mut last_read = lock(&self.last_read);
+        if !has_certificates || last_read.elapsed() < CERTIFICATES_READ_PAUSE {
+            return;
+        }
+        *last_read = Instant::now();
+        if let Ok(client) = client(&self.config) {
+            *lock(&self.client) = client;
+        }
     }
 
     /// Opens a stream. If this fails, the next requests go to another endpoint.
@@ -279,6 +290,22 @@ impl Gateway {
             Err(_) => Err(Error::Unknown("etcd did not answer in time".to_owned())),
         }
     }
+}
+
+/// Creates a client with the present certificates.
+fn client(config: &EtcdConfig) -> anyhow::Result<Client> {
+    let mut builder = http_client::builder(&config.endpoints)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_keepalive(KEEPALIVE)
+        .tcp_keepalive_interval(KEEPALIVE)
+        .tcp_keepalive_retries(2);
+    if let Some(path) = &config.ca {
+        builder = builder.tls_certs_only(http_client::authorities(path)?);
+    }
+    if let Some((cert, key)) = &config.identity {
+        builder = builder.identity(http_client::identity(cert, key)?);
+    }
+    http_client::build(builder).context("setting up the HTTP client for etcd failed")
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {

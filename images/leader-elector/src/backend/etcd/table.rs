@@ -3,7 +3,7 @@
 //! An election has four kinds of keys under its name:
 //!
 //! - `leader` names the holder. etcd deletes it when the holder's etcd lease ends.
-//! - `queue/SESSION` is a waiting candidate. etcd deletes it when the candidate's etcd lease ends.
+//! - `queue/ID` is a waiting candidate. etcd deletes it when the etcd lease with this id ends.
 //! - `token` is the token of the last grant. Every grant compares its revision and writes it, so that two
 //!   sidecars never grant the election at once.
 //! - `highest-token` is the highest token.
@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::gateway::Error;
+use super::lease_id::LeaseId;
 use super::message::{KeyValue, encode};
 use crate::backend::{Acquire, Lease, Session};
 
@@ -50,7 +51,7 @@ pub(super) struct Keys {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Leader,
-    Queue(Session),
+    Queue(LeaseId),
     Token,
     HighestToken,
 }
@@ -58,7 +59,10 @@ pub(super) enum Key {
 /// The record of a holder or of a waiting candidate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
+    pub(super) key: Key,
     pub(super) session: Session,
+    /// The etcd lease with which the key ends.
+    pub(super) lease_id: LeaseId,
     /// Revision of etcd that has written the record.
     pub(super) revision: u64,
     /// Fencing token of the lease. Has no meaning for a waiting candidate.
@@ -84,6 +88,10 @@ pub(super) struct RecordValue {
     pub(super) metadata: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) request_id: Option<String>,
+    /// The session, if it differs from the id of the etcd lease. Earlier versions drop this member when
+    /// they grant the lease to a waiting candidate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    session: Option<u64>,
 }
 
 /// The member that the JSON objects of all versions have.
@@ -122,8 +130,14 @@ impl Keys {
         format!("{}{election}/{rest}", self.prefix)
     }
 
-    fn queue(&self, election: &str, session: Session) -> String {
-        self.of(election, &format!("{QUEUE}{:016x}", session.0))
+    /// The name of a key in etcd.
+    pub(super) fn name(&self, election: &str, key: &Key) -> String {
+        match key {
+            Key::Leader => self.of(election, LEADER),
+            Key::Queue(id) => self.of(election, &format!("{QUEUE}{:016x}", id.bits())),
+            Key::Token => self.of(election, TOKEN),
+            Key::HighestToken => self.of(election, HIGHEST_TOKEN),
+        }
     }
 
     /// The range of all keys.
@@ -149,8 +163,8 @@ impl Keys {
             TOKEN => Key::Token,
             HIGHEST_TOKEN => Key::HighestToken,
             _ => {
-                let session = u64::from_str_radix(rest.strip_prefix(QUEUE)?, 16).ok()?;
-                Key::Queue(Session(session))
+                let bits = u64::from_str_radix(rest.strip_prefix(QUEUE)?, 16).ok()?;
+                Key::Queue(LeaseId::from_bits(bits))
             }
         };
         Some((election, key))
@@ -189,6 +203,7 @@ impl Keys {
         wait: bool,
     ) -> Value {
         let election = &*acquire.election;
+        let lease_id = LeaseId::of(acquire.session);
         let queue = self.of(election, QUEUE);
         let compare = [
             compare_absent(&self.of(election, LEADER), None),
@@ -196,17 +211,14 @@ impl Keys {
             compare_revision(&self.of(election, TOKEN), tokens.revision),
         ];
         let failure_steps = if wait {
-            vec![put(
-                &self.queue(election, acquire.session),
-                value,
-                acquire.session,
-            )]
+            let key = self.name(election, &Key::Queue(lease_id));
+            vec![put(&key, value, lease_id)]
         } else {
             Vec::new()
         };
         json!({
             "compare": compare,
-            "success": self.grant(election, value, acquire.session),
+            "success": self.grant(election, value, lease_id),
             "failure": failure_steps,
         })
     }
@@ -228,13 +240,13 @@ impl Keys {
         ];
         let success = match to {
             Some(to) => {
-                let key = self.queue(election, to.session);
+                let key = self.name(election, &to.key);
                 compare.push(compare_revision(&key, to.revision));
                 let value = RecordValue {
                     token: self.token_after(tokens),
                     ..to.value.clone()
                 };
-                let mut steps = self.grant(election, &value, to.session);
+                let mut steps = self.grant(election, &value, to.lease_id);
                 steps.push(delete(&key));
                 steps
             }
@@ -247,16 +259,18 @@ impl Keys {
         json!({ "compare": compare, "success": success, "failure": [] })
     }
 
-    /// Gives the holder of an election a new token. Does nothing if a lease was granted since
-    /// `tokens` was read.
-    pub(super) fn replace_token(
+    /// Writes the record of a holder anew, with its session and a new token. Does nothing if a lease
+    /// was granted since `tokens` was read.
+    pub(super) fn repair_leader(
         &self,
         election: &str,
         leader: &Record,
+        session: Session,
         tokens: GrantedTokens,
     ) -> Value {
         let value = RecordValue {
             token: self.token_after(tokens),
+            session: session_to_store(session, leader.lease_id),
             ..leader.value.clone()
         };
         json!({
@@ -264,19 +278,29 @@ impl Keys {
                 compare_revision(&self.of(election, LEADER), leader.revision),
                 compare_revision(&self.of(election, TOKEN), tokens.revision),
             ],
-            "success": self.grant(election, &value, leader.session),
+            "success": self.grant(election, &value, leader.lease_id),
             "failure": [],
         })
     }
 
-    fn grant(&self, election: &str, value: &RecordValue, session: Session) -> Vec<Value> {
+    /// Deletes the key of a record. Does nothing if the key was changed in the meantime.
+    pub(super) fn remove(&self, election: &str, record: &Record) -> Value {
+        let key = self.name(election, &record.key);
+        json!({
+            "compare": [compare_revision(&key, record.revision)],
+            "success": [delete(&key)],
+            "failure": [],
+        })
+    }
+
+    fn grant(&self, election: &str, value: &RecordValue, lease_id: LeaseId) -> Vec<Value> {
         let token = encode(value.token.to_string().as_bytes());
         let put_token = |name| {
             let key = encode(self.of(election, name).as_bytes());
             json!({ "request_put": { "key": key, "value": token } })
         };
         vec![
-            put(&self.of(election, LEADER), value, session),
+            put(&self.of(election, LEADER), value, lease_id),
             put_token(TOKEN),
             put_token(HIGHEST_TOKEN),
         ]
@@ -313,13 +337,13 @@ fn compare_absent(key: &str, end: Option<&str>) -> Value {
     compare
 }
 
-fn put(key: &str, value: &RecordValue, session: Session) -> Value {
+fn put(key: &str, value: &RecordValue, lease_id: LeaseId) -> Value {
     // Strings and numbers can always be written as JSON.
     let value = serde_json::to_vec(value).unwrap_or_default();
     json!({ "request_put": {
         "key": encode(key.as_bytes()),
         "value": encode(&value),
-        "lease": lease_id(session),
+        "lease": lease_id.to_string(),
     }})
 }
 
@@ -327,9 +351,9 @@ fn delete(key: &str) -> Value {
     json!({ "request_delete_range": { "key": encode(key.as_bytes()) } })
 }
 
-/// The id of an etcd lease. In etcd, ids may be negative.
-pub(super) fn lease_id(session: Session) -> String {
-    session.0.cast_signed().to_string()
+/// The session for the value of a key, or `None` if the id of its etcd lease tells the session.
+fn session_to_store(session: Session, lease_id: LeaseId) -> Option<u64> {
+    (session.0 != lease_id.bits()).then_some(session.0)
 }
 
 fn first_format() -> u64 {
@@ -367,29 +391,37 @@ impl RecordValue {
             priority: acquire.priority,
             metadata: acquire.metadata.as_deref().map(str::to_owned),
             request_id: acquire.request_id.as_deref().map(str::to_owned),
+            session: session_to_store(acquire.session, LeaseId::of(acquire.session)),
         }
     }
 }
 
 impl Record {
     /// Reads the value of a key. Returns `None` if another program has written it.
-    pub(super) fn read(keys: &Keys, kv: &KeyValue) -> Option<Self> {
+    pub(super) fn read(keys: &Keys, key: Key, kv: &KeyValue) -> Option<Self> {
         let value: RecordValue = serde_json::from_slice(&kv.value).ok()?;
         let token = match value.token {
             0 => keys.token_of_revision(kv.mod_revision),
             token => token,
         };
         Some(Self {
-            session: Session(kv.lease),
+            key,
+            session: Session(value.session.unwrap_or(kv.lease)),
+            lease_id: LeaseId::from_bits(kv.lease),
             revision: kv.mod_revision,
             token,
             value,
         })
     }
 
+    /// Whether this is the record of a session, even if an earlier version has dropped the session.
+    pub(super) fn belongs_to(&self, session: Session) -> bool {
+        self.session == session || self.lease_id == LeaseId::of(session)
+    }
+
     /// Whether this is the candidate of `acquire`, or of an earlier copy of the same request.
     pub(super) fn is_of(&self, acquire: &Acquire) -> bool {
-        self.session == acquire.session
+        self.belongs_to(acquire.session)
             || (self.value.request_id.is_some()
                 && self.value.request_id.as_deref() == acquire.request_id.as_deref()
                 && *self.value.holder == *acquire.holder)
@@ -402,9 +434,11 @@ impl GrantedTokens {
         self.last.max(self.highest)
     }
 
-    /// Whether an early version has granted a lease whose token is not above all earlier ones.
-    pub(super) fn needs_new_token(self, leader: &Record) -> bool {
-        leader.value.token == 0 && leader.token <= self.highest
+    /// Whether an earlier version has granted a lease without its session, or with a token that is not
+    /// above all earlier ones.
+    pub(super) fn needs_repair(self, leader: &Record, session: Session) -> bool {
+        let has_low_token = leader.value.token == 0 && leader.token <= self.highest;
+        has_low_token || leader.session != session
     }
 
     /// Stores the value of the key `token`, or `None` if it was deleted.
@@ -447,14 +481,14 @@ impl ElectionState {
             self.newer_keys.insert(key.clone(), error);
             new_value = None;
         }
+        let read_record = |kv| Record::read(keys, key.clone(), kv);
         match key {
-            Key::Leader => self.leader = new_value.and_then(|kv| Record::read(keys, kv)),
+            Key::Leader => self.leader = new_value.and_then(read_record),
             Key::Token => self.tokens.set_last(keys, new_value),
             Key::HighestToken => self.tokens.set_highest(new_value),
-            Key::Queue(session) => {
-                self.queue.retain(|waiting| waiting.session != session);
-                self.queue
-                    .extend(new_value.and_then(|kv| Record::read(keys, kv)));
+            Key::Queue(_) => {
+                self.queue.retain(|waiting| waiting.key != key);
+                self.queue.extend(new_value.and_then(read_record));
                 self.queue.sort_by_key(queue_order);
             }
         }

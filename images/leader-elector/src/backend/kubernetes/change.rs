@@ -21,6 +21,8 @@ const ATTEMPTS_MAX: usize = 16;
 const CONFLICT_JITTER: Duration = Duration::from_millis(30);
 /// Pause before a candidate reads a Lease again that this sidecar does not watch.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
+/// Pause before a candidate reads a Lease again that is held in the former namespace.
+const FORMER_RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Longest random pause of waiting candidates when a Lease becomes free.
 const FREE_JITTER: Duration = Duration::from_millis(20);
 
@@ -65,6 +67,9 @@ impl LeaseObjects {
                     };
                     self.until_free(&acquire.election, &mut changes, retry)
                         .await;
+                }
+                Failure::HeldInOtherNamespace { .. } => {
+                    sleep_until(until.min(now + FORMER_RETRY_EVERY)).await;
                 }
                 Failure::NoQuorum(_) | Failure::Unknown(_) => {
                     sleep_until(until.min(now + back_off.next())).await;
@@ -114,6 +119,9 @@ impl LeaseObjects {
         acquire: &Acquire,
         floor: u64,
     ) -> Result<Grant, Failure> {
+        if let Some(former_namespace) = &self.former_namespace {
+            former_namespace.allow_acquire(&acquire.election).await?;
+        }
         let mut guard = LeaseGuard {
             objects: Arc::clone(self),
             tasks: tasks.clone(),
@@ -194,6 +202,9 @@ impl LeaseObjects {
             session,
             token,
         } = claim;
+        if let Some(former_namespace) = &self.former_namespace {
+            former_namespace.allow_renewal(election).await?;
+        }
         let mut last_seen = self.last_seen(election);
         let mut is_repeated = false;
         for _ in 0..ATTEMPTS_MAX {

@@ -22,6 +22,7 @@ use tracing::{Dispatch, debug, info};
 use futures_util::StreamExt;
 use kube::api::WatchEvent;
 
+use super::former::FormerNamespace;
 use super::object::Object;
 use super::server::{Error, Events, Server};
 use super::traffic::BackOff;
@@ -57,6 +58,7 @@ const KEPT_MAX: usize = 2 * ELECTIONS_MAX;
 /// All known Lease objects.
 pub(super) struct LeaseObjects {
     pub(super) server: Server,
+    pub(super) former_namespace: Option<FormerNamespace>,
     pub(super) views: Views,
     pub(super) acquire_log: Arc<AcquireLog>,
     leases: Mutex<BTreeMap<Arc<str>, ObservedLease>>,
@@ -136,9 +138,10 @@ impl ObservedLease {
 // === impl LeaseObjects ===
 
 impl LeaseObjects {
-    pub(super) fn new(server: Server) -> Self {
+    pub(super) fn new(server: Server, former_namespace: Option<FormerNamespace>) -> Self {
         Self {
             server,
+            former_namespace,
             views: Views::default(),
             acquire_log: Arc::default(),
             leases: Mutex::default(),
@@ -447,12 +450,7 @@ impl LeaseObjects {
             .object
             .filter(|object| object.holder().is_some())
             .map(|object| object.duration());
-        let silence = match (lease_duration, between_events) {
-            (None, _) => READ_PAUSE_MAX,
-            (Some(_), Some(between_events)) => between_events * 3 / 2,
-            (Some(lease_duration), None) => lease_duration / 2,
-        };
-        silence.clamp(READ_PAUSE_MIN, READ_PAUSE_MAX)
+        longest_silence(lease_duration, between_events)
     }
 
     /// Time until the lease may have expired.
@@ -500,4 +498,38 @@ pub(super) fn jitter(max: Duration) -> Duration {
 /// The failure of a read, or of a change that was certainly not carried out.
 pub(super) fn no_effect(error: Error) -> Failure {
     Failure::NoQuorum(error.text())
+}
+
+/// How long a watch may be silent, for a lease of this duration if it is held, and with this time between the last two
+/// events if there were two.
+fn longest_silence(lease_duration: Option<Duration>, between_events: Option<Duration>) -> Duration {
+    let silence = match (lease_duration, between_events) {
+        (None, _) => READ_PAUSE_MAX,
+        (Some(_), Some(between_events)) => between_events * 3 / 2,
+        (Some(lease_duration), None) => lease_duration / 2,
+    };
+    silence.clamp(READ_PAUSE_MIN, READ_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_watch_is_checked_when_a_renewal_is_overdue() {
+        for (lease_ms, between_events_ms, expected_ms) in [
+            (Some(20_000), Some(1_000), 1_500),
+            (Some(20_000), Some(100), 1_000),
+            (Some(5_000), None, 2_500),
+            (Some(3_600_000), None, 10_000),
+            (None, Some(1_000), 10_000),
+        ] {
+            let lease = lease_ms.map(Duration::from_millis);
+            let between_events = between_events_ms.map(Duration::from_millis);
+            assert_eq!(
+                longest_silence(lease, between_events).as_millis(),
+                expected_ms
+            );
+        }
+    }
 }

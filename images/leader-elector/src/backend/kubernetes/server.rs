@@ -1,7 +1,7 @@
 //! Sends requests to the API server with the `kube` crate, and repeats those that can be repeated.
 //!
 //! A request without an answer is sent again on a new connection, because a proxy or a firewall may
-//! have forgotten the old one. Credentials are read again after an answer 401.
+//! have forgotten the old one. Credentials are read again after an answer 401 and after a failed connection.
 
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -14,24 +14,22 @@ use axum::http::Response;
 use futures_util::{Stream, StreamExt};
 use hyper_util::client::legacy;
 use k8s_openapi::api::coordination::v1::Lease;
+use kube::Api;
 use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
 use kube::client::ClientBuilder;
-use kube::config::Kubeconfig;
-use kube::{Api, Config};
-use management::{lock, read_text};
+use management::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tower::util::MapResponseLayer;
 use tracing::Dispatch;
 use tracing::instrument::WithSubscriber;
 
+use super::client;
 use super::object::Object;
 use super::observe::jitter;
 use super::traffic::Traffic;
 use crate::config::KubernetesConfig;
 
-/// Longest wait for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for an answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A read without an answer is repeated on a new connection after this time.
@@ -53,8 +51,6 @@ const WATCH_SECONDS: u32 = 290;
 /// Maximum number of objects in one answer, and of answers to one list.
 const PAGE: u32 = 500;
 const PAGES_MAX: usize = 20;
-/// Maximum size of a token file. Tokens of service accounts have a few kilobytes.
-const TOKEN_BYTES_MAX: u64 = 64 * 1024;
 
 /// The Lease objects of one namespace of the API server.
 pub(super) struct Server {
@@ -321,6 +317,7 @@ impl Server {
                     let error = Error::from(error);
                     if has_connection_failed {
                         self.traffic.unreachable(&error.clone().text());
+                        self.read_credentials_again();
                     }
                     return Err(error);
                 }
@@ -330,11 +327,8 @@ impl Server {
             match answer {
                 Ok(answer) => return Ok(answer),
                 Err(kube::Error::Api(status)) if status.code == 401 && !has_new_token => {
-                    // The token may have been replaced in its file.
                     has_new_token = true;
-                    if let Ok(leases) = connect(&self.config, &self.traffic) {
-                        lock(&self.client).replace(leases);
-                    }
+                    self.read_credentials_again();
                 }
                 Err(error) => match Error::from(error) {
                     Error::Busy => {
@@ -350,6 +344,13 @@ impl Server {
                     error => return Err(error),
                 },
             }
+        }
+    }
+
+    /// Lets later requests use the present token and certificates, whose files may have been replaced.
+    fn read_credentials_again(&self) {
+        if let Ok(leases) = connect(&self.config, &self.traffic) {
+            lock(&self.client).replace(leases);
         }
     }
 
@@ -428,51 +429,6 @@ impl Client {
 
 /// Creates a client with the current credentials.
 fn connect(config: &KubernetesConfig, traffic: &Arc<Traffic>) -> anyhow::Result<Api<Lease>> {
-    // This fails only if the process already has a TLS provider, which can be used too.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut settings = match &config.kubeconfig {
-        Some(path) => Kubeconfig::read_from(path)
-            .and_then(Config::try_from)
-            .with_context(|| format!("using the kubeconfig file {} failed", path.display()))?,
-        None => {
-            let mut settings = Config::new(
-                config
-                    .url
-                    .parse()
-                    .context("the URL of the Kubernetes API server is invalid")?,
-            );
-            if let Some(path) = &config.ca {
-                // The library reads the file too, but its errors do not name the file.
-                http_client::authorities(path)?;
-                settings.root_cert_file = Some(path.clone());
-            }
-            if let Some(path) = &config.token_file {
-                let text = read_text(path, TOKEN_BYTES_MAX).with_context(|| {
-                    format!(
-                        "reading the token of the Kubernetes API server in {} failed",
-                        path.display()
-                    )
-                })?;
-                // The library would send a line break at the end of the file.
-                match text.trim() {
-                    token if token == text => {
-                        settings.auth_info.token_file = Some(path.display().to_string());
-                    }
-                    token => settings.auth_info.token = Some(token.to_owned().into()),
-                }
-            }
-            settings
-        }
-    };
-    let has_tls = settings.cluster_url.scheme_str() == Some("https");
-    if settings.root_cert.is_none() && (settings.root_cert_file.is_some() || !has_tls) {
-        // The library would load the certificates of the system, which the image does not have.
-        // These certificates are not needed: only the CA file is trusted, or there is no TLS.
-        settings.root_cert = Some(Vec::new());
-    }
-    settings.connect_timeout = Some(CONNECT_TIMEOUT);
-    // The library must not repeat requests, because some must be sent only once.
-    settings.default_retry = false;
     let traffic = Arc::clone(traffic);
     let respect_retry_after = move |response: Response<_>| {
         let pause = http_client::retry_after(response.headers());
@@ -481,7 +437,7 @@ fn connect(config: &KubernetesConfig, traffic: &Arc<Traffic>) -> anyhow::Result<
         }
         response
     };
-    let builder = ClientBuilder::try_from(settings)
+    let builder = ClientBuilder::try_from(client::settings(config)?)
         .context("setting up the client for the Kubernetes API server failed")?;
     let client = builder
         .with_layer(&MapResponseLayer::new(respect_retry_after))
@@ -535,7 +491,7 @@ fn describe(error: &(dyn std::error::Error + 'static)) -> String {
         text = format!("{text}: {cause}");
         source = cause.source();
     }
-    text
+    tls::in_words(text)
 }
 
 impl Error {

@@ -8,15 +8,18 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use management::lock;
+use retry_policy::RetryPolicy;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::observe::jitter;
 use super::server::Error;
 
-/// Shortest and longest pause between two attempts to reach the API server.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Pauses between two attempts to reach the API server.
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_millis(250),
+    pause_max: Duration::from_secs(2),
+};
 /// The pause is this part of the time that the outage has lasted. So a short outage ends soon enough
 /// to renew leases, and a long one causes few attempts.
 const PAUSE_PARTS: u32 = 5;
@@ -60,7 +63,7 @@ struct Outage {
 /// time do not try again at the same time.
 #[derive(Debug, Default)]
 pub(super) struct BackOff {
-    last: Option<Duration>,
+    failures: u32,
 }
 
 /// Permission to send one request. The request has ended when this is dropped.
@@ -185,7 +188,7 @@ impl Traffic {
             return;
         }
         let since = state.outage.as_ref().map_or(now, |outage| outage.since);
-        let pause = ((now - since) / PAUSE_PARTS).clamp(PAUSE_MIN, PAUSE_MAX);
+        let pause = ((now - since) / PAUSE_PARTS).clamp(RETRY.first_pause, RETRY.pause_max);
         state.opens_at = state.opens_at.max(Some(now + pause + jitter(pause / 4)));
         state.outage = Some(Outage {
             since,
@@ -219,10 +222,8 @@ impl State {
 impl BackOff {
     /// The pause after one more failure.
     pub(super) fn next(&mut self) -> Duration {
-        let pause = self
-            .last
-            .map_or(PAUSE_MIN, |last| (last * 2).min(PAUSE_MAX));
-        self.last = Some(pause);
+        let pause = RETRY.pause(self.failures);
+        self.failures = self.failures.saturating_add(1);
         pause + jitter(pause / 2)
     }
 }
@@ -240,5 +241,57 @@ impl Drop for Permit<'_> {
             self.traffic.changed.notify_waiters();
         }
         self.traffic.ended.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Waits for a permit, and returns it with the time that the wait took on tokio's paused clock.
+    async fn admit(traffic: &Traffic) -> (Permit<'_>, Duration) {
+        let start = Instant::now();
+        let permit = traffic.admit(start + Duration::from_hours(1)).await;
+        (permit.unwrap(), start.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_grow_during_an_outage_and_end_with_it() {
+        let traffic = Traffic::new();
+        let mut pauses = Vec::new();
+        for _ in 0..100 {
+            traffic.unreachable("connection refused");
+            pauses.push(admit(&traffic).await.1.as_millis());
+        }
+        assert!((250..=313).contains(&pauses[0]), "{pauses:?}");
+        assert!(pauses[99] >= 2_000, "{pauses:?}");
+        assert!(pauses.iter().all(|&pause| pause <= 2_501), "{pauses:?}");
+
+        traffic.answered();
+        assert!(admit(&traffic).await.1.as_millis() <= 301);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_go_on_soon_after_the_pause_that_the_server_has_asked_for() {
+        let traffic = Traffic::new();
+        traffic.pause(Duration::from_secs(1));
+        let (_, waited) = admit(&traffic).await;
+        assert!((1_000..=1_301).contains(&waited.as_millis()), "{waited:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_halves_the_requests_at_a_time_and_one_that_ends_lets_the_next_one_in() {
+        let traffic = Traffic::new();
+        let mut permits = Vec::new();
+        for _ in 0..4 {
+            permits.push(admit(&traffic).await.0);
+        }
+        traffic.refused();
+
+        permits.truncate(2);
+        let in_a_minute = Instant::now() + Duration::from_mins(1);
+        assert_eq!(traffic.admit(in_a_minute).await.err(), Some(Error::Busy));
+        permits.truncate(1);
+        assert_eq!(admit(&traffic).await.1, Duration::ZERO);
     }
 }

@@ -96,6 +96,10 @@ impl Core {
         self.table.lease(election)
     }
 
+    pub(super) fn is_waiting(&self, election: &str, holder: &str) -> bool {
+        self.table.is_waiting(election, holder)
+    }
+
     pub(super) fn token_highest(&self, election: &str) -> u64 {
         self.table
             .lease(election)

@@ -28,7 +28,7 @@ impl RawMember {
     }
 
     async fn open(mut stream: TcpStream, role: Role) -> Self {
-        let credentials = Credentials::Secret(SECRET.as_bytes().into());
+        let credentials = Credentials::read(secret(SECRET)).unwrap();
         let own = hello(7, "raw", Some(group(1)));
         let session = open(&mut stream, role, &credentials, [7; 8], Versions::OWN, &own)
             .await
@@ -61,7 +61,7 @@ impl RawMember {
     async fn closed(&mut self) {
         let mut rest = Vec::new();
         // The connection may end with a reset, because the other side has not read all bytes.
-        let _ = timeout(PATIENCE, self.stream.read_to_end(&mut rest))
+        let _ = timeout(WAIT_MAX, self.stream.read_to_end(&mut rest))
             .await
             .expect("still open");
     }
@@ -208,7 +208,7 @@ async fn another_version_is_refused() {
     let node = node().await;
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     let mut greeting = [0; 43];
-    greeting[..11].copy_from_slice(b"lelector\x00\x02\x01");
+    greeting[..11].copy_from_slice(b"lelector\x00\x63\x01");
     stream.write_all(&greeting).await.unwrap();
     node.refuses(Refused::Version).await;
 }
@@ -225,7 +225,7 @@ async fn a_proof_that_is_sent_back_is_refused() {
     stream.write_all(&greeting).await.unwrap();
     node.refuses(Refused::Auth).await;
     let mut rest = Vec::new();
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut rest))
+    let _ = timeout(WAIT_MAX, stream.read_to_end(&mut rest))
         .await
         .expect("still open");
     assert!(rest.is_empty(), "no proof for who proved nothing");
@@ -238,13 +238,13 @@ async fn a_slow_handshake_is_cut_off() {
     stream.write_all(b"lelector").await.unwrap();
     node.refuses(Refused::Slow).await;
     let mut rest = Vec::new();
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut rest))
+    let _ = timeout(WAIT_MAX, stream.read_to_end(&mut rest))
         .await
         .expect("still open");
 }
 
 #[tokio::test]
-async fn members_can_connect_while_many_strangers_are_connected() {
+async fn members_can_connect_beside_many_unauthenticated_connections() {
     let node = node().await;
     let mut crowd = Vec::new();
     for _ in 0..2 * CONNECTIONS_MAX {
@@ -259,7 +259,7 @@ async fn the_queue_of_a_stalled_member_is_bounded() {
     let node = node().await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     node.find(&[listener.local_addr().unwrap()]);
-    let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+    let (stream, _) = timeout(WAIT_MAX, listener.accept()).await.unwrap().unwrap();
     let raw = RawMember::open(stream, Role::Acceptor).await;
     node.send(7, "first").await;
     // The other side reads nothing from now on. First the buffers of the system fill up, and then the
@@ -270,7 +270,7 @@ async fn the_queue_of_a_stalled_member_is_bounded() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, filling)
+    timeout(WAIT_MAX, filling)
         .await
         .expect("it takes everything");
     let mut small = 0;
@@ -293,7 +293,7 @@ async fn frames_before_there_is_a_group_are_ignored() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, waiting)
+    timeout(WAIT_MAX, waiting)
         .await
         .expect("it was not noticed");
     node.outbox.set_hello(hello(1, "a", Some(group(1))));
@@ -303,13 +303,13 @@ async fn frames_before_there_is_a_group_are_ignored() {
 
 proptest::proptest! {
     #[test]
-    fn any_bytes_do_no_harm(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..200)) {
-        use super::super::packet::{Checker, Cutter};
+    fn arbitrary_bytes_cause_no_panic(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..200)) {
+        use super::super::packet::{PacketVerifier, PacketSplitter};
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
-            let mut cutter = Cutter::default();
+            let mut cutter = PacketSplitter::default();
             let mut stream = &bytes[..];
-            let mut checker = Checker::new(Key::new(1, None));
+            let mut checker = PacketVerifier::new(Key::new(1, None));
             while cutter.fill(&mut stream).await.unwrap() > 0 {}
             while let Ok(Some(packet)) = cutter.take(FRAME_BYTES_MAX) {
                 let _ = checker.check(packet);

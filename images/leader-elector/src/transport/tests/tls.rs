@@ -44,7 +44,7 @@ impl Authority {
 #[tokio::test]
 async fn members_talk_with_certificates() {
     let authority = Authority::new();
-    let start = |id, name| Node::start(id, name, Auth::Tls(authority.member(name)));
+    let start = |id, name| Node::start(id, name, PeerAuth::Tls(authority.member(name)));
     all_talk(&mut [
         start(1, "a").await,
         start(2, "b").await,
@@ -57,13 +57,13 @@ async fn members_talk_with_certificates() {
 async fn certificates_of_another_authority_are_refused() {
     let ours = Authority::new();
     let theirs = Authority::new();
-    let mut a = Node::start(1, "a", Auth::Tls(ours.member("a"))).await;
+    let mut a = Node::start(1, "a", PeerAuth::Tls(ours.member("a"))).await;
     // This member trusts our authority, but has a certificate of another one.
     let files = TlsFiles {
         ca: ours.member("x").ca,
         ..theirs.member("b")
     };
-    let b = Node::start(2, "b", Auth::Tls(files)).await;
+    let b = Node::start(2, "b", PeerAuth::Tls(files)).await;
     b.find(&[a.address]);
     a.refuses(Refused::Auth).await;
     a.find(&[b.address]);
@@ -75,7 +75,7 @@ async fn certificates_of_another_authority_are_refused() {
 #[tokio::test]
 async fn a_member_that_is_reached_by_name_needs_a_certificate_with_it() {
     let authority = Authority::new();
-    let start = |id, name| Node::start(id, name, Auth::Tls(authority.member(name)));
+    let start = |id, name| Node::start(id, name, PeerAuth::Tls(authority.member(name)));
     let mut a = start(1, "a").await;
     let b = start(2, "b").await;
     let c = start(3, "localhost").await;
@@ -104,7 +104,7 @@ async fn missing_files_are_an_error() {
         mpsc::unbounded_channel().0,
     ));
     let listen = "127.0.0.1:0".parse().unwrap();
-    let bound = Transport::bind(listen, Auth::Tls(files), hello(1, "a", None), inbox).await;
+    let bound = Transport::bind(listen, PeerAuth::Tls(files), hello(1, "a", None), inbox).await;
     let error = format!("{:#}", bound.err().unwrap());
     assert!(
         error.starts_with("reading the private key in /nowhere failed: "),

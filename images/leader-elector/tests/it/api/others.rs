@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use leader_elector::api::ApiConfig;
-use management::Secret;
+use management::{Secret, WatchedFile};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -150,7 +150,7 @@ async fn a_token_is_checked_against_the_lease() {
 }
 
 #[tokio::test]
-async fn reads_say_who_leads_and_how_old_that_is() {
+async fn reads_return_the_leader_and_the_age_of_the_view() {
     let (store, sidecar) = one().await;
     let other = Sidecar::start(store.single.clone(), "b").await;
     let free = sidecar.get("/v1/elections/jobs").await.json();
@@ -214,7 +214,7 @@ async fn is_leader_serves_as_a_probe() {
 }
 
 #[tokio::test]
-async fn many_are_renewed_in_one_call() {
+async fn many_leases_are_renewed_in_one_call() {
     let (_store, sidecar) = one().await;
     let mut renewals = Vec::new();
     for number in 0..50 {
@@ -280,9 +280,11 @@ async fn paths_without_an_election_mean_the_default_one() {
 
 #[tokio::test]
 async fn a_token_is_demanded_by_all_but_the_probes() {
-    let token = Some(Secret::from("open sesame".to_owned()));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "open sesame").unwrap();
+    let read_token = |path: &std::path::Path| std::fs::read_to_string(path).map(Secret::from);
     let api = ApiConfig {
-        token,
+        token: Some(WatchedFile::open(file.path(), read_token).unwrap()),
         ..ApiConfig::default()
     };
     let (_store, sidecar) = one_with(api).await;
@@ -317,7 +319,7 @@ async fn a_token_is_demanded_by_all_but_the_probes() {
 }
 
 #[tokio::test]
-async fn health_is_that_of_the_rest_of_the_process_too() {
+async fn health_checks_cover_the_whole_process() {
     let api = ApiConfig {
         live: Arc::new(|| Err("the driver stands still".to_owned())),
         ..ApiConfig::default()

@@ -7,11 +7,11 @@ use leader_elector::backend::{Consistency, Failure};
 use super::{Deployment, asks, renew, take, wait_until};
 
 /// Whether a failure is a true statement if no answer was received.
-fn is_honest(failure: &Failure) -> bool {
+fn is_outage_failure(failure: &Failure) -> bool {
     matches!(failure, Failure::NoQuorum(_) | Failure::Unknown(_))
 }
 
-pub(crate) async fn an_outage_is_told_and_survived<P: Deployment>(place: &mut P) {
+pub(crate) async fn an_outage_is_reported_and_survived<P: Deployment>(place: &mut P) {
     if !P::HAS_OUTAGES {
         return;
     }
@@ -25,9 +25,9 @@ pub(crate) async fn an_outage_is_told_and_survived<P: Deployment>(place: &mut P)
     a.watch(&name).await.unwrap();
     place.cut(true).await;
     let failure = take(&b, asks("free", "b", 2)).await.unwrap_err();
-    assert!(is_honest(&failure), "{failure:?}");
+    assert!(is_outage_failure(&failure), "{failure:?}");
     let renewed = renew(&a, "e", &grant).await.unwrap_err();
-    assert!(is_honest(&renewed), "{renewed:?}");
+    assert!(is_outage_failure(&renewed), "{renewed:?}");
     let read = a.read(&name, Consistency::Linearizable).await.unwrap_err();
     assert!(
         matches!(read, Failure::NoQuorum(_)),
@@ -59,13 +59,15 @@ pub(crate) async fn a_lease_survives_a_short_outage<P: Deployment>(place: &mut P
     let [a, b] = place.sidecars();
     let grant = take(&a, asks("e", "a", 1)).await.unwrap();
     place.cut(true).await;
-    assert!(is_honest(&renew(&b, "e", &grant).await.unwrap_err()));
+    assert!(is_outage_failure(
+        &renew(&b, "e", &grant).await.unwrap_err()
+    ));
     place.cut(false).await;
     let mut again = None;
     wait_until("it is renewed", async || {
         match renew(&a, "e", &grant).await {
             Ok(grant) => again = Some(grant),
-            Err(failure) => assert!(is_honest(&failure), "{failure:?}"),
+            Err(failure) => assert!(is_outage_failure(&failure), "{failure:?}"),
         }
         again.is_some()
     })

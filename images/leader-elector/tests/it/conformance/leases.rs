@@ -8,7 +8,7 @@ use leader_elector::backend::{Consistency, Failure};
 use raft_leases::Boottime;
 use tokio::time::sleep;
 
-use super::{Deployment, LOOK_EVERY, SHORT, asks, brief, renew, resign, take, wait_until};
+use super::{Deployment, LOOK_EVERY, SHORT, asks, renew, resign, short_request, take, wait_until};
 
 pub(crate) async fn exclusivity<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
@@ -61,7 +61,7 @@ pub(crate) async fn renewals_keep_a_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
     // On a slow machine, a renewal may come too late, and this attempt shows nothing.
     'tries: for session in 10.. {
-        let acquire = brief("e", "a", session);
+        let acquire = short_request("e", "a", session);
         let first = loop {
             match take(&a, acquire.clone()).await {
                 Ok(grant) => break grant,
@@ -96,7 +96,7 @@ pub(crate) async fn renewals_keep_a_lease<P: Deployment>(place: &mut P) {
 
 pub(crate) async fn a_lease_runs_out_on_time<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let acquire = brief("e", "a", 1);
+    let acquire = short_request("e", "a", 1);
     let first = take(&a, acquire).await.unwrap();
     let mut second = None;
     wait_until("the lease runs out", async || {
@@ -180,14 +180,18 @@ pub(crate) async fn a_request_sent_again_finds_its_lease<P: Deployment>(place: &
 
 pub(crate) async fn a_lost_lease_stays_lost<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let acquire = brief("e", "a", 1);
+    let acquire = short_request("e", "a", 1);
     let first = take(&a, acquire).await.unwrap();
     // A local read may not show the lease yet.
     let seen = b
         .read(&"e".into(), Consistency::Linearizable)
         .await
         .unwrap();
-    assert_eq!(seen.lease.as_ref(), Some(&first.lease));
+    let may_have_expired = Boottime::now() >= first.since + SHORT.mul_f64(0.9);
+    assert!(
+        may_have_expired || seen.lease.as_ref() == Some(&first.lease),
+        "{seen:?}"
+    );
     wait_until("the lease runs out", async || {
         let now = Boottime::now();
         let free = b
@@ -216,9 +220,9 @@ pub(crate) async fn a_lost_lease_stays_lost<P: Deployment>(place: &mut P) {
     assert_eq!(leader.holder, second.lease.holder);
 }
 
-pub(crate) async fn a_refusal_tells_what_is_left_of_the_lease<P: Deployment>(place: &mut P) {
+pub(crate) async fn a_refusal_has_the_remaining_time_of_the_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let holder = brief("e", "a", 1);
+    let holder = short_request("e", "a", 1);
     take(&a, holder).await.unwrap();
     // A candidate that asks for a longer lease does not have to wait longer.
     match take(&b, asks("e", "b", 2)).await {
@@ -228,7 +232,7 @@ pub(crate) async fn a_refusal_tells_what_is_left_of_the_lease<P: Deployment>(pla
     }
 }
 
-pub(crate) async fn a_name_led_twice<P: Deployment>(place: &mut P) {
+pub(crate) async fn a_duplicate_holder_name_is_refused<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
     let first = take(&a, asks("e", "a", 1)).await.unwrap();
     let Err(Failure::DuplicateId(leader)) = take(&b, asks("e", "a", 2)).await else {

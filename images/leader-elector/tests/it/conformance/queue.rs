@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use leader_elector::agent::{Agent, Candidacy, TransferRefusal, TransferStart};
 use leader_elector::backend::{Claim, Failure};
 use raft_leases::Boottime;
 use tokio::time::sleep;
 
 use super::{
-    Beside, Deployment, SHORT, asks, brief, renew, resign, take, until_waiting, wait_until, waits,
+    BackgroundRequest, Deployment, SHORT, asks, renew, resign, short_request, take, until_waiting,
+    wait_until, waits,
 };
+use crate::support::config;
 
 pub(crate) async fn a_waiting_candidate_gets_a_resigned_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
@@ -24,7 +27,7 @@ pub(crate) async fn a_waiting_candidate_gets_a_resigned_lease<P: Deployment>(pla
 
 pub(crate) async fn a_waiting_candidate_gets_an_expired_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let acquire = brief("e", "a", 1);
+    let acquire = short_request("e", "a", 1);
     let first = take(&a, acquire).await.unwrap();
     let mut waiting = asks("e", "b", 2);
     // The candidate stays in the queue for longer than its time to live.
@@ -84,7 +87,7 @@ pub(crate) async fn waiting_ends_in_time<P: Deployment>(place: &mut P) {
 async fn three_wait<P: Deployment>(
     place: &P,
     priorities: [i64; 3],
-) -> [Beside<Result<leader_elector::backend::Grant, Failure>>; 3] {
+) -> [BackgroundRequest<Result<leader_elector::backend::Grant, Failure>>; 3] {
     let [a, b] = place.sidecars();
     let mut started = Vec::new();
     for (index, priority) in priorities.into_iter().enumerate() {
@@ -111,7 +114,7 @@ pub(crate) async fn the_first_goes_first<P: Deployment>(place: &mut P) {
     }
 }
 
-pub(crate) async fn priority_goes_before_patience<P: Deployment>(place: &mut P) {
+pub(crate) async fn priority_goes_before_waiting_time<P: Deployment>(place: &mut P) {
     if place.waiting("e").await.is_none() {
         return;
     }
@@ -139,4 +142,43 @@ pub(crate) async fn a_successor_is_chosen<P: Deployment>(place: &mut P) {
     assert_eq!(&*second.lease.holder, "c");
     resign(&b, "e", &second).await.unwrap();
     assert_eq!(&*before.end().await.unwrap().lease.holder, "b");
+}
+
+pub(crate) async fn a_transfer_reaches_its_successor_or_changes_nothing<P: Deployment>(
+    place: &mut P,
+) {
+    let [a, b] = place.sidecars();
+    let election = "e".into();
+    let agent = Agent::new(a, config("a"));
+    let candidacy = Candidacy {
+        election: "e".into(),
+        ..Candidacy::default()
+    };
+    let lease = agent.acquire(candidacy).await.unwrap().lease;
+    let claim = Claim::of(&election, &lease);
+
+    let refusal = agent.transfer(&election, &"c".into()).await.unwrap_err();
+    agent.renew(claim).await.unwrap();
+    if b.name() == "kubernetes" {
+        assert_eq!(refusal, TransferRefusal::NoQueue("kubernetes"));
+        return;
+    }
+    assert_eq!(refusal, TransferRefusal::NotWaiting("c".into()));
+
+    let mut candidates = Vec::new();
+    for (name, session) in [("b", 2), ("c", 3)] {
+        candidates.push(waits(&b, asks("e", name, session)));
+        wait_until("the candidate waits", async || {
+            b.is_waiting(&election, &name.into()).await == Ok(true)
+        })
+        .await;
+    }
+    let start = agent.transfer(&election, &"c".into()).await;
+    let Ok(TransferStart::Begun(transfer)) = start else {
+        panic!("{start:?}")
+    };
+    agent.resign(claim, None).await.unwrap();
+    let new_lease = transfer.end().await.unwrap().lease.unwrap();
+    let grant = candidates.pop().unwrap().end().await.unwrap();
+    assert_eq!(grant.lease, new_lease);
 }

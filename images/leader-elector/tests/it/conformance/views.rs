@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leader_elector::backend::{Consistency, View};
 use raft_leases::Boottime;
 
-use super::{Beside, Deployment, asks, renew, resign, take, wait_until};
+use super::{BackgroundRequest, Deployment, asks, renew, resign, take, wait_until};
 
 pub(crate) async fn reads_see_writes<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
@@ -47,7 +47,7 @@ pub(crate) async fn a_watch_never_goes_back<P: Deployment>(place: &mut P) {
     let name: Arc<str> = "e".into();
     let mut watch = b.watch(&name).await.unwrap();
     let mut again = a.watch(&name).await.unwrap();
-    let watcher = Beside::start(async move {
+    let watcher = BackgroundRequest::start(async move {
         let mut last = watch.borrow_and_update().clone();
         let mut token = 0;
         let is_last = |view: &View| {

@@ -18,22 +18,22 @@ use crate::support::wait_until;
 const HIGH_FLOOR: u64 = 1 << 52;
 
 /// A sidecar of the version of commit e882618.
-struct OldVersion<'s> {
-    server: &'s Server,
-    token_floor: u64,
+pub(super) struct OldVersion<'s> {
+    pub(super) server: &'s Server,
+    pub(super) token_floor: u64,
 }
 
 // === impl OldVersion ===
 
 impl OldVersion<'_> {
     /// Takes a free election and returns the token.
-    fn take(&self, election: &str, holder: &str, session: u64) -> u64 {
+    pub(super) fn take(&self, election: &str, holder: &str, session: u64) -> u64 {
         self.grant_lease(session);
         self.grant(election, &value(holder), session, Vec::new())
     }
 
     /// Waits for an election that is held.
-    fn wait(&self, election: &str, holder: &str, session: u64) {
+    pub(super) fn wait(&self, election: &str, holder: &str, session: u64) {
         self.grant_lease(session);
         let key = queue_key(election, session);
         self.change(vec![put(&key, &value(holder), session)]);
@@ -43,23 +43,23 @@ impl OldVersion<'_> {
     fn resign(&self, election: &str, session: u64) {
         self.change(vec![delete(&leader_key(election))]);
         self.server
-            .ask("/v3/lease/revoke", &json!({ "ID": session.to_string() }))
+            .ask("/v3/lease/revoke", &json!({ "ID": lease_id(session) }))
             .unwrap();
     }
 
     /// Gives an election to a waiting candidate of any version and returns the token. Fields that the
     /// old version does not know are lost.
-    fn hand_over(&self, election: &str, session: u64) -> u64 {
+    pub(super) fn hand_over(&self, election: &str, session: u64) -> u64 {
         let key = queue_key(election, session);
         let mut value = stored(self.server, &key);
-        for unknown in ["token", "format"] {
+        for unknown in ["token", "format", "session"] {
             value.as_object_mut().unwrap().remove(unknown);
         }
         self.grant(election, &value, session, vec![delete(&key)])
     }
 
     fn grant_lease(&self, session: u64) {
-        let request = json!({ "ID": session.to_string(), "TTL": "20" });
+        let request = json!({ "ID": lease_id(session), "TTL": "20" });
         self.server.ask("/v3/lease/grant", &request).unwrap();
     }
 
@@ -88,6 +88,11 @@ impl OldVersion<'_> {
     }
 }
 
+/// The old version uses the bits of a session as the id of its etcd lease, which may be negative.
+fn lease_id(session: u64) -> String {
+    session.cast_signed().to_string()
+}
+
 fn value(holder: &str) -> Value {
     json!({ "holder": holder, "ttl_ms": 20_000, "priority": 0 })
 }
@@ -100,11 +105,11 @@ fn stored(server: &Server, key: &str) -> Value {
     serde_json::from_slice(&bytes.unwrap()).unwrap()
 }
 
-fn leader_key(election: &str) -> String {
+pub(super) fn leader_key(election: &str) -> String {
     format!("/leader-elector/{election}/leader")
 }
 
-fn queue_key(election: &str, session: u64) -> String {
+pub(super) fn queue_key(election: &str, session: u64) -> String {
     format!("/leader-elector/{election}/queue/{session:016x}")
 }
 
@@ -113,7 +118,7 @@ fn put(key: &str, value: &Value, session: u64) -> Value {
     json!({ "request_put": {
         "key": base64(key.as_bytes()),
         "value": value,
-        "lease": session.to_string(),
+        "lease": lease_id(session),
     }})
 }
 
@@ -385,7 +390,7 @@ fn an_election_whose_token_was_deleted_is_granted_again() {
 }
 
 #[test]
-fn a_token_that_is_no_number_is_passed_over() {
+fn a_non_numeric_token_is_ignored() {
     run::<Store>(async |place| {
         for (session, value) in ["x", "-1", "1.5", "18446744073709551616"]
             .into_iter()

@@ -18,6 +18,9 @@ use testing::server::{Request, Server, respond};
 use store::{Refusal, Store};
 
 const PREFIX: &str = "/apis/coordination.k8s.io/v1/namespaces/ns/leases";
+/// A second namespace, whose Lease objects cannot be watched. All further namespaces are forbidden.
+pub(crate) const OTHER_NAMESPACE: &str = "default";
+const OTHER_PREFIX: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
 
 /// The faults that are switched on.
 #[derive(Debug, Default)]
@@ -66,6 +69,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     store: Store,
+    other_store: Store,
     faults: Faults,
     /// Number of requests that are being served, and of those that were answered with 429.
     served: usize,
@@ -73,6 +77,8 @@ struct State {
     /// Client addresses of all connections, and of those that hang.
     connections: HashSet<SocketAddr>,
     hanging: HashSet<SocketAddr>,
+    /// Number of writes that came on a connection that hangs.
+    unanswered_writes: usize,
     /// The header `Authorization` of each request.
     asked: Vec<Option<String>>,
 }
@@ -104,6 +110,11 @@ impl ApiServer {
     pub(crate) fn hang_connections(&self) {
         let mut state = self.shared.state.lock().unwrap();
         state.hanging = state.connections.clone();
+    }
+
+    /// Number of writes that came on a connection that hangs.
+    pub(crate) fn unanswered_writes(&self) -> usize {
+        self.shared.state.lock().unwrap().unanswered_writes
     }
 
     /// Number of received requests.
@@ -177,6 +188,7 @@ impl Shared {
             self.changed.notify_all();
         }
         if state.hanging.contains(&client) {
+            state.unanswered_writes += usize::from(request.method != "GET");
             drop(self.changed.wait_while(state, |_| true).unwrap());
             return Ok(());
         }
@@ -254,7 +266,10 @@ impl State {
     fn refuses(&mut self, request: &Request) -> Option<(u16, Value)> {
         let faults = &mut self.faults;
         let listing = request.path.split('?').next() == Some(PREFIX) && request.method == "GET";
-        if faults.forbidden || (faults.no_watch && listing) {
+        let is_in_other_namespace = request.path.starts_with(OTHER_PREFIX);
+        let is_allowed = request.path.starts_with(PREFIX)
+            || (is_in_other_namespace && query(request, "watch").is_none());
+        if faults.forbidden || !is_allowed || (faults.no_watch && listing) {
             return Some((403, status(403, "leases.coordination.k8s.io is forbidden")));
         }
         if faults.no_create && request.method == "POST" {
@@ -281,19 +296,21 @@ impl State {
 
     fn answer(&mut self, request: &Request) -> (u16, Value) {
         let path = request.path.split('?').next().unwrap();
-        let name = path
-            .strip_prefix(PREFIX)
-            .map(|rest| rest.trim_start_matches('/'));
+        let (store, rest) = match path.strip_prefix(OTHER_PREFIX) {
+            Some(rest) => (&mut self.other_store, Some(rest)),
+            None => (&mut self.store, path.strip_prefix(PREFIX)),
+        };
+        let name = rest.map(|rest| rest.trim_start_matches('/'));
         let body = || serde_json::from_str(request.text()).unwrap();
         let result = match (request.method.as_str(), name) {
             ("GET", Some("")) => {
-                let version = self.store.version().to_string();
-                let items = self.store.all();
+                let version = store.version().to_string();
+                let items = store.all();
                 Ok(json!({ "items": items, "metadata": { "resourceVersion": version } }))
             }
-            ("GET", Some(name)) => self.store.get(name).ok_or(Refusal::Absent),
-            ("POST", Some("")) => self.store.create(body()),
-            ("PUT", Some(name)) => self.store.replace(name, body()),
+            ("GET", Some(name)) => store.get(name).ok_or(Refusal::Absent),
+            ("POST", Some("")) => store.create(body()),
+            ("PUT", Some(name)) => store.replace(name, body()),
             _ => Err(Refusal::Absent),
         };
         if request.method != "GET" && result.is_ok() && self.faults.lost_answers > 0 {

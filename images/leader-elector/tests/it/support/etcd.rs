@@ -1,12 +1,13 @@
 //! An etcd with one member, as a child process.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testing::{Child, Signal, free_port, http};
+use testing::{Child, Signal, free_address, free_port, http};
 
 use super::wait_until;
 
@@ -29,8 +30,22 @@ impl Server {
     }
 
     pub(crate) async fn with_flags(flags: Vec<String>) -> Self {
+        Self::at(free_address(), flags).await
+    }
+
+    /// Starts an etcd that also serves clients with TLS at `tls_address`.
+    pub(crate) async fn with_tls(tls_address: SocketAddr, cert: &Path, key: &Path) -> Self {
+        let address = free_address();
+        let flags = vec![
+            format!("--listen-client-urls=http://{address},https://{tls_address}"),
+            format!("--cert-file={}", cert.display()),
+            format!("--key-file={}", key.display()),
+        ];
+        Self::at(address, flags).await
+    }
+
+    async fn at(address: SocketAddr, flags: Vec<String>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let peer_port = free_port();
         let child = spawn(&dir, address, peer_port, &flags);
         let server = Self {
@@ -139,6 +154,8 @@ fn spawn(dir: &TempDir, address: SocketAddr, peer_port: u16, flags: &[String]) -
             &peer,
         ])
         .args(["--initial-cluster", &format!("etcd={peer}")])
+        // With the default cost, a login can take longer than a request may on a busy machine.
+        .arg("--bcrypt-cost=4")
         // Short times, so that etcd leases can last for only a second.
         .args([
             "--heartbeat-interval",

@@ -99,6 +99,13 @@ impl Backend for Faulty {
         })
     }
 
+    fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
+        Box::pin(async move {
+            self.check()?;
+            self.inner.is_waiting(election, holder).await
+        })
+    }
+
     fn read<'a>(&'a self, election: &'a Arc<str>, consistency: Consistency) -> Reply<'a, View> {
         Box::pin(async move {
             if consistency == Consistency::Linearizable {
@@ -114,6 +121,10 @@ impl Backend for Faulty {
 
     fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
         self.inner.list()
+    }
+
+    fn known_elections(&self) -> Vec<(Arc<str>, View)> {
+        self.inner.known_elections()
     }
 
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {

@@ -73,6 +73,9 @@ impl Group {
     pub(crate) fn launch_program(&mut self, program: &Path, number: usize) {
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         let member = Member::launch_program(program, self.folder.path(), number, &flags);
+        if number >= self.members.len() {
+            self.members.resize_with(number + 1, || None);
+        }
         self.members[number] = Some(member);
     }
 

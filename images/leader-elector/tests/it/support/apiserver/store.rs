@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-/// The Lease objects of the only namespace.
+/// The Lease objects of a namespace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Store {
     version: u64,

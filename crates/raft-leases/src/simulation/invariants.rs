@@ -1,16 +1,17 @@
-//! Checks rules that must hold at any time: one lease for each version, growing tokens, and equal
-//! tables at equal positions of the log.
+//! Checks rules that must hold at any time: one lease for each version, growing tokens, one leader for each term, and
+//! equal tables and voters at equal positions of the log.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use super::history::{GrantedLease, Holder};
 use crate::election::{Lease, Session, Table};
+use crate::replica::Status;
 
 /// Everything that the replicas have shown so far.
 #[derive(Debug, Default)]
-pub(super) struct Witness {
+pub(super) struct InvariantChecker {
     /// The lease of an election at each version, after the whole log entry.
     leases: BTreeMap<(usize, u64), Option<Holder>>,
     /// The lowest and the highest token of each log entry.
@@ -19,11 +20,15 @@ pub(super) struct Witness {
     owners: BTreeMap<u64, Session>,
     /// The hash of the table at each log index.
     tables: HashMap<u64, u64>,
+    /// The voters at each log index.
+    voters: HashMap<u64, BTreeSet<u64>>,
+    /// The Raft leader of each term.
+    leaders: HashMap<u64, u64>,
 }
 
-// === impl Witness ===
+// === impl InvariantChecker ===
 
-impl Witness {
+impl InvariantChecker {
     /// Checks a granted lease. Returns it when it is seen for the first time.
     pub(super) fn grant(
         &mut self,
@@ -74,6 +79,24 @@ impl Witness {
         Err(format!(
             "election {election} at {version} is {held:?} here, {known:?} elsewhere"
         ))
+    }
+
+    /// Checks that a member belongs to the same group as all others.
+    pub(super) fn check_group(&mut self, id: u64, status: &Status) -> Result<(), String> {
+        if status.leads && *self.leaders.entry(status.term).or_insert(id) != id {
+            return Err(format!("two groups: term {} has two leaders", status.term));
+        }
+        let voters: BTreeSet<u64> = status.voters.iter().copied().collect();
+        let known = self
+            .voters
+            .entry(status.applied)
+            .or_insert_with(|| voters.clone());
+        if *known != voters {
+            return Err(format!(
+                "two groups: {known:?} vote elsewhere, and here {status:?}"
+            ));
+        }
+        Ok(())
     }
 
     /// Checks the table of a replica at a log index.

@@ -1,0 +1,179 @@
+//! The requests to etcd that renew, read and change an election.
+
+use std::sync::Arc;
+
+use raft_leases::Boottime;
+use serde_json::json;
+
+use super::change_failure;
+use super::follow::Cache;
+use super::gateway::{Error, Repeat};
+use super::lease_id::LeaseId;
+use super::message::{KeptAlive, Range, TimeToLive, Txn, encode};
+use super::table::{ElectionState, GrantedTokens, Key, Record, check_format};
+use crate::backend::{Claim, Failure, Grant, Session};
+
+impl Cache {
+    /// Renews a lease. This extends the etcd lease and then checks whether the session still leads. The
+    /// check is needed, because the etcd lease continues after a transfer, and the answer to the
+    /// extension may come from an etcd member that is cut off.
+    pub(super) async fn confirm(&self, claim: Claim<'_>) -> Result<Grant, Failure> {
+        let Claim {
+            election,
+            session,
+            token,
+        } = claim;
+        let since = Boottime::now();
+        let live_ids = self.keep_session(session).await.map_err(change_failure)?;
+        let Some(leader) = self.leader(election).await.map_err(change_failure)? else {
+            return Err(Failure::Lost(None));
+        };
+
+        let lease = self.keys.lease(&leader);
+        let is_own = lease.session == session && [0, lease.token].contains(&token);
+        if is_own && live_ids.contains(&leader.lease_id) {
+            Ok(Grant { lease, since })
+        } else {
+            Err(Failure::Lost(Some(lease)))
+        }
+    }
+
+    /// Extends the etcd leases of a session, and returns the ids of those that exist.
+    pub(super) async fn keep_session(&self, session: Session) -> Result<Vec<LeaseId>, Error> {
+        let mut live_ids = Vec::new();
+        for id in LeaseId::all_of(session) {
+            if self.keep_alive(id).await?.is_some() {
+                live_ids.push(id);
+            }
+        }
+        Ok(live_ids)
+    }
+
+    /// Extends an etcd lease. Returns its remaining seconds, or `None` if it does not exist.
+    pub(super) async fn keep_alive(&self, id: LeaseId) -> Result<Option<u64>, Error> {
+        let request = json!({ "ID": id.to_string() });
+        let call = self
+            .gateway
+            .call::<KeptAlive>("/v3/lease/keepalive", &request, Repeat::Yes);
+        match call.await {
+            Ok(message) => Ok(Some(message.result.ttl).filter(|seconds| *seconds > 0)),
+            Err(Error::NoLease) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads how long an etcd lease lasts, without extending it.
+    pub(super) async fn time_to_live(&self, id: LeaseId) -> Result<TimeToLive, Error> {
+        let request = json!({ "ID": id.to_string() });
+        self.gateway
+            .call("/v3/lease/timetolive", &request, Repeat::Yes)
+            .await
+    }
+
+    /// Whether etcd knows a lease.
+    pub(super) async fn has_lease(&self, id: LeaseId) -> Result<bool, Error> {
+        match self.time_to_live(id).await {
+            Ok(etcd_lease) => Ok(etcd_lease.granted_ttl > 0),
+            Err(Error::NoLease) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Ends the etcd leases of a session. etcd then deletes all their keys.
+    pub(super) async fn revoke(&self, session: Session) -> Result<(), Error> {
+        for id in LeaseId::all_of(session) {
+            let request = json!({ "ID": id.to_string() });
+            let call =
+                self.gateway
+                    .call::<serde_json::Value>("/v3/lease/revoke", &request, Repeat::Yes);
+            match call.await {
+                Ok(_) | Err(Error::NoLease) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the state of an election.
+    pub(super) async fn state(&self, election: &Arc<str>) -> Result<ElectionState, Error> {
+        let (from, to) = self.keys.election(election);
+        let request = json!({ "key": encode(from.as_bytes()), "range_end": encode(to.as_bytes()) });
+        let range: Range = self
+            .gateway
+            .call("/v3/kv/range", &request, Repeat::Yes)
+            .await?;
+        let state = ElectionState::of(&self.keys, &range.kvs);
+        state.check_format()?;
+        Ok(state)
+    }
+
+    /// Reads the leader of an election, and publishes the answer.
+    pub(super) async fn leader(&self, election: &Arc<str>) -> Result<Option<Record>, Error> {
+        let sent_at = Boottime::now();
+        let (from, _) = self.keys.election(election);
+        let request = json!({ "key": encode(format!("{from}leader").as_bytes()) });
+        let range: Range = self
+            .gateway
+            .call("/v3/kv/range", &request, Repeat::Yes)
+            .await?;
+        let mut leader = None;
+        if let Some(kv) = range.kvs.first() {
+            check_format(kv)?;
+            leader = Record::read(&self.keys, Key::Leader, kv);
+        }
+        self.publish_leader(
+            election,
+            range.header.revision,
+            leader.as_ref(),
+            sent_at,
+            true,
+        );
+        Ok(leader)
+    }
+
+    /// Ends a lease and grants it to another candidate in one transaction. Returns false if the
+    /// election was changed in the meantime, or if the candidate turns out to be gone.
+    pub(super) async fn hand_over(
+        &self,
+        election: &Arc<str>,
+        from: Option<&Record>,
+        to: Option<&Record>,
+        tokens: GrantedTokens,
+    ) -> Result<bool, Error> {
+        if let Some(to) = to
+            && self.is_orphan(to).await?
+        {
+            self.delete_orphan(election, to).await?;
+            return Ok(false);
+        }
+        self.change(self.keys.hand_over(election, from, to, tokens))
+            .await
+    }
+
+    /// Writes the record of a holder anew, with its session and a new token. Returns false if the
+    /// election was changed in the meantime.
+    pub(super) async fn repair_leader(
+        &self,
+        election: &Arc<str>,
+        leader: &Record,
+        session: Session,
+        tokens: GrantedTokens,
+    ) -> Result<bool, Error> {
+        self.change(self.keys.repair_leader(election, leader, session, tokens))
+            .await
+    }
+
+    /// Sends a transaction. Returns false if a compared value has changed.
+    pub(super) async fn change(&self, request: serde_json::Value) -> Result<bool, Error> {
+        match self
+            .gateway
+            .call::<Txn>("/v3/kv/txn", &request, Repeat::No)
+            .await
+        {
+            Ok(txn) => Ok(txn.succeeded),
+            // The candidate or holder that the transaction names is gone.
+            Err(Error::NoLease) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! `ctl members`, which lists and removes the members of the group.
+
+use std::time::{Duration, Instant};
+
+use clap::{Arg, ArgMatches, Command};
+use management::ctl::{Ctl, Failure, ImageCommand, row, table};
+use serde::Deserialize;
+
+const PATH: &str = "cluster/members";
+/// A group that has a majority removes a member within this time.
+const REMOVAL_WITHIN: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// The commands that this image adds to `ctl`.
+pub(crate) const COMMANDS: &[ImageCommand] = &[ImageCommand {
+    name: "members",
+    describe,
+    run: |ctl, arguments| Box::pin(run(ctl, arguments)),
+}];
+
+/// A [`crate::backend::MemberStatus`] from a process of any version.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Member {
+    name: String,
+    id: String,
+    role: String,
+    leads: bool,
+    reachable: bool,
+}
+
+fn describe(command: Command) -> Command {
+    let name = Arg::new("name")
+        .value_name("NAME")
+        .required(true)
+        .value_parser(member_name)
+        .help("Name of the member");
+    let remove = Command::new("remove")
+        .about("Remove a member that will not come back. Stop it first, because a member that runs joins again")
+        .arg(name);
+    command
+        .about("Show the members of the group, or remove one")
+        .subcommand(remove)
+}
+
+/// The name becomes a part of a URL, in which other characters could make it name another member.
+fn member_name(text: &str) -> Result<String, String> {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.:@".contains(it);
+    if text.chars().all(is_allowed) && text.contains(|it| it != '.') {
+        return Ok(text.to_owned());
+    }
+    Err("expected a name that `ctl members` shows".to_owned())
+}
+
+async fn run(ctl: &Ctl<'_>, arguments: &ArgMatches) -> Result<(), Failure> {
+    let removal = arguments.subcommand_matches("remove");
+    match removal.and_then(|removal| removal.get_one::<String>("name")) {
+        Some(name) => remove(ctl, name).await,
+        None => ctl.show(PATH, |members: &Vec<_>| render(members)).await,
+    }
+}
+
+/// Asks the group to remove a member, waits until it has done so, and shows the remaining members.
+async fn remove(ctl: &Ctl<'_>, name: &str) -> Result<(), Failure> {
+    ctl.delete(&format!("{PATH}/{name}")).await?;
+
+    let deadline = Instant::now() + REMOVAL_WITHIN;
+    while Instant::now() < deadline {
+        let answer = ctl.get(PATH).await?;
+        let members: Vec<Member> = serde_json::from_value(answer.clone()).unwrap_or_default();
+        if !members.iter().any(|member| member.name == name) {
+            return ctl.print(answer, |members: &Vec<_>| render(members));
+        }
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+    Err(Failure::Refused(format!(
+        "{name} is still a member; the group removes it as soon as the other voters that answer are a majority, \
+         but a member that runs joins again"
+    )))
+}
+
+fn render(members: &[Member]) -> String {
+    if members.is_empty() {
+        return "no members: this process has not joined a group yet, or its backend is not raft"
+            .to_owned();
+    }
+
+    let yes_or_no = |value| if value { "yes" } else { "no" };
+    let mut rows = Vec::new();
+    for member in members {
+        rows.push(row([
+            &member.name,
+            &member.role,
+            yes_or_no(member.reachable),
+            yes_or_no(member.leads),
+            &member.id,
+        ]));
+    }
+    rows.sort();
+    rows.insert(0, row(["NAME", "ROLE", "ANSWERS", "RAFT LEADER", "ID"]));
+    table(&rows)
+}
