@@ -93,7 +93,7 @@ impl NativeHistogram {
             return;
         }
         if value.abs() <= ZERO_THRESHOLD {
-            self.zero_count = plus(self.zero_count, weight);
+            self.zero_count = saturating_add(self.zero_count, weight);
             return;
         }
         let index = index(value.abs(), self.schema);
@@ -103,7 +103,7 @@ impl NativeHistogram {
             &mut self.negative
         };
         match side.binary_search_by_key(&index, |(index, _)| *index) {
-            Ok(at) => side[at].1 = plus(side[at].1, weight),
+            Ok(at) => side[at].1 = saturating_add(side[at].1, weight),
             Err(at) => {
                 side.insert(at, (index, weight));
                 while self.positive.len() + self.negative.len() > buckets_max
@@ -151,7 +151,9 @@ impl NativeHistogram {
     #[must_use]
     pub fn count(&self) -> f64 {
         let buckets = self.positive.iter().chain(&self.negative);
-        buckets.fold(self.zero_count, |sum, (_, count)| plus(sum, *count))
+        buckets.fold(self.zero_count, |sum, (_, count)| {
+            saturating_add(sum, *count)
+        })
     }
 
     /// Bytes on the heap.
@@ -201,8 +203,8 @@ fn index(value: f64, schema: i32) -> i32 {
     }
 }
 
-/// Counts end at the largest number: a page cannot tell infinitely many.
-fn plus(count: f64, more: f64) -> f64 {
+/// Adds counts, and saturates at the largest float, because a page cannot show an infinite count.
+fn saturating_add(count: f64, more: f64) -> f64 {
     (count + more).min(f64::MAX)
 }
 
@@ -214,7 +216,7 @@ fn halve(buckets: &mut Vec<(i32, f64)>) {
     buckets.dedup_by(|from, into| {
         let same = from.0 == into.0;
         if same {
-            into.1 = plus(into.1, from.1);
+            into.1 = saturating_add(into.1, from.1);
         }
         same
     });

@@ -150,7 +150,7 @@ fn open_metrics() {
 }
 
 #[test]
-fn protobuf_says_the_same_as_text() {
+fn protobuf_and_text_have_the_same_samples() {
     let text = page(Format::Text, &sample_page(Format::Text).finish()).unwrap();
     let protobuf = page(Format::Protobuf, &sample_page(Format::Protobuf).finish()).unwrap();
     assert_eq!(protobuf, text);
@@ -291,7 +291,7 @@ fn a_family_whose_names_are_taken_is_left_out() {
 }
 
 #[test]
-fn open_metrics_has_no_value_that_it_forbids() {
+fn values_that_open_metrics_forbids_are_left_out() {
     let mut written = Page::new(Format::OpenMetrics);
     written.begin(&Header {
         name: "c_total",
@@ -346,7 +346,7 @@ fn open_metrics_has_no_value_that_it_forbids() {
 }
 
 #[test]
-fn what_does_not_fit_is_left_out() {
+fn samples_that_do_not_match_their_family_are_left_out() {
     for format in FORMATS {
         let mut written = Page::new(format);
         written.sample("", &Value::Number(1.0));
@@ -378,7 +378,7 @@ fn what_does_not_fit_is_left_out() {
 }
 
 #[test]
-fn a_scraper_gets_what_it_prefers() {
+fn the_accept_header_selects_the_format() {
     const PROTOBUF: &str = "application/vnd.google.protobuf;\
                             proto=io.prometheus.client.MetricFamily;encoding=delimited";
     let table = [
@@ -438,14 +438,14 @@ fn a_scraper_gets_what_it_prefers() {
 }
 
 #[test]
-fn a_type_named_is_a_type_negotiated() {
+fn the_content_type_of_a_format_negotiates_that_format() {
     for format in FORMATS {
         assert_eq!(Format::negotiate(format.content_type()), format);
     }
 }
 
 #[test]
-fn a_reader_refuses_what_a_format_forbids() {
+fn the_reader_refuses_invalid_pages() {
     let table = [
         (Format::Text, "a 1\n"),
         (Format::Text, "# TYPE a gauge\na 1"),
@@ -480,7 +480,7 @@ fn a_reader_refuses_what_a_format_forbids() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
-    fn pages_read_back_alike(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
+    fn written_pages_parse_to_the_same_samples(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         round_trip(&bytes);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use jmx::ObjectName;
-use jmx::session::{Session, Target, Wanted};
+use jmx::session::{BeanRequest, Session, Target};
 
 #[expect(clippy::print_stdout, reason = "it is what this program is for")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for (name, info) in names.iter().zip(session.infos(&names, deadline)?) {
         let readable = info?.into_iter().filter(|attribute| attribute.readable);
         let attributes: Vec<String> = readable.map(|attribute| attribute.name).collect();
-        let wanted = [Wanted {
+        let wanted = [BeanRequest {
             name,
             attributes: &attributes,
         }];

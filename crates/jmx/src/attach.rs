@@ -106,7 +106,7 @@ pub enum AttachError {
         /// The reason.
         what: String,
     },
-    /// Something of the system failed.
+    /// A system call failed.
     #[error("process {pid}: {doing}: {source}")]
     Io {
         /// The process.

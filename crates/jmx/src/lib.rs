@@ -1,7 +1,6 @@
 //! Beans of a JVM: names, attributes, values, and the session that reads them over RMI (JSR 160).
 
 pub mod attach;
-pub mod keystore;
 pub mod object_name;
 pub mod rmi;
 pub mod serialization;

@@ -38,9 +38,9 @@ use pipeline::Pipeline;
 use unreadable::Unreadable;
 
 pub use convert::value_of;
-pub use stream::GivenUp;
+pub use stream::CancelFlag;
 
-/// How long a goodbye may take.
+/// Time limit for the call that closes a session.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Where and how to connect.
@@ -53,7 +53,7 @@ pub struct Target {
     /// Name bound in the registry, usually `jmxrmi`.
     pub bound: String,
     /// User and password.
-    pub credentials: Option<(String, management::Secret)>,
+    pub credentials: Option<(String, settings::Secret)>,
     /// TLS of the registry; that of the objects is as the server advertises.
     pub registry_tls: bool,
     /// Trusted authorities and own certificate; needed as soon as TLS is spoken.
@@ -64,14 +64,14 @@ pub struct Target {
     /// Connect to `host` whatever host the server advertises (default), or to what it advertises.
     pub advertised_host: bool,
     /// Cancels a scrape for which no client waits.
-    pub given_up: GivenUp,
+    pub given_up: CancelFlag,
 }
 
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
     /// The connection failed or ended; a new one may do.
-    #[error("the connection to {target} failed: {source}")]
+    #[error("the connection to {target} failed: {}", tls::in_words(source.to_string()))]
     Io {
         /// Address of the JVM.
         target: String,
@@ -96,7 +96,7 @@ pub enum SessionError {
 
 /// A bean with the attributes that are wanted of it.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct BeanRequest<'a> {
     /// The bean.
     pub name: &'a ObjectName,
     /// Names of attributes.
@@ -134,7 +134,7 @@ impl Target {
             tls: None,
             stub: None,
             advertised_host: false,
-            given_up: GivenUp::default(),
+            given_up: CancelFlag::default(),
         }
     }
 }
@@ -207,7 +207,7 @@ impl Session {
     /// [`SessionError`]; the old connection is gone then, too.
     pub fn reconnect(&mut self, deadline: Instant) -> Result<(), SessionError> {
         // An object behind a stream that has failed is left to the two minutes of its server.
-        if !self.farewell() {
+        if !self.send_close() {
             // A server may allow only one connection.
             self.pipeline.reached.connection.stream().shutdown();
         }
@@ -304,7 +304,7 @@ impl Session {
                     });
                 });
             let progress = done > from;
-            self.go_on(outcome, progress, deadline, |error| {
+            self.recover(outcome, progress, deadline, |error| {
                 done += 1;
                 each(Err(error));
             })?;
@@ -319,7 +319,7 @@ impl Session {
     /// Fails if the connection fails. The error of a single bean is passed to `each` as that bean's answer.
     pub fn values(
         &mut self,
-        wanted: &[Wanted<'_>],
+        wanted: &[BeanRequest<'_>],
         deadline: Instant,
         each: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SessionError> {
@@ -339,10 +339,10 @@ impl Session {
             .map(|_| ())
     }
 
-    /// Says goodbye, so that the server need not wait two minutes for us. Dropping a session does
-    /// the same without waiting for the answer.
+    /// Closes the session on the server, which would otherwise keep it for two minutes. Dropping a
+    /// session does the same without waiting for the answer.
     pub fn close(mut self) {
-        if self.farewell() {
+        if self.send_close() {
             // Whatever it says, this is the end.
             let _ = self
                 .pipeline
@@ -353,16 +353,16 @@ impl Session {
         self.pipeline.broken = true;
     }
 
-    /// Whether an answer may come.
-    fn farewell(&mut self) -> bool {
+    /// Sends the call that closes the session. Returns whether an answer can be expected.
+    fn send_close(&mut self) -> bool {
         let deadline = Instant::now() + CLOSE_TIMEOUT;
-        !self.pipeline.broken && self.pipeline.farewell(methods::CLOSE, deadline)
+        !self.pipeline.broken && self.pipeline.send_close(methods::CLOSE, deadline)
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.farewell();
+        self.send_close();
     }
 }
 

@@ -66,7 +66,7 @@ pub enum Value {
     },
     /// An array or collection; metrics skip it.
     Array,
-    /// Something else; its class.
+    /// A value of any other class, with the name of that class.
     Other(String),
 }
 

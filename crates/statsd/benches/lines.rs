@@ -1,4 +1,4 @@
-//! What a line costs that is not remembered: read, and mapped by a file of 100 rules.
+//! Measures an uncached line: parsing it, and mapping it with a file of 100 rules.
 
 use std::fmt::Write as _;
 use std::hint::black_box;
@@ -14,7 +14,7 @@ const ALL: Dialects = Dialects {
     signalfx: true,
 };
 
-/// As much of a sink as keeps the work from being left out.
+/// A minimal sink that keeps the compiler from optimizing the work away.
 #[derive(Default)]
 struct Sum(f64, usize);
 

@@ -1,4 +1,4 @@
-//! What a scrape of 100,000 series costs in each format, and what a sample of a known series does.
+//! Measures a scrape of 100,000 series in each format, and adding a sample to a known series.
 
 use std::hint::black_box;
 use std::time::Duration;

@@ -2,10 +2,10 @@
 
 use statsd::{Dialects, Reason, Sample, Sink, Tag};
 
-struct Told;
+struct PrintingSink;
 
 #[expect(clippy::print_stdout, reason = "it is what this program is for")]
-impl Sink for Told {
+impl Sink for PrintingSink {
     fn sample(&mut self, sample: &Sample<'_>) {
         println!("{}: {} {:?}", sample.name, sample.action, sample.tags);
     }
@@ -31,7 +31,7 @@ fn main() -> std::io::Result<()> {
         signalfx: true,
     };
     for line in std::io::stdin().lines() {
-        statsd::parse(line?.as_bytes(), all, &mut Told);
+        statsd::parse(line?.as_bytes(), all, &mut PrintingSink);
     }
     Ok(())
 }

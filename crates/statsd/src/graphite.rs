@@ -22,7 +22,7 @@ pub const PATH_BYTES_MAX: usize = 4096;
 pub struct Graphite<'a> {
     /// Path without tags, not escaped, not mapped; never empty.
     pub name: &'a str,
-    /// Tags in their order, names escaped. Of two with one name the last wins.
+    /// Tags in their order, with escaped names. If two have the same name, the last one wins.
     pub tags: Vec<Tag<'a>>,
     /// Tags that were none: no `=`, or nothing before or after it.
     pub bad_tags: usize,

@@ -135,7 +135,7 @@ pub struct Sample<'a> {
     pub action: Action,
     /// The member of a set; the value's text otherwise.
     pub text: &'a str,
-    /// Tags in their order, names escaped. Of two with one name the last wins.
+    /// Tags in their order, with escaped names. If two have the same name, the last one wins.
     pub tags: &'a [Tag<'a>],
     /// Name, tags and type are those of the sample before it (packed values): so is the series.
     pub again: bool,
@@ -162,7 +162,7 @@ pub enum Reason {
     MalformedContainerId,
     /// An unknown type.
     IllegalEvent,
-    /// NaN or an infinity where it would stay for ever.
+    /// NaN or an infinity for a counter or a sum, which would never become finite again.
     NotFinite,
 }
 
@@ -175,8 +175,8 @@ pub trait Sink {
     fn sample(&mut self, sample: &Sample<'_>);
     /// A sample was refused, or its sample rate was invalid and 1 is used instead.
     fn refused(&mut self, reason: Reason);
-    /// `true`: a sample with tags (`tags_total` counts them by the sample); `false`: a tag that is
-    /// none (`tag_errors_total`).
+    /// Called with `true` for each sample with tags (`tags_total`), and with `false` for each
+    /// malformed tag (`tag_errors_total`).
     fn tag(&mut self, good: bool);
     /// An event `_e{…}`.
     fn event(&mut self);

@@ -20,8 +20,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use management::ConfigError;
 use regex::Regex;
+use settings::ConfigError;
 
 use crate::EventKind;
 use crate::registry::{HistogramOptions, SummaryOptions};
@@ -219,7 +219,7 @@ impl Mapping {
     #[must_use]
     pub fn find(&self, name: &str, metric_type: MetricType) -> Option<MappedName<'_>> {
         if let Some(rule) = self.globs.find(name, metric_type) {
-            return Some(self.rules[rule].globbed(name));
+            return Some(self.rules[rule].expand_glob(name));
         }
         let rules = self.regexes.iter().map(|&rule| &self.rules[rule]);
         rules
@@ -232,7 +232,7 @@ impl Mapping {
 
 impl Rule {
     /// Expands the templates for a name that the tree has found to match.
-    fn globbed(&self, name: &str) -> MappedName<'_> {
+    fn expand_glob(&self, name: &str) -> MappedName<'_> {
         let captures = match &self.matcher {
             Matcher::Glob(glob) => glob.captures(name),
             Matcher::Regex(_) => Vec::new(),

@@ -146,8 +146,9 @@ impl Registry {
         }
     }
 
-    /// From now on options come of another mapping: a summary or histogram that they do not fit begins
-    /// anew when it is interned next. Once: of two rules that disagree the first to come decides.
+    /// Announces a new mapping. A summary or histogram whose options have changed is reset when it
+    /// is interned next. This happens once, so if two rules disagree, the first one to be used
+    /// decides.
     pub fn remap(&mut self) {
         self.remapped = self.serial;
     }
@@ -170,7 +171,7 @@ impl Registry {
         if let Cell::Counter(value) = &mut slot.cell
             && (0.0..f64::INFINITY).contains(&amount)
         {
-            *value = plus(*value, amount);
+            *value = saturating_add(*value, amount);
         }
         true
     }
@@ -196,7 +197,7 @@ impl Registry {
         if let Cell::Gauge(value) = &mut slot.cell
             && by.is_finite()
         {
-            *value = plus(*value, by);
+            *value = saturating_add(*value, by);
         }
         true
     }
@@ -234,7 +235,7 @@ impl Registry {
             && slot.ttl != ttl
             && slot.generation == id.generation
         {
-            self.live_for(id.index, ttl);
+            self.set_ttl(id.index, ttl);
         }
     }
 
@@ -300,11 +301,11 @@ impl Registry {
         self.reserved_bytes =
             self.reserved_bytes + size.max(reserved) - previous_size.max(reserved);
         slot.bytes = bytes;
-        self.weigh();
+        self.update_full();
     }
 
     /// Records whether the memory limit has been reached.
-    fn weigh(&mut self) {
+    fn update_full(&mut self) {
         self.full = !self.has_room(1, 0);
     }
 
@@ -328,8 +329,8 @@ pub fn whole_seconds(ttl: Duration) -> u32 {
     .unwrap_or(u32::MAX)
 }
 
-/// Whole observations of a weight, as every format wants them; what is left counts with the next. A
-/// line sampled at 0.3 stands for three, and every third one for four.
+/// Rounds a weight down to whole observations, as all formats require, and carries the remainder to
+/// the next call. A line sampled at 0.3 counts three times, and every third one four times.
 #[inline]
 fn whole(rest: &mut f64, weight: f64) -> f64 {
     if weight == 1.0 {
@@ -340,8 +341,9 @@ fn whole(rest: &mut f64, weight: f64) -> f64 {
     sum.trunc()
 }
 
-/// Sums end at the largest number, not at infinity, which they would never leave.
+/// Adds to a sum, and saturates at the largest float. An infinite sum would never become finite
+/// again.
 #[inline]
-fn plus(sum: f64, more: f64) -> f64 {
+fn saturating_add(sum: f64, more: f64) -> f64 {
     (sum + more).clamp(f64::MIN, f64::MAX)
 }

@@ -28,9 +28,9 @@ const NONE: Dialects = Dialects {
     signalfx: false,
 };
 
-/// Writes down what it is told.
+/// Records the calls of the parser.
 #[derive(Default)]
-struct Notes {
+struct RecordingSink {
     text: Vec<String>,
     received: usize,
     tagged: usize,
@@ -62,7 +62,7 @@ fn verb(action: Action, text: &str) -> String {
     }
 }
 
-impl Sink for Notes {
+impl Sink for RecordingSink {
     fn received(&mut self) {
         self.received += 1;
     }
@@ -105,8 +105,8 @@ impl Sink for Notes {
     }
 }
 
-fn notes(line: &[u8], dialects: Dialects) -> (Notes, Repeat) {
-    let mut notes = Notes::default();
+fn notes(line: &[u8], dialects: Dialects) -> (RecordingSink, Repeat) {
+    let mut notes = RecordingSink::default();
     let repeat = parse(line, dialects, &mut notes);
     (notes, repeat)
 }
@@ -237,7 +237,7 @@ fn dialects_together() {
 }
 
 #[test]
-fn what_is_no_text_is_refused() {
+fn invalid_utf8_is_refused() {
     for line in [
         &b"x\xff:1|c"[..],
         b"x:1|c|#a:\xc3",
@@ -263,7 +263,7 @@ fn samples_and_tagged_samples_are_counted() {
 }
 
 #[test]
-fn what_may_be_repeated() {
+fn only_simple_lines_are_marked_as_repeatable() {
     let repeat = |line: &str| notes(line.as_bytes(), ALL).1;
     assert_eq!(repeat("x:1|c"), Repeat::Count { rate: 1.0 });
     assert_eq!(repeat("x:1|c|@0.1|#a:1"), Repeat::Count { rate: 0.1 });
@@ -429,7 +429,7 @@ fn nearly_repeatable() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn no_line_panics_or_says_more_than_its_bytes(line in line_like(), bits in 0u8..16) {
+    fn no_line_panics_and_the_output_is_bounded_by_its_length(line in line_like(), bits in 0u8..16) {
         let (notes, _) = notes(&line, dialects(bits));
         prop_assert!(notes.text.len() <= 8 * line.len() + 1);
         prop_assert!(notes.samples.len() <= line.len());
@@ -481,7 +481,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_escaped_is_a_name(name in any::<String>()) {
+    fn escaping_always_gives_a_valid_name(name in any::<String>()) {
         let escaped = escape(&name);
         let good = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         prop_assert!(escaped.bytes().all(good));

@@ -1,5 +1,5 @@
-//! What a line costs the core, without the socket: one that is remembered, one that is not, and
-//! one whose name never comes again.
+//! Measures the core without a socket: a cached line, an uncached line, and a line with a unique
+//! name.
 
 use std::hint::black_box;
 use std::sync::Arc;

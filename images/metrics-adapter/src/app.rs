@@ -1,6 +1,7 @@
 //! Starts, watches and stops all parts of the process as the configuration says.
 
 pub(crate) mod process;
+mod status;
 #[cfg(test)]
 mod tests;
 mod work;
@@ -22,7 +23,7 @@ use crate::ingest::Ingest;
 use crate::web::AppState;
 use crate::{IMAGE, explain, metrics};
 pub(crate) use process::Process;
-use process::{PushedAddresses, Watched, live};
+use process::{PushedAddresses, WatchedConfig, live};
 use work::Work;
 
 /// Most threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled input and each
@@ -33,11 +34,15 @@ const BLOCKING_MORE: usize = 32;
 const PUSHED_CHARTS: &[Chart] = &[
     Chart::new("Scrapes", "metrics_adapter_page_scrapes_total"),
     Chart::new("Data received", "metrics_adapter_listener_bytes_total"),
+    Chart::new("Series", "metrics_adapter_series"),
+];
+
+/// The charts that are red while pushed values are lost.
+const PUSHED_TROUBLE_CHARTS: &[Chart] = &[
     Chart::new(
         "Datagrams dropped by the kernel",
         "metrics_adapter_listener_kernel_drops_total",
     ),
-    Chart::new("Series", "metrics_adapter_series"),
     Chart::new(
         "Series beyond a limit",
         "metrics_adapter_series_overflowed_total",
@@ -52,11 +57,13 @@ const PULLED_CHARTS: &[Chart] = &[
         "metrics_adapter_page_seconds_total",
     ),
     Chart::new("Requests under way", "metrics_adapter_page_in_flight"),
-    Chart::new(
-        "Requests refused as too many",
-        "metrics_adapter_page_busy_total",
-    ),
 ];
+
+/// The charts that are red while scrapes are refused.
+const PULLED_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+    "Requests refused as too many",
+    "metrics_adapter_page_busy_total",
+)];
 
 /// The answer to `ctl state` if there are no pushed inputs.
 const WHY_NO_SAVED_STATE: &str = "only series of statsd and Graphite inputs are saved, and this process has \
@@ -179,7 +186,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     let mode = config.mode;
     let limits = config.pull;
     let fixed = config.fixed();
-    let watched = config.watched.clone().map(Watched::new);
+    let watched = config.watched.clone().map(WatchedConfig::new);
     let (live, ingest_config) = live(config, started, None)?;
     let pushed = ingest_config.as_ref().map(PushedAddresses::new);
     let ingest = ingest_config.map(Ingest::bind).transpose()?;
@@ -205,24 +212,28 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
         std::future::ready(process::inputs(&health_site))
     });
     let config_site = Arc::clone(&site);
-    handle.show("inputs", move || process::shown(&config_site));
+    handle.show("inputs", move || process::describe_inputs(&config_site));
+    let status_site = Arc::clone(&site);
+    handle.add_facts(move |facts| status::describe(&status_site, facts));
 
     info!(http = %site.listener.addr(), "the metrics page is available");
     if let Some(ingest) = &ingest {
         handle.set_charts(PUSHED_CHARTS);
+        handle.set_trouble_charts(PUSHED_TROUBLE_CHARTS);
         // The saved series are restored before the first line is read, so that they overwrite no new value. Until
         // then, lines wait in the sockets.
         handle.keep_state(Arc::<Ingest>::clone(ingest));
         process::read(&handle, ingest)?;
     } else {
         handle.set_charts(PULLED_CHARTS);
+        handle.set_trouble_charts(PULLED_TROUBLE_CHARTS);
         handle.without_saved_state(WHY_NO_SAVED_STATE);
     }
     let _entered = runtime.enter();
     let reload_site = Arc::clone(&site);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let site = Arc::clone(&reload_site);
-        async move { site.process.take_up(loaded).await }
+        async move { site.process.apply_reload(loaded).await }
     });
     for pulled in &site.live().pulled {
         pulled.keep_alive();

@@ -140,7 +140,7 @@ impl Collector {
             Some(_) => {}
             None => self.session = Some(Session::connect(&self.target, deadline)?),
         }
-        self.recognise();
+        self.detect_restart();
         Ok(())
     }
 
@@ -148,13 +148,14 @@ impl Collector {
         if let Some(session) = &mut self.session {
             session.reconnect(deadline)?;
         }
-        self.recognise();
+        self.detect_restart();
         Ok(())
     }
 
-    /// Another process may be behind the address, with other beans of the same names. Of the same
-    /// one nothing is forgotten: a deadline that is too short for all may do in several scrapes.
-    fn recognise(&mut self) {
+    /// Forgets the known beans if another JVM answers at the address, because its beans may differ
+    /// under the same names. For the same JVM they are kept, so that several short scrapes can
+    /// together read all bean infos.
+    fn detect_restart(&mut self) {
         let process = self.session.as_ref().map(Session::process);
         if self.process != process {
             self.process = process;

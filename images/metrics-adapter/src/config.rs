@@ -4,10 +4,13 @@
 //! that a reload is the same call once more. This is the one place that reads the environment.
 
 pub mod args;
+#[cfg(test)]
+mod generated;
 
 mod fingerprint;
 mod inputs;
 mod jmx;
+mod keys;
 mod native;
 mod pulled;
 mod pushed;
@@ -31,7 +34,8 @@ use crate::IMAGE;
 use crate::ingest::IngestConfig;
 pub use args::{Args, CheckArgs, JmxArgs, StatsdArgs, command, unlinked};
 pub use fingerprint::Fingerprint;
-pub use native::{INPUTS_MAX, read_settings};
+pub use keys::INPUTS_MAX;
+pub use native::read_settings;
 pub use pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
 pub use remote::Remote;
 pub use web::{AllowedTarget, Landing, WebConfig};

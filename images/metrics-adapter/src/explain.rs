@@ -19,27 +19,31 @@ const LINE_BYTES_MAX: u64 = 64 * 1024;
 /// Says what was checked.
 pub(crate) fn summary(config: &Config) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(std::io::stdout().lock());
-    said(config, &mut out)
+    write_summary(config, &mut out)
         .and_then(|()| out.flush())
         .or_else(closed)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn said(config: &Config, out: &mut impl Write) -> std::io::Result<()> {
+fn write_summary(config: &Config, out: &mut impl Write) -> std::io::Result<()> {
     let web = &config.web;
     writeln!(out, "page: {}{}", web.listen, web.metrics_path)?;
     if let Some(plan) = &config.ingest {
         let unixgram = plan.unixgram.iter().map(|path| path.display().to_string());
-        let listened = [("udp", &plan.udp), ("tcp", &plan.tcp)];
-        let listened = listened.iter().flat_map(|(kind, addresses)| {
+        let listen_addresses = [("udp", &plan.udp), ("tcp", &plan.tcp)];
+        let listen_addresses = listen_addresses.iter().flat_map(|(kind, addresses)| {
             addresses
                 .iter()
                 .map(move |address| format!("{kind} {address}"))
         });
-        let listened: Vec<String> = listened.chain(unixgram).collect();
-        if !listened.is_empty() {
+        let listen_addresses: Vec<String> = listen_addresses.chain(unixgram).collect();
+        if !listen_addresses.is_empty() {
             let rules = plan.mapping.rules().len();
-            writeln!(out, "statsd: {}; rules: {rules}", listened.join(", "))?;
+            writeln!(
+                out,
+                "statsd: {}; rules: {rules}",
+                listen_addresses.join(", ")
+            )?;
         }
         let graphite: Vec<&str> = plan
             .graphite_udp

@@ -107,7 +107,7 @@ enum Phase {
 }
 
 /// Core and registry, locked when the first line comes, and given up in between.
-struct Hold<'a> {
+struct LazyGuard<'a> {
     ingest: &'a Ingest,
     beat: &'a dyn Fn(),
     locked: Option<Locked<'a>>,
@@ -221,15 +221,26 @@ impl Ingest {
     /// Everything counted so far; what the kernel dropped is asked for now.
     #[must_use]
     pub fn counters(&self) -> Counters {
-        sockets::read_kernel_drops(self.listeners.iter().map(|counts| &**counts));
         let mut counters = self.core().counters();
-        counters.listeners = self
-            .listeners
+        counters.listeners = self.listener_counters();
+        counters.relays = self.relay_counters();
+        counters
+    }
+
+    /// Reads the counters of the sockets, without waiting for the reader.
+    #[must_use]
+    pub fn listener_counters(&self) -> Vec<ListenerCounters> {
+        sockets::read_kernel_drops(self.listeners.iter().map(|counts| &**counts));
+        self.listeners
             .iter()
             .map(|counts| counts.reading())
-            .collect();
-        counters.relays = self.relays.iter().map(|counts| counts.reading()).collect();
-        counters
+            .collect()
+    }
+
+    /// Reads the counters of the relays, without waiting for the reader.
+    #[must_use]
+    pub fn relay_counters(&self) -> Vec<RelayCounters> {
+        self.relays.iter().map(|counts| counts.reading()).collect()
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
@@ -241,8 +252,8 @@ impl Ingest {
     }
 
     /// For lines that may be many; calls `beat` now and then.
-    fn hold<'a>(&'a self, beat: &'a dyn Fn()) -> Hold<'a> {
-        Hold {
+    fn hold<'a>(&'a self, beat: &'a dyn Fn()) -> LazyGuard<'a> {
+        LazyGuard {
             ingest: self,
             beat,
             locked: None,
@@ -307,9 +318,9 @@ impl TrafficSource for Ingest {
     }
 }
 
-// === impl Hold ===
+// === impl LazyGuard ===
 
-impl<'a> Hold<'a> {
+impl<'a> LazyGuard<'a> {
     /// Counts a batch.
     fn begin(&mut self) {
         self.locked().core.begin();

@@ -245,7 +245,7 @@ pub fn beans(body: &[u8]) -> Result<Beans, Failure> {
 
 /// The answers to all parts of a request.
 fn answers(body: &[u8]) -> Result<Vec<Json>, Failure> {
-    let answer = serde_json::from_slice(&crate::json::mend(body).0)
+    let answer = serde_json::from_slice(&crate::json::sanitize(body).0)
         .map_err(|error| Failure(format!("the answer is not from Jolokia: {error}")))?;
     match answer {
         Json::Array(answers) => Ok(answers),

@@ -144,7 +144,7 @@ pub fn numbers(
     prefix: &str,
     each: &mut dyn FnMut(&str, f64),
 ) -> Result<u64, serde_json::Error> {
-    let (document, left_out) = mend(document);
+    let (document, left_out) = sanitize(document);
     let mut walk = Walk {
         path: prefix.to_owned(),
         depth: 0,
@@ -162,7 +162,7 @@ pub fn numbers(
 ///
 /// These are numbers that are larger than an `f64` can be, and `NaN`, `Infinity` and `-Infinity`. JSON has no such
 /// words, but Hadoop, and programs in Python and JavaScript, write them.
-pub(crate) fn mend(document: &[u8]) -> (Cow<'_, [u8]>, u64) {
+pub(crate) fn sanitize(document: &[u8]) -> (Cow<'_, [u8]>, u64) {
     // Programs on Windows write a byte-order mark, which RFC 8259 allows readers to ignore.
     let document = document.strip_prefix(b"\xef\xbb\xbf").unwrap_or(document);
     let mut mended = Cow::Borrowed(document);

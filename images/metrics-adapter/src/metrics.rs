@@ -60,7 +60,7 @@ pub(crate) fn read(site: &AppState, all: &mut Families) {
         let registry = registry(site);
         adapter::pushed(&counters, &registry, all);
         if site.mode != Mode::Statsd {
-            theirs(site, &counters, registry.series, all);
+            add_statsd_exporter_metrics(site, &counters, registry.series, all);
         }
     }
 }
@@ -71,7 +71,7 @@ pub(crate) fn statsd(site: &AppState) -> Vec<Family> {
         return Vec::new();
     };
     let mut all = Families::default();
-    theirs(site, &ingest.counters(), registry(site).series, &mut all);
+    add_statsd_exporter_metrics(site, &ingest.counters(), registry(site).series, &mut all);
     let labels = &["branch", "revision", "version"];
     build_info(
         "statsd_exporter_build_info",
@@ -123,21 +123,12 @@ fn build_info<const N: usize>(
 /// Converts metrics of the `management` crate to families that the metrics page can show.
 fn families(all: Families) -> Vec<Family> {
     let mut families = Vec::new();
-    for (metric, family) in all.declared().into_iter().zip(all.into_families()) {
+    for (metric, samples) in all.iter() {
         let is_counter = metric.kind == "counter";
-        let samples = family.get_metric().iter().map(|sample| {
-            let labels = sample
-                .get_label()
-                .iter()
-                .map(|label| (label.name(), label.value()));
-            let counter = sample.get_counter();
-            let gauge = sample.get_gauge();
-            let value = if is_counter {
-                counter.get_value()
-            } else {
-                gauge.get_value()
-            };
-            (Labels::new(labels), value)
+        let samples = samples.iter().map(|sample| {
+            let values = sample.labels.iter().map(String::as_str);
+            let labels = metric.labels.iter().copied().zip(values);
+            (Labels::new(labels), sample.value)
         });
         families.push(Family {
             name: metric.name.to_owned(),
@@ -161,7 +152,12 @@ fn registry(site: &AppState) -> registry::Counters {
 }
 
 /// Adds the metrics that `statsd_exporter` has about itself.
-fn theirs(site: &AppState, counters: &Counters, series: [u64; 4], all: &mut Families) {
+fn add_statsd_exporter_metrics(
+    site: &AppState,
+    counters: &Counters,
+    series: [u64; 4],
+    all: &mut Families,
+) {
     statsd::read(counters, series, site.process.handle.reloads(), all);
 }
 

@@ -60,7 +60,7 @@ pub struct Deadlines {
 
 /// The last good answer.
 #[derive(Clone, Debug)]
-struct Good {
+struct LastSuccess {
     families: Arc<Vec<Family>>,
     at: Instant,
 }
@@ -73,7 +73,7 @@ struct State {
     running: bool,
     /// How the last one ended, and how long it took.
     last: Option<(Result<(), String>, Duration)>,
-    good: Option<Good>,
+    good: Option<LastSuccess>,
     /// Reasons for failures since the last scrape that succeeded.
     logged_reasons: LoggedReasons,
     rules: RuleCounters,
@@ -192,6 +192,12 @@ impl Pulled {
         self.state().last.as_ref().map(|(result, _)| result.is_ok())
     }
 
+    /// The result of the last scrape; `None` before the first.
+    #[must_use]
+    pub fn last_result(&self) -> Option<Result<(), String>> {
+        self.state().last.as_ref().map(|(result, _)| result.clone())
+    }
+
     /// Whether it is being asked.
     #[must_use]
     pub fn is_running(&self) -> bool {
@@ -235,7 +241,7 @@ impl Pulled {
             .timeouts
             .fetch_add(1, Ordering::Relaxed);
         let state = self.state();
-        let young = |good: &Good| good.at.elapsed() <= self.limits.stale_max;
+        let young = |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max;
         let Some(good) = state.good.clone().filter(young) else {
             return self.answer_with(&state, None, Err("no answer before the timeout".to_owned()));
         };
@@ -287,7 +293,10 @@ impl Pulled {
         drop(state);
         self.origin.counters.scrapes.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
-        let end = now + wait.saturating_duration_since(now).max(self.patience() * 2);
+        let end = now
+            + wait
+                .saturating_duration_since(now)
+                .max(self.scrape_timeout() * 2);
         let pulled = Arc::clone(self);
         self.tasks
             .spawn(async move { pulled.run(number, end, place).await });
@@ -295,7 +304,7 @@ impl Pulled {
     }
 
     /// The configured time for an answer.
-    fn patience(&self) -> Duration {
+    fn scrape_timeout(&self) -> Duration {
         self.config.timeout.unwrap_or(self.limits.timeout)
     }
 
@@ -305,7 +314,7 @@ impl Pulled {
         let mut scrape = std::pin::pin!(self.source.scrape(end));
         tokio::select! {
             result = &mut scrape => return result,
-            () = self.deserted() => {}
+            () = self.until_abandoned() => {}
         }
         let failure = Failure("cancelled, because no client was waiting for the answer".to_owned());
         if self.source.give_up(true) {
@@ -316,13 +325,16 @@ impl Pulled {
     }
 
     /// Returns when no request has waited for the configured time.
-    async fn deserted(&self) {
+    async fn until_abandoned(&self) {
         let mut waiting = self.waiting.subscribe();
         loop {
             // The sender lives as long as this input, so this cannot fail.
             let _ = waiting.wait_for(|count| *count == 0).await;
             let more = waiting.wait_for(|count| *count > 0);
-            if tokio::time::timeout(self.patience(), more).await.is_err() {
+            if tokio::time::timeout(self.scrape_timeout(), more)
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -337,7 +349,7 @@ impl Pulled {
         let result = match result {
             Ok(scraped) => {
                 let families = self.limited(scraped.families);
-                state.good = Some(Good {
+                state.good = Some(LastSuccess {
                     families: Arc::new(families),
                     at: Instant::now(),
                 });

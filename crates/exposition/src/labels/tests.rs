@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn what_is_rendered_is_read_back() {
+fn rendered_labels_are_parsed_back() {
     let given = [("a", "x"), ("b", "q\"\\\n,=\""), ("c", ""), ("d", "ä\\")];
     let labels = Labels::new(given);
     assert_eq!(

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn a_factor_gives_the_coarsest_schema_that_keeps_it() {
+fn a_bucket_factor_selects_the_coarsest_schema_within_that_factor() {
     let table = [
         (1.002, Some(8)),
         (1.0027, Some(8)),
@@ -53,7 +53,7 @@ fn powers_are_the_upper_bounds_of_their_buckets() {
 }
 
 #[test]
-fn what_is_near_zero_is_zero_and_what_is_not_finite_is_nothing() {
+fn tiny_values_go_to_the_zero_bucket_and_non_finite_values_are_ignored() {
     let mut native = NativeHistogram::new(1.1, 0).unwrap();
     for value in [
         0.0,
@@ -71,7 +71,7 @@ fn what_is_near_zero_is_zero_and_what_is_not_finite_is_nothing() {
 }
 
 #[test]
-fn counts_end_at_the_largest_number() {
+fn counts_saturate_at_the_largest_float() {
     // One that may have one bucket, so that buckets are merged too.
     for buckets_max in [0, 1] {
         let mut native = NativeHistogram::new(1.1, buckets_max).unwrap();
@@ -92,7 +92,7 @@ fn counts_end_at_the_largest_number() {
 }
 
 #[test]
-fn spans_fill_small_gaps_and_tell_large_ones() {
+fn small_gaps_are_filled_and_large_gaps_start_a_new_span() {
     let mut spans = Spans::default();
     type Case<'a> = (&'a [i32], &'a [(i32, u32)], usize);
     let table: [Case<'_>; 5] = [

@@ -9,7 +9,7 @@ fn text(write: fn(&mut Vec<u8>, f64), value: f64) -> String {
 }
 
 #[test]
-fn numbers_are_those_of_go() {
+fn numbers_are_formatted_as_in_go() {
     let table = [
         (0.0, "0"),
         (-0.0, "-0"),
@@ -52,7 +52,7 @@ fn numbers_are_those_of_go() {
 }
 
 #[test]
-fn floats_of_open_metrics_show_that_they_are() {
+fn whole_floats_have_a_decimal_point_in_open_metrics() {
     let table = [
         (0.0, "0.0"),
         (1.0, "1.0"),
@@ -68,7 +68,7 @@ fn floats_of_open_metrics_show_that_they_are() {
 }
 
 #[test]
-fn counts_are_whole_when_they_are() {
+fn whole_counts_are_written_as_integers() {
     let table = [
         (0.0, "0"),
         (100.0, "100"),
@@ -84,7 +84,7 @@ fn counts_are_whole_when_they_are() {
 
 proptest! {
     #[test]
-    fn numbers_read_back_alike(bits: u64, whole in 0..(1_u64 << 53), power in -8..9) {
+    fn formatted_numbers_parse_to_the_same_value(bits: u64, whole in 0..(1_u64 << 53), power in -8..9) {
         let scaled = whole as f64 * 10_f64.powi(power);
         for value in [f64::from_bits(bits), whole as f64, scaled, -scaled] {
             if value.is_finite() {

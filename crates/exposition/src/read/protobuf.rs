@@ -24,7 +24,7 @@ pub(super) fn read(mut rest: &[u8]) -> Result<Vec<ReadFamily>, String> {
 }
 
 /// Formats a number as the text format does.
-pub(super) fn shown(value: f64) -> String {
+pub(super) fn format_number(value: f64) -> String {
     let mut text = Vec::new();
     number::push(&mut text, value);
     String::from_utf8(text).expect("numbers are ASCII")
@@ -91,7 +91,7 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
     }
     let mut push = |suffix: &str, extra_label: Option<(&str, f64)>, value: f64| {
         let mut labels = labels.clone();
-        labels.extend(extra_label.map(|(name, value)| (name.to_owned(), shown(value))));
+        labels.extend(extra_label.map(|(name, value)| (name.to_owned(), format_number(value))));
         family.samples.push(Sample {
             name: format!("{}{suffix}", family.name),
             labels,

@@ -1,7 +1,7 @@
 //! Whatever is written can be read, and is the same: families are drawn from bytes, so that a
 //! fuzzer and a property test share the way.
 
-use super::{Native, Pairs, ReadFamily, Sample, page, protobuf::shown};
+use super::{Native, Pairs, ReadFamily, Sample, page, protobuf::format_number};
 use crate::labels::Labels;
 use crate::{Format, Header, Kind, NativeHistogram, Page, Value};
 
@@ -10,10 +10,10 @@ struct Source<'a>(&'a [u8]);
 
 struct Series {
     labels: Pairs,
-    value: Drawn,
+    value: GeneratedValue,
 }
 
-enum Drawn {
+enum GeneratedValue {
     Number(f64),
     Summary {
         quantiles: Vec<(f64, f64)>,
@@ -115,7 +115,7 @@ fn expect(format: Format, header: &ReadFamily, series: &[Series]) -> ReadFamily 
     for Series { labels, value } in series {
         let mut push = |suffix: &str, own: Option<(&str, f64)>, value: f64| {
             let mut labels = labels.clone();
-            labels.extend(own.map(|(name, value)| (name.to_owned(), shown(value))));
+            labels.extend(own.map(|(name, value)| (name.to_owned(), format_number(value))));
             family.samples.push(Sample {
                 name: format!("{}{suffix}", header.name),
                 labels,
@@ -123,8 +123,8 @@ fn expect(format: Format, header: &ReadFamily, series: &[Series]) -> ReadFamily 
             });
         };
         match value {
-            Drawn::Number(value) => push("", None, *value),
-            Drawn::Summary {
+            GeneratedValue::Number(value) => push("", None, *value),
+            GeneratedValue::Summary {
                 quantiles,
                 sum,
                 count,
@@ -139,7 +139,7 @@ fn expect(format: Format, header: &ReadFamily, series: &[Series]) -> ReadFamily 
                 }
                 push("_count", None, whole(*count));
             }
-            Drawn::Histogram {
+            GeneratedValue::Histogram {
                 bounds,
                 counts,
                 sum,
@@ -246,12 +246,12 @@ impl Source<'_> {
         (header, series)
     }
 
-    fn value(&mut self, kind: Kind) -> Drawn {
+    fn value(&mut self, kind: Kind) -> GeneratedValue {
         match kind {
-            // What OpenMetrics does not have of counters is tested by a table.
-            Kind::Counter => Drawn::Number(self.count()),
-            Kind::Gauge | Kind::Untyped => Drawn::Number(self.number()),
-            Kind::Summary => Drawn::Summary {
+            // A table test covers the counter values that OpenMetrics forbids.
+            Kind::Counter => GeneratedValue::Number(self.count()),
+            Kind::Gauge | Kind::Untyped => GeneratedValue::Number(self.number()),
+            Kind::Summary => GeneratedValue::Summary {
                 quantiles: [0.0, 0.5, 0.9, 1.0]
                     .into_iter()
                     .take(self.below(5))
@@ -281,7 +281,7 @@ impl Source<'_> {
                         native.observe(value, weight);
                     }
                 }
-                Drawn::Histogram {
+                GeneratedValue::Histogram {
                     bounds,
                     counts,
                     sum,
@@ -292,9 +292,9 @@ impl Source<'_> {
     }
 }
 
-// === impl Drawn ===
+// === impl GeneratedValue ===
 
-impl Drawn {
+impl GeneratedValue {
     fn borrow(&self) -> Value<'_> {
         match self {
             Self::Number(value) => Value::Number(*value),

@@ -96,7 +96,7 @@ fn sample(line: &str, open_metrics: bool) -> Result<Sample, String> {
         if open_metrics && value.is_finite() && !text.contains(['.', 'e']) {
             return Err(wrong("OpenMetrics wants this number with a decimal point"));
         }
-        *text = super::protobuf::shown(value);
+        *text = super::protobuf::format_number(value);
     }
     Ok(Sample {
         name: name.to_owned(),

@@ -52,7 +52,7 @@ pub(super) fn ask(
         },
     };
     stream
-        .set_write_timeout(Some(left(deadline)))
+        .set_write_timeout(Some(time_left(deadline)))
         .map_err(failed)?;
     let request = format!("1\0{}\0{}\0\0\0", command.name, command.argument);
     stream.write_all(request.as_bytes()).map_err(failed)?;
@@ -66,7 +66,7 @@ pub(super) fn ask(
             });
         }
         stream
-            .set_read_timeout(Some(left(deadline)))
+            .set_read_timeout(Some(time_left(deadline)))
             .map_err(failed)?;
         match stream.read(&mut chunk) {
             Ok(0) => break,
@@ -98,8 +98,8 @@ pub(super) fn ask(
     })
 }
 
-/// Zero means for ever to the system.
-fn left(deadline: Instant) -> Duration {
+/// Time until the deadline, but at least a millisecond: a socket timeout of zero means no timeout.
+fn time_left(deadline: Instant) -> Duration {
     deadline
         .saturating_duration_since(Instant::now())
         .max(Duration::from_millis(1))

@@ -69,7 +69,8 @@ impl Process {
             .filter(|pid| *pid > 0)
             .and_then(Pid::from_raw)
             .ok_or_else(none)?;
-        // First: what is looked at from here on is the process that the signal would go to.
+        // The pidfd is opened first, so that the checks below see the process that would get the
+        // signal.
         let fd = pidfd_open(number, PidfdFlags::empty()).map_err(|error| match error {
             rustix::io::Errno::SRCH | rustix::io::Errno::INVAL => none(),
             error => AttachError::Io {

@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub(super) fn open(process: &Process, deadline: Instant) -> Result<UnixStream, AttachError> {
     let path = process.path(&format!("root/tmp/.java_pid{}", process.inner_pid));
     if !exists(&path)? {
-        knock(process, &path, deadline)?;
+        request_socket(process, &path, deadline)?;
     }
     check(process, &path)?;
     let pid = process.pid;
@@ -54,7 +54,7 @@ pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixSt
     };
     let address = SockAddr::unix(path).map_err(failed)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed)?;
-    // A blocking one would wait for ever.
+    // A blocking connect would have no timeout.
     socket.set_nonblocking(true).map_err(failed)?;
     while let Err(error) = socket.connect(&address) {
         match error.kind() {
@@ -74,8 +74,8 @@ pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixSt
 }
 
 /// Asks the JVM for its socket and waits for it.
-fn knock(process: &Process, socket: &Path, deadline: Instant) -> Result<(), AttachError> {
-    let _mark = Mark::put(process)?;
+fn request_socket(process: &Process, socket: &Path, deadline: Instant) -> Result<(), AttachError> {
+    let _mark = TriggerFile::put(process)?;
     process.quit()?;
     let start = Instant::now();
     let half = deadline.saturating_duration_since(start) / 2;
@@ -148,14 +148,14 @@ fn check(process: &Process, path: &Path) -> Result<(), AttachError> {
     Ok(())
 }
 
-/// The file that tells the JVM what SIGQUIT means this time; removed when this is dropped.
-struct Mark {
+/// The file that makes the JVM open its attach socket on SIGQUIT. Dropping this removes the file.
+struct TriggerFile {
     path: PathBuf,
 }
 
-// === impl Mark ===
+// === impl TriggerFile ===
 
-impl Mark {
+impl TriggerFile {
     /// In its working directory, or, where that cannot be written to, in its temporary directory.
     fn put(process: &Process) -> Result<Self, AttachError> {
         let name = format!(".attach_pid{}", process.inner_pid);
@@ -189,7 +189,7 @@ impl Mark {
     }
 }
 
-impl Drop for Mark {
+impl Drop for TriggerFile {
     fn drop(&mut self) {
         // The JVM does not mind it; the next one to attach takes it over.
         let _ = std::fs::remove_file(&self.path);

@@ -39,7 +39,7 @@ impl Drop for Bystander {
 }
 
 #[test]
-fn what_the_kernel_says_of_a_process() {
+fn the_status_file_of_a_process_is_parsed() {
     let text = "Name:\tjava\nUid:\t1000\t1001\t1002\t1003\nGid:\t7\t8\t9\t10\nPid:\t412\n\
                 NSpid:\t412\t30\t1\nSigCgt:\t2000000181005ccf\n";
     let status = Status {
@@ -70,7 +70,7 @@ fn what_the_kernel_says_of_a_process() {
 }
 
 #[test]
-fn what_starts_a_jvm_for_another_user_is_none() {
+fn a_launcher_such_as_su_is_not_taken_for_the_jvm() {
     // `su U -c "java …"` belongs to root.
     let table = [
         (
@@ -87,7 +87,7 @@ fn what_starts_a_jvm_for_another_user_is_none() {
 }
 
 #[test]
-fn only_hotspot_is_touched() {
+fn only_hotspot_processes_are_signalled() {
     let mut bystander = Bystander::start("0.5001");
     let pid = bystander.pid();
     let error = attach(&Selector::Pid(pid), soon()).unwrap_err();
@@ -103,7 +103,7 @@ fn only_hotspot_is_touched() {
 }
 
 #[test]
-fn processes_that_are_not_there() {
+fn attaching_to_a_missing_process_fails() {
     // Above the highest number that a kernel gives.
     for pid in [0, -1, i32::MAX] {
         let error = attach(&Selector::Pid(pid), soon()).unwrap_err();
@@ -112,7 +112,7 @@ fn processes_that_are_not_there() {
 }
 
 #[test]
-fn a_full_queue_costs_the_deadline_and_no_more() {
+fn connecting_to_a_full_accept_queue_ends_at_the_deadline() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(".java_pid1");
     let listener = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
@@ -142,7 +142,7 @@ fn a_full_queue_costs_the_deadline_and_no_more() {
 }
 
 #[test]
-fn the_address_in_properties() {
+fn the_connector_address_is_read_from_the_properties() {
     const KEY: &str = "com.sun.management.jmxremote.localConnectorAddress";
     let cases = [
         (
@@ -195,7 +195,7 @@ fn answers_and_refusals() {
 }
 
 #[test]
-fn endless_answers_and_silence_end() {
+fn an_endless_answer_and_a_missing_answer_are_errors() {
     static ENDLESS: [u8; 3 << 20] = [b'x'; 3 << 20];
     assert!(matches!(
         answer(&ENDLESS).unwrap_err(),

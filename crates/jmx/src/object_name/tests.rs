@@ -20,7 +20,7 @@ fn a_name_keeps_its_order_and_its_quotes() {
 }
 
 #[test]
-fn what_is_a_name_and_what_is_not() {
+fn valid_names_are_parsed_and_invalid_ones_refused() {
     for good in [
         "a:b=c",
         ":b=c",
@@ -66,7 +66,7 @@ fn what_is_a_name_and_what_is_not() {
 }
 
 #[test]
-fn patterns_fit_as_in_java() {
+fn patterns_match_as_in_java() {
     let thread = name("java.lang:type=Threading");
     let pool = name("java.lang:type=MemoryPool,name=G1 Eden Space");
     let quoted = name(r#"Catalina:type=GlobalRequestProcessor,name="http-nio-8080""#);
@@ -100,7 +100,7 @@ fn patterns_fit_as_in_java() {
 }
 
 #[test]
-fn the_same_in_another_order() {
+fn names_are_the_same_whatever_the_order_of_their_properties() {
     assert!(name("a:b=c,d=e").same(&name("a:d=e,b=c")));
     assert!(!name("a:b=c,d=e").same(&name("a:b=c")));
     assert!(!name("a:b=c,*").same(&name("a:b=c")));
@@ -109,7 +109,7 @@ fn the_same_in_another_order() {
 }
 
 #[test]
-fn many_stars_end() {
+fn matching_a_pattern_with_many_wildcards_terminates() {
     assert!(!wildcard(&"*a".repeat(50), &"a".repeat(49)));
     assert!(wildcard(&"*a".repeat(50), &"ba".repeat(60)));
 }

@@ -6,14 +6,14 @@ use crate::session::fake::answer;
 
 use super::{Connection, LOOKUP, REGISTRY, Remote, SocketFactory};
 
-/// A stream whose other side said everything beforehand.
+/// A stream that returns prepared answers, and records the bytes that are written to it.
 #[derive(Debug)]
-struct Script {
+struct ScriptedStream {
     answers: Cursor<Vec<u8>>,
     heard: Vec<u8>,
 }
 
-impl Read for Script {
+impl Read for ScriptedStream {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         // A byte at a time: no reader may rely on more.
         let one = buffer.len().min(1);
@@ -21,7 +21,7 @@ impl Read for Script {
     }
 }
 
-impl Write for Script {
+impl Write for ScriptedStream {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.heard.extend(bytes);
         Ok(bytes.len())
@@ -32,10 +32,10 @@ impl Write for Script {
     }
 }
 
-fn script(answers: &[u8]) -> Script {
+fn script(answers: &[u8]) -> ScriptedStream {
     let mut all = b"\x4e\x00\x09127.0.0.1\x00\x00\xc0\x00".to_vec();
     all.extend(answers);
-    Script {
+    ScriptedStream {
         answers: Cursor::new(all),
         heard: Vec::new(),
     }
@@ -61,7 +61,7 @@ fn stub(reference: &[&[u8]], factory: Option<&str>) -> Sample {
 }
 
 #[test]
-fn a_lookup_says_what_a_registry_expects() {
+fn a_lookup_sends_the_bytes_that_a_registry_expects() {
     let reference = [
         &b"\x00\x0aUnicastRef\x00\x05pod-7\x00\x00\x1f\x90"[..],
         &[9; 22],
@@ -104,7 +104,7 @@ fn a_lookup_says_what_a_registry_expects() {
 }
 
 #[test]
-fn a_socket_factory_stands_between_the_blocks() {
+fn the_socket_factory_of_a_stub_is_read_between_its_data_blocks() {
     let begin = b"\x00\x0bUnicastRef2\x01\x00\x01h\x00\x00\x00\x50".as_slice();
     let rest = [3; 23];
     for (class, factory) in [
@@ -129,7 +129,7 @@ fn a_socket_factory_stands_between_the_blocks() {
 }
 
 #[test]
-fn a_proxy_has_it_in_its_handler() {
+fn the_reference_of_a_proxy_is_read_from_its_invocation_handler() {
     let reference = [
         &b"\x00\x0aUnicastRef\x00\x01h\x00\x00\x00\x50"[..],
         &[4; 23],
@@ -158,7 +158,7 @@ fn a_proxy_has_it_in_its_handler() {
 }
 
 #[test]
-fn what_is_no_stub_is_said_so() {
+fn an_invalid_stub_is_refused_with_the_reason() {
     let (graph, root) = read_object(&Sample::new().integer(1).bytes, &Limits::default()).unwrap();
     assert!(
         Remote::from_stub(&graph, root)
@@ -222,8 +222,8 @@ fn an_exception_has_class_message_and_cause() {
 }
 
 #[test]
-fn who_does_not_speak_the_protocol_is_found_out() {
-    let http = Script {
+fn a_peer_that_does_not_speak_rmi_is_an_error() {
+    let http = ScriptedStream {
         answers: Cursor::new(b"HTTP/1.1 400".to_vec()),
         heard: Vec::new(),
     };
@@ -232,7 +232,7 @@ fn who_does_not_speak_the_protocol_is_found_out() {
         matches!(error.problem, Problem::Unexpected { found: b'H', .. }),
         "{error}"
     );
-    let silent = Script {
+    let silent = ScriptedStream {
         answers: Cursor::new(Vec::new()),
         heard: Vec::new(),
     };

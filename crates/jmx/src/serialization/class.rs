@@ -46,7 +46,7 @@ impl<R: Read> Reader<'_, R> {
     }
 
     /// A class that must not be null.
-    pub(super) fn class_of_something(&mut self) -> Result<u32, JavaError> {
+    pub(super) fn non_null_class(&mut self) -> Result<u32, JavaError> {
         match self.class()? {
             NONE => self.fail(Problem::Structure("an object has no class")),
             class => Ok(class),

@@ -138,16 +138,16 @@ impl<'a, R: Read> Reader<'a, R> {
             tag::OBJECT => self.begin_object(),
             tag::STRING => {
                 let span = self.short_text()?;
-                self.handled(Node::Text(span))
+                self.new_node_with_handle(Node::Text(span))
             }
             tag::LONGSTRING => {
                 let span = self.long_text()?;
-                self.handled(Node::Text(span))
+                self.new_node_with_handle(Node::Text(span))
             }
             tag::ARRAY => self.begin_array(),
             tag::ENUM => {
-                let class = self.class_of_something()?;
-                let id = self.handled(Node::Enum {
+                let class = self.non_null_class()?;
+                let id = self.new_node_with_handle(Node::Enum {
                     class,
                     name: Span::default(),
                 })?;
@@ -156,8 +156,8 @@ impl<'a, R: Read> Reader<'a, R> {
                 Ok(id)
             }
             tag::CLASS => {
-                let class = self.class_of_something()?;
-                self.handled(Node::Class(class))
+                let class = self.non_null_class()?;
+                self.new_node_with_handle(Node::Class(class))
             }
             tag::CLASSDESC => {
                 let class = self.plain_class()?;
@@ -176,7 +176,7 @@ impl<'a, R: Read> Reader<'a, R> {
     }
 
     fn begin_object(&mut self) -> Result<NodeId, JavaError> {
-        let class = self.class_of_something()?;
+        let class = self.non_null_class()?;
         let Class {
             inherited,
             field_count,
@@ -189,7 +189,7 @@ impl<'a, R: Read> Reader<'a, R> {
             slots + (inherited + field_count) as usize,
             Slot::Node(NodeId::NULL),
         );
-        let id = self.handled(Node::Object {
+        let id = self.new_node_with_handle(Node::Object {
             class,
             slots: slots as u32,
             first: NONE,
@@ -210,13 +210,13 @@ impl<'a, R: Read> Reader<'a, R> {
     }
 
     fn begin_array(&mut self) -> Result<NodeId, JavaError> {
-        let class = self.class_of_something()?;
+        let class = self.non_null_class()?;
         let node = Node::Array {
             class,
             first: NONE,
             bytes: Span::default(),
         };
-        let id = self.handled(node)?;
+        let id = self.new_node_with_handle(node)?;
         let count = self.input.i32()?;
         if usize::try_from(count).is_ok_and(|count| count <= self.limits.elements) {
             let count = count as u32;
@@ -449,8 +449,8 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(id)
     }
 
-    /// A node that can be referred to.
-    fn handled(&mut self, node: Node) -> Result<NodeId, JavaError> {
+    /// Adds a node and assigns the next handle to it, so that the stream can refer to it later.
+    fn new_node_with_handle(&mut self, node: Node) -> Result<NodeId, JavaError> {
         let id = self.new_node(node)?;
         self.graph.handles.push(Handle::Node(id.0));
         Ok(id)

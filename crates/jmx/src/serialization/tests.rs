@@ -56,7 +56,7 @@ fn every_primitive_field_is_read() {
 }
 
 #[test]
-fn an_unknown_class_is_read_with_what_it_wrote_itself() {
+fn an_unknown_class_is_read_with_its_custom_data() {
     // Two levels, both with data of their own; an object field between; then a field that refers
     // back to the object itself.
     let sample = Sample::new()
@@ -213,7 +213,7 @@ fn texts_of_all_kinds() {
 }
 
 #[test]
-fn what_calls_carry_reads_back() {
+fn serialized_call_arguments_are_parsed_back() {
     let mut bytes = Vec::new();
     push_header(&mut bytes);
     push_strings(&["user", "päss"], &mut bytes);
@@ -258,7 +258,7 @@ fn a_reset_forgets_handles() {
 }
 
 #[test]
-fn an_abort_tells_the_exception() {
+fn an_aborted_stream_reports_its_exception() {
     let sample = Sample::new()
         .array()
         .class("[Ljava.lang.Object;", 2, &[])
@@ -339,7 +339,7 @@ fn a_large_message_leaves_no_memory_behind() {
 }
 
 #[test]
-fn hostile_streams_meet_a_limit() {
+fn hostile_streams_are_stopped_by_a_limit() {
     let nested = |depth: usize| {
         let mut sample = Sample::new()
             .array()
@@ -465,7 +465,7 @@ fn hostile_streams_meet_a_limit() {
 
 proptest! {
     #[test]
-    fn arbitrary_bytes_do_no_harm(bytes in proptest::collection::vec(
+    fn arbitrary_bytes_cause_no_panic(bytes in proptest::collection::vec(
         prop_oneof![0x70u8..0x7f, 0u8..4, any::<u8>()], 0..400)) {
         let mut stream = super::HEADER.to_vec();
         stream.extend(bytes);
@@ -478,7 +478,7 @@ proptest! {
     }
 
     #[test]
-    fn mutated_streams_do_no_harm(at in 4usize..400, byte: u8, cut in 0usize..400) {
+    fn mutated_streams_cause_no_panic(at in 4usize..400, byte: u8, cut in 0usize..400) {
         let mut bytes = Sample::new()
             .array().class("[Ljava.lang.Object;", 2, &[]).null().int(3)
             .integer(1)

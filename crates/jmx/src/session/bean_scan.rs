@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::pipeline::Stopped;
+use super::pipeline::PipelineError;
 use super::{Session, SessionError};
 
 /// Most new connections within one pass over all beans; each is the work of a bean that cannot be
@@ -24,7 +24,7 @@ pub(super) struct BeanScan {
     excused: Option<SessionError>,
     /// The call that comes first now has failed with the connection before this one.
     retried: bool,
-    /// Something was answered.
+    /// Whether at least one call was answered.
     pub(super) progress: bool,
 }
 
@@ -53,16 +53,16 @@ impl BeanScan {
 // === impl Session ===
 
 impl Session {
-    /// After a pipeline has stopped early: whether and how the rest can be read. `skip` gets the
-    /// error of the one call that is to blame.
-    pub(super) fn go_on(
+    /// Decides whether and how the remaining beans can be read after a pipeline has stopped early.
+    /// `skip` gets the error of the call that caused the stop.
+    pub(super) fn recover(
         &mut self,
-        outcome: Result<(), Stopped>,
+        outcome: Result<(), PipelineError>,
         progress: bool,
         deadline: Instant,
         skip: impl FnOnce(SessionError),
     ) -> Result<(), SessionError> {
-        use Stopped::{Aborted, Astray, Failed};
+        use PipelineError::{Aborted, Astray, Failed};
 
         self.scan.progress |= progress;
         let retried = std::mem::take(&mut self.scan.retried) && !progress;

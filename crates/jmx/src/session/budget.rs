@@ -18,9 +18,9 @@ pub(super) struct Budget {
     bytes: usize,
 }
 
-/// Nothing is.
+/// Error: the budget is used up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Spent;
+pub(super) struct BudgetExceeded;
 
 // === impl Budget ===
 
@@ -34,13 +34,13 @@ impl Budget {
     }
 
     /// One more value with so many bytes of text.
-    pub(super) fn value(&mut self, bytes: usize) -> Result<(), Spent> {
-        self.values = self.values.checked_sub(1).ok_or(Spent)?;
+    pub(super) fn value(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
+        self.values = self.values.checked_sub(1).ok_or(BudgetExceeded)?;
         self.bytes(bytes)
     }
 
     /// More text, or as many steps of work.
-    pub(super) fn bytes(&mut self, bytes: usize) -> Result<(), Spent> {
+    pub(super) fn bytes(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
         match self.bytes.checked_sub(bytes) {
             Some(left) => {
                 self.bytes = left;
@@ -51,7 +51,7 @@ impl Budget {
                     values: 0,
                     bytes: 0,
                 };
-                Err(Spent)
+                Err(BudgetExceeded)
             }
         }
     }

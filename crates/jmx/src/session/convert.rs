@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use super::budget::{Budget, Spent};
+use super::budget::{Budget, BudgetExceeded};
 use crate::serialization::{Graph, Item, NodeId, Object, Slot, View};
 use crate::value::{big_decimal, big_integer};
 use crate::{Number, Value};
@@ -17,8 +17,8 @@ const DEPTH_MAX: usize = 16;
 /// Most index columns of a table.
 const INDEX_MAX: usize = 64;
 
-/// The value that an object is. What is nested too deep or too large is [`Value::Other`], as is
-/// every class that metrics cannot use.
+/// Converts a Java object to a value. Objects that are nested too deeply, are too large, or have a
+/// class that metrics cannot use become [`Value::Other`].
 #[must_use]
 pub fn value_of(graph: &Graph, id: NodeId) -> Value {
     value_within(graph, id, 0, &mut Budget::reply())
@@ -33,7 +33,7 @@ pub(super) fn value_within(graph: &Graph, id: NodeId, name: usize, budget: &mut 
     };
     conversion
         .value(id, DEPTH_MAX, name)
-        .unwrap_or_else(|Spent| {
+        .unwrap_or_else(|BudgetExceeded| {
             Value::Other(
                 graph
                     .object(id)
@@ -49,7 +49,7 @@ pub(super) fn list(
     root: NodeId,
     bean: usize,
     budget: &mut Budget,
-) -> Result<Vec<(String, Value)>, Spent> {
+) -> Result<Vec<(String, Value)>, BudgetExceeded> {
     let Some(list) = graph.object(root) else {
         return Ok(Vec::new());
     };
@@ -83,7 +83,7 @@ struct Conversion<'g, 'b> {
 
 impl<'g> Conversion<'g, '_> {
     /// `weight` is what a metric would repeat for each value within.
-    fn value(&mut self, id: NodeId, depth: usize, weight: usize) -> Result<Value, Spent> {
+    fn value(&mut self, id: NodeId, depth: usize, weight: usize) -> Result<Value, BudgetExceeded> {
         self.budget.value(weight)?;
         let found = match self.graph.view(id) {
             View::Null => Value::Null,
@@ -112,7 +112,7 @@ impl<'g> Conversion<'g, '_> {
         object: Object<'g>,
         depth: usize,
         weight: usize,
-    ) -> Result<Option<Value>, Spent> {
+    ) -> Result<Option<Value>, BudgetExceeded> {
         Ok(match object.class_name() {
             "java.lang.Boolean" => match object.field("value") {
                 Some(Slot::Boolean(value)) => Some(Value::Boolean(value)),
@@ -154,7 +154,7 @@ impl<'g> Conversion<'g, '_> {
     }
 
     /// An object whose fields are to be looked at; one of many fields costs more.
-    fn fields(&mut self, id: NodeId) -> Result<Option<Object<'g>>, Spent> {
+    fn fields(&mut self, id: NodeId) -> Result<Option<Object<'g>>, BudgetExceeded> {
         let object = self.graph.object(id);
         self.budget
             .bytes(object.map_or(0, |object| object.width()))?;
@@ -167,7 +167,7 @@ impl<'g> Conversion<'g, '_> {
         object: Object<'g>,
         depth: usize,
         weight: usize,
-    ) -> Result<Option<Vec<(String, Value)>>, Spent> {
+    ) -> Result<Option<Vec<(String, Value)>>, BudgetExceeded> {
         let Some(contents) = self.graph.object(object.node("contents")) else {
             return Ok(None);
         };
@@ -196,7 +196,7 @@ impl<'g> Conversion<'g, '_> {
         object: Object<'g>,
         depth: usize,
         weight: usize,
-    ) -> Result<Option<Value>, Spent> {
+    ) -> Result<Option<Value>, BudgetExceeded> {
         let Some(declared) = self.fields(object.node("tabularType"))? else {
             return Ok(None);
         };
@@ -238,7 +238,7 @@ impl<'g> Conversion<'g, '_> {
     }
 
     /// Reads the description of an open type.
-    fn description(&mut self, id: NodeId) -> Result<Option<Arc<str>>, Spent> {
+    fn description(&mut self, id: NodeId) -> Result<Option<Arc<str>>, BudgetExceeded> {
         if let Some(known) = self.types.get(&id) {
             return Ok(known.clone());
         }
@@ -251,7 +251,7 @@ impl<'g> Conversion<'g, '_> {
     }
 
     /// The strings of a list, within whatever wrappers it comes.
-    fn texts(&mut self, id: NodeId) -> Result<Option<Vec<String>>, Spent> {
+    fn texts(&mut self, id: NodeId) -> Result<Option<Vec<String>>, BudgetExceeded> {
         let mut at = id;
         // Unmodifiable random access list around a list around an array, and room to spare.
         for _ in 0..4 {

@@ -26,7 +26,7 @@ pub struct Call {
 pub enum Action {
     Value(Sample),
     Throw(Sample),
-    /// Nothing stands behind the head.
+    /// An answer with a header and no value.
     Void,
     Raw(Vec<u8>),
     /// At most so many bytes of an answer, then the end.
@@ -34,7 +34,7 @@ pub enum Action {
     /// An answer that begins well and goes on with the same piece for ever.
     Endless(Sample, Sample),
     Close,
-    /// Nothing, for ever.
+    /// The server never answers.
     Hang,
 }
 

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use crate::serialization::{Graph, NodeId, Slot, View};
 
-use super::budget::{Budget, Spent};
+use super::budget::{Budget, BudgetExceeded};
 use super::{SessionError, text};
 use crate::{AttributeInfo, ObjectName};
 
@@ -28,7 +28,7 @@ pub(super) fn names(graph: &Graph, root: NodeId) -> Result<Vec<ObjectName>, Sess
         };
         budget
             .value(name.len())
-            .map_err(|Spent| too_much("names"))?;
+            .map_err(|BudgetExceeded| too_large_error("names"))?;
         names.extend(
             ObjectName::parse(name)
                 .ok()
@@ -60,7 +60,7 @@ pub(super) fn attributes(graph: &Graph, root: NodeId) -> Result<Vec<AttributeInf
             .sum();
         budget
             .value(length)
-            .map_err(|Spent| too_much("attributes"))?;
+            .map_err(|BudgetExceeded| too_large_error("attributes"))?;
         let [name, declared, description] = ids.map(|id| text(graph, id));
         let readable = attribute.field("isRead") == Some(Slot::Boolean(true));
         infos.push(AttributeInfo {
@@ -73,7 +73,7 @@ pub(super) fn attributes(graph: &Graph, root: NodeId) -> Result<Vec<AttributeInf
     Ok(infos)
 }
 
-fn too_much(what: &str) -> SessionError {
+fn too_large_error(what: &str) -> SessionError {
     SessionError::Protocol(format!(
         "the JVM's answer is too large: more {what} than allowed"
     ))

@@ -2,13 +2,12 @@
 
 use std::time::Instant;
 
-use http_client::speaks_no_tls;
+use tls::{distrusts, speaks_no_tls};
 
-use crate::keystore::distrusts;
 use crate::rmi::{Connection, LOOKUP, ObjectId, REGISTRY, Remote, SocketFactory};
 use crate::serialization::{self, Graph, JavaError, Limits, NodeId, Problem};
 
-use super::pipeline::{Pipeline, Reached};
+use super::pipeline::{Pipeline, ServerConnection};
 use super::stream::Stream;
 use super::{SessionError, Target, methods};
 
@@ -67,7 +66,7 @@ fn of_graph(graph: &Graph, root: NodeId) -> Result<Remote, SessionError> {
 
 /// Calls a method that gives a remote object.
 fn remote(
-    reached: &mut Reached,
+    reached: &mut ServerConnection,
     object: &ObjectId,
     method: crate::rmi::Method,
     arguments: impl FnOnce(&mut Vec<u8>),
@@ -86,8 +85,8 @@ fn remote(
     of_graph(graph, root)
 }
 
-/// One more connection to where one leads already.
-pub(super) fn again(
+/// Opens another connection to the server that `like` is connected to.
+pub(super) fn connect_again(
     target: &Target,
     like: &mut Pipeline,
     deadline: Instant,
@@ -102,9 +101,9 @@ pub(super) fn again(
 fn follow(
     target: &Target,
     remote: &Remote,
-    reached: Option<Reached>,
+    reached: Option<ServerConnection>,
     deadline: Instant,
-) -> Result<Reached, SessionError> {
+) -> Result<ServerConnection, SessionError> {
     let tls = match &remote.factory {
         SocketFactory::Plain => false,
         SocketFactory::Tls => true,
@@ -137,7 +136,7 @@ fn dial(
     port: u16,
     tls: bool,
     deadline: Instant,
-) -> Result<Reached, SessionError> {
+) -> Result<ServerConnection, SessionError> {
     let name = format!("{host}:{port}");
     let config = match (tls, &target.tls) {
         (false, _) => None,
@@ -162,7 +161,7 @@ fn dial(
         })?;
     let connection =
         Connection::open(stream, Limits::default()).map_err(|error| greeting(error, &name, tls))?;
-    Ok(Reached {
+    Ok(ServerConnection {
         connection,
         host,
         port,

@@ -22,7 +22,7 @@ const CALL_BYTES: usize = 256;
 
 /// A connection to the server of an object, and how it was reached.
 #[derive(Debug)]
-pub(super) struct Reached {
+pub(super) struct ServerConnection {
     pub(super) connection: Connection<Stream>,
     pub(super) host: String,
     pub(super) port: u16,
@@ -32,7 +32,7 @@ pub(super) struct Reached {
 /// on a thread of its own.
 #[derive(Debug)]
 pub(super) struct Pipeline {
-    pub(super) reached: Reached,
+    pub(super) reached: ServerConnection,
     pub(super) object: ObjectId,
     pub(super) graph: Graph,
     /// Bytes may be anywhere in a message; nothing can be read any more.
@@ -51,7 +51,7 @@ pub(super) struct Calls<'a> {
 
 /// Why not all calls have an answer.
 #[derive(Debug)]
-pub(super) enum Stopped {
+pub(super) enum PipelineError {
     /// The server gave up in the middle of the answer to the first call that has none, or we did.
     Aborted(SessionError),
     /// Where that answer should begin, there is something else: what came before was not read to
@@ -62,11 +62,11 @@ pub(super) enum Stopped {
 }
 
 /// Receives an answer: its index, its graph, and the result or the exception.
-pub(super) type Each<'a> = dyn FnMut(usize, &Graph, Result<NodeId, NodeId>) + 'a;
+pub(super) type OnReply<'a> = dyn FnMut(usize, &Graph, Result<NodeId, NodeId>) + 'a;
 
-// === impl Reached ===
+// === impl ServerConnection ===
 
-impl Reached {
+impl ServerConnection {
     pub(super) fn name(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
@@ -75,7 +75,7 @@ impl Reached {
 // === impl Pipeline ===
 
 impl Pipeline {
-    pub(super) fn new(reached: Reached, object: ObjectId) -> Self {
+    pub(super) fn new(reached: ServerConnection, object: ObjectId) -> Self {
         Self {
             reached,
             object,
@@ -106,8 +106,8 @@ impl Pipeline {
         }
     }
 
-    /// Sends the goodbye, unless nothing can be sent any more.
-    pub(super) fn farewell(&mut self, method: Method, deadline: Instant) -> bool {
+    /// Sends the call that closes the session. Returns false if sending fails.
+    pub(super) fn send_close(&mut self, method: Method, deadline: Instant) -> bool {
         let connection = &mut self.reached.connection;
         connection.stream().set_deadline(deadline);
         connection.call(&self.object, method);
@@ -119,9 +119,9 @@ impl Pipeline {
         &mut self,
         calls: Calls<'_>,
         deadline: Instant,
-        each: &mut Each<'_>,
-    ) -> Result<(), Stopped> {
-        self.check().map_err(Stopped::Failed)?;
+        each: &mut OnReply<'_>,
+    ) -> Result<(), PipelineError> {
+        self.check().map_err(PipelineError::Failed)?;
         self.reached.connection.stream().set_deadline(deadline);
         let Calls {
             method,
@@ -146,7 +146,7 @@ impl Pipeline {
                     next += 1;
                 }
                 if let Err(error) = self.reached.connection.flush() {
-                    return Err(Stopped::Failed(self.failed(error)));
+                    return Err(PipelineError::Failed(self.failed(error)));
                 }
             }
             bytes -= under_way.pop_front().unwrap_or(0);
@@ -156,7 +156,7 @@ impl Pipeline {
                         let error = SessionError::remote(self.graph.throwable(thrown));
                         if error.is_connection() {
                             self.broken = true;
-                            return Err(Stopped::Failed(error));
+                            return Err(PipelineError::Failed(error));
                         }
                     }
                     each(index, &self.graph, reply.result);
@@ -166,7 +166,7 @@ impl Pipeline {
             // Answers that have already arrived can be read without waiting.
             if Instant::now() >= deadline && index + 1 < range.end {
                 self.broken = true;
-                return Err(Stopped::Failed(SessionError::Deadline));
+                return Err(PipelineError::Failed(SessionError::Deadline));
             }
         }
         Ok(())
@@ -175,14 +175,14 @@ impl Pipeline {
     /// Some answers cannot be read: an `Externalizable` does not say where its data ends, and `writeObject` may leave
     /// out fields that its class declares. Others are too large. In both cases, the answers of other beans are not
     /// lost.
-    fn stopped(&mut self, error: JavaError) -> Stopped {
+    fn stopped(&mut self, error: JavaError) -> PipelineError {
         let failed = matches!(error.problem, Problem::Io(_) | Problem::End);
         let within = self.reached.connection.is_within_reply();
         let error = self.failed(error);
         match (failed, within) {
-            (true, _) => Stopped::Failed(error),
-            (false, true) => Stopped::Aborted(error),
-            (false, false) => Stopped::Astray(error),
+            (true, _) => PipelineError::Failed(error),
+            (false, true) => PipelineError::Aborted(error),
+            (false, false) => PipelineError::Astray(error),
         }
     }
 

@@ -18,28 +18,28 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// How often a read checks whether the scrape was cancelled.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Ends waits before their deadline; clones are one.
+/// Cancels blocking reads and writes before their deadline. All clones share one flag.
 #[derive(Clone, Debug, Default)]
-pub struct GivenUp(Arc<AtomicBool>);
+pub struct CancelFlag(Arc<AtomicBool>);
 
 /// A connected stream.
 #[derive(Debug)]
 pub(super) enum Stream {
-    Plain(Timed),
-    Tls(Box<StreamOwned<ClientConnection, Timed>>),
+    Plain(DeadlineStream),
+    Tls(Box<StreamOwned<ClientConnection, DeadlineStream>>),
 }
 
 /// TCP whose reads and writes fail with [`ErrorKind::TimedOut`] after a point in time.
 #[derive(Debug)]
-pub(super) struct Timed {
+pub(super) struct DeadlineStream {
     tcp: TcpStream,
     deadline: Instant,
-    given_up: GivenUp,
+    given_up: CancelFlag,
 }
 
-// === impl GivenUp ===
+// === impl CancelFlag ===
 
-impl GivenUp {
+impl CancelFlag {
     /// True: waits for bytes end now, as if their deadline had passed. False: no longer.
     pub fn set(&self, given_up: bool) {
         self.0.store(given_up, Ordering::Relaxed);
@@ -56,16 +56,16 @@ impl Stream {
         port: u16,
         tls: Option<&Arc<ClientConfig>>,
         deadline: Instant,
-        given_up: &GivenUp,
+        given_up: &CancelFlag,
     ) -> io::Result<Self> {
         let bare = host
             .strip_prefix('[')
             .and_then(|host| host.strip_suffix(']'))
             .unwrap_or(host);
         let addresses: Vec<SocketAddr> = (bare, port).to_socket_addrs()?.collect();
-        let tcp = reach(&addresses, deadline, CONNECT_MAX)?;
+        let tcp = connect_to_any(&addresses, deadline, CONNECT_MAX)?;
         tcp.set_nodelay(true)?;
-        let timed = Timed {
+        let timed = DeadlineStream {
             tcp,
             deadline,
             given_up: given_up.clone(),
@@ -127,13 +127,13 @@ impl Write for Stream {
     }
 }
 
-// === impl Timed ===
+// === impl DeadlineStream ===
 
-impl Read for Timed {
+impl Read for DeadlineStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             self.tcp
-                .set_read_timeout(Some(left(self.deadline)?.min(LOOK_EVERY)))?;
+                .set_read_timeout(Some(time_left(self.deadline)?.min(LOOK_EVERY)))?;
             match self.tcp.read(buffer) {
                 Err(error) if is_timeout(&error) && !self.given_up.0.load(Ordering::Relaxed) => {}
                 result => return result,
@@ -142,9 +142,10 @@ impl Read for Timed {
     }
 }
 
-impl Write for Timed {
+impl Write for DeadlineStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.tcp.set_write_timeout(Some(left(self.deadline)?))?;
+        self.tcp
+            .set_write_timeout(Some(time_left(self.deadline)?))?;
         self.tcp.write(bytes)
     }
 
@@ -153,12 +154,16 @@ impl Write for Timed {
     }
 }
 
-/// Connects to the first address that takes it. Each has its share of the time that is left, and at
-/// most `max`, so that one that swallows packets leaves some to those behind it.
-fn reach(addresses: &[SocketAddr], deadline: Instant, max: Duration) -> io::Result<TcpStream> {
+/// Connects to the first address that accepts. Each address gets its share of the remaining time,
+/// and at most `max`, so that an address that drops packets leaves time for the next ones.
+fn connect_to_any(
+    addresses: &[SocketAddr],
+    deadline: Instant,
+    max: Duration,
+) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "the host name has no address");
     for (address, to_come) in addresses.iter().zip((1..=addresses.len() as u32).rev()) {
-        let left = left(deadline)?;
+        let left = time_left(deadline)?;
         let share = (left / to_come).min(max).max(Duration::from_micros(1));
         match TcpStream::connect_timeout(address, share) {
             Ok(tcp) => return Ok(tcp),
@@ -176,7 +181,7 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn left(deadline: Instant) -> io::Result<Duration> {
+fn time_left(deadline: Instant) -> io::Result<Duration> {
     let left = deadline.saturating_duration_since(Instant::now());
     // The system takes less than a microsecond for no timeout at all.
     if left < Duration::from_micros(1) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use sha1::{Digest, Sha1};
 
 use super::fake::{Action, Call, Fake, answer, exception, info, list, names};
-use super::{Session, SessionError, Target, Wanted, methods};
+use super::{BeanRequest, Session, SessionError, Target, methods};
 use crate::serialization::sample::Sample;
 use crate::{Number, ObjectName, Value};
 
@@ -21,15 +21,15 @@ fn object_names(count: usize) -> Vec<ObjectName> {
 }
 
 /// The same attributes of each.
-fn wanted<'a>(names: &'a [ObjectName], attributes: &'a [String]) -> Vec<Wanted<'a>> {
+fn wanted<'a>(names: &'a [ObjectName], attributes: &'a [String]) -> Vec<BeanRequest<'a>> {
     names
         .iter()
-        .map(|name| Wanted { name, attributes })
+        .map(|name| BeanRequest { name, attributes })
         .collect()
 }
 
 /// All answers with their indices, as they came.
-fn read(session: &mut Session, wanted: &[Wanted<'_>]) -> Vec<(usize, Vec<(String, Value)>)> {
+fn read(session: &mut Session, wanted: &[BeanRequest<'_>]) -> Vec<(usize, Vec<(String, Value)>)> {
     let mut answers = Vec::new();
     session
         .values(wanted, soon(), &mut |index, answer| {
@@ -99,7 +99,7 @@ fn hashes_are_those_of_the_methods() {
 }
 
 #[test]
-fn a_session_from_login_to_goodbye() {
+fn a_session_logs_in_reads_and_closes() {
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::QUERY_NAMES.hash => {
             let texts = ["a:b=c", "no name", "d:e=\"f,g\"", "h:*"];
@@ -140,7 +140,7 @@ fn a_session_from_login_to_goodbye() {
     let attributes = ["Count".to_owned(), "Size".to_owned()];
     let answers = read(
         &mut session,
-        &[Wanted {
+        &[BeanRequest {
             name: &found[0],
             attributes: &attributes,
         }],
@@ -163,7 +163,7 @@ fn a_session_from_login_to_goodbye() {
 }
 
 #[test]
-fn a_wrong_password_is_the_servers_answer() {
+fn a_wrong_password_is_reported_with_the_servers_message() {
     let fake = Fake::start(|_| {
         Action::Throw(exception(
             "java.lang.SecurityException",
@@ -179,7 +179,7 @@ fn a_wrong_password_is_the_servers_answer() {
 }
 
 #[test]
-fn thousands_of_large_answers_do_not_jam() {
+fn thousands_of_large_answers_cause_no_deadlock() {
     // The server answers each call before it reads the next, 20 KB at a time, 40 MB in all.
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::GET_ATTRIBUTES.hash => {
@@ -241,7 +241,7 @@ fn a_bean_that_fails_as_a_whole_is_read_by_attribute() {
 }
 
 #[test]
-fn a_restart_in_the_middle_is_one_new_connection() {
+fn a_server_restart_during_a_read_causes_one_reconnect() {
     let answered = AtomicUsize::new(0);
     let fake = Fake::start(move |call| {
         if call.hash == methods::GET_ATTRIBUTES.hash {
@@ -268,7 +268,7 @@ fn a_restart_in_the_middle_is_one_new_connection() {
 }
 
 #[test]
-fn many_beans_are_shared_out_and_come_in_order() {
+fn many_beans_are_read_over_several_connections_and_arrive_in_order() {
     // One of the further streams ends in its share, one finds that its object is gone.
     let fake = Fake::start(move |call| {
         if call.hash == methods::GET_ATTRIBUTES.hash {
@@ -325,7 +325,7 @@ fn a_server_with_one_connection_to_spare_is_read_over_one() {
 }
 
 #[test]
-fn an_object_that_is_gone_is_no_fault_of_the_beans() {
+fn a_missing_remote_object_does_not_mark_beans_as_unreadable() {
     let fake = Fake::start(move |call| {
         if call.connection == 0 && call.name == "test:n=3" {
             return Action::Throw(exception(
@@ -351,7 +351,7 @@ fn an_object_that_is_gone_is_no_fault_of_the_beans() {
 }
 
 #[test]
-fn an_end_without_an_answer_is_an_error() {
+fn a_connection_that_closes_without_an_answer_is_an_error() {
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::NEW_CLIENT.hash => Action::Void,
         _ => Action::Close,
@@ -366,7 +366,7 @@ fn an_end_without_an_answer_is_an_error() {
     let names = object_names(3);
     let wanted: Vec<_> = names
         .iter()
-        .map(|name| Wanted {
+        .map(|name| BeanRequest {
             name,
             attributes: &[],
         })
@@ -376,7 +376,7 @@ fn an_end_without_an_answer_is_an_error() {
 }
 
 #[test]
-fn a_server_that_stops_answering_costs_the_deadline() {
+fn a_call_to_a_hanging_server_fails_at_the_deadline() {
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::NEW_CLIENT.hash => Action::Void,
         _ => Action::Hang,
@@ -433,7 +433,7 @@ fn hostile_answers_end_the_session() {
 }
 
 #[test]
-fn what_needs_tls_says_so() {
+fn errors_name_missing_tls_and_an_unknown_advertised_host() {
     let fake = Fake::start(|_| Action::Void);
     let mut target = fake.target();
     target.registry_tls = true;

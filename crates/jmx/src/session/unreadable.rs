@@ -18,13 +18,13 @@ const AGE_MAX: u64 = 200;
 
 #[derive(Debug, Default)]
 pub(super) struct Unreadable {
-    beans: HashMap<ObjectName, Known>,
+    beans: HashMap<ObjectName, UnreadableBean>,
     /// Passes so far.
     pass: u64,
 }
 
 #[derive(Debug)]
-struct Known {
+struct UnreadableBean {
     /// Attributes that end the connection when they are asked for.
     refused: HashSet<String>,
     bulk: Bulk,
@@ -74,7 +74,7 @@ impl Unreadable {
     }
 
     /// Whether the attributes of a bean are to be asked for one by one.
-    pub(super) fn singly(&self, bean: &ObjectName) -> bool {
+    pub(super) fn is_read_by_attribute(&self, bean: &ObjectName) -> bool {
         self.beans
             .get(bean)
             .is_some_and(|known| known.bulk != Bulk::Works)
@@ -118,12 +118,12 @@ impl Unreadable {
         self.beans.clear();
     }
 
-    fn known(&mut self, bean: &ObjectName) -> &mut Known {
+    fn known(&mut self, bean: &ObjectName) -> &mut UnreadableBean {
         if self.beans.len() >= BEANS_MAX && !self.beans.contains_key(bean) {
             self.beans.clear();
         }
         let since = self.pass;
-        let new = || Known {
+        let new = || UnreadableBean {
             refused: HashSet::new(),
             bulk: Bulk::Works,
             since,

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use crate::serialization::{push_null, push_object_name, push_string, push_strings};
 
-use super::budget::{Budget, Spent};
-use super::pipeline::{Calls, Pipeline, Stopped};
-use super::{Answer, Session, SessionError, Value, Wanted, convert, login, methods};
+use super::budget::{Budget, BudgetExceeded};
+use super::pipeline::{Calls, Pipeline, PipelineError};
+use super::{Answer, BeanRequest, Session, SessionError, Value, convert, login, methods};
 
 /// The bean is gone: asking for its attributes one by one is of no use.
 const GONE: &str = "javax.management.InstanceNotFoundException";
@@ -19,15 +19,15 @@ const LANES_MAX: usize = 4;
 /// How long a further stream may take to be there.
 const LANE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Most memory of values that a further stream holds back until it is their turn; what is beyond is
-/// read again.
+/// Memory limit for the values that an additional connection buffers until they can be delivered in
+/// order. Beans beyond the limit are read again.
 const HELD_BYTES_MAX: usize = 32 << 20;
 
 /// Beans that are worth a stream of their own.
 const LANE_BEANS: usize = 250;
 
 /// Beans to be read with one call each: index, and the attributes to ask for.
-type AtOnce<'a> = [(usize, Cow<'a, [String]>)];
+type BulkReads<'a> = [(usize, Cow<'a, [String]>)];
 
 /// The result of such a call.
 enum Outcome {
@@ -39,7 +39,7 @@ enum Outcome {
 impl Session {
     pub(super) fn read_values(
         &mut self,
-        wanted: &[Wanted<'_>],
+        wanted: &[BeanRequest<'_>],
         deadline: Instant,
         each: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SessionError> {
@@ -49,7 +49,7 @@ impl Session {
         for (index, bean) in wanted.iter().enumerate() {
             if !memory.knows(bean.name) {
                 at_once.push((index, Cow::Borrowed(bean.attributes)));
-            } else if memory.singly(bean.name) {
+            } else if memory.is_read_by_attribute(bean.name) {
                 singly.push(index);
             } else {
                 let allowed = |attribute: &&String| memory.allows(bean.name, attribute);
@@ -75,8 +75,8 @@ impl Session {
     /// those that it broke off for, `threw` those that refused.
     fn beans(
         &mut self,
-        wanted: &[Wanted<'_>],
-        at_once: &AtOnce<'_>,
+        wanted: &[BeanRequest<'_>],
+        at_once: &BulkReads<'_>,
         singly: &mut Vec<usize>,
         threw: &mut Vec<usize>,
         deadline: Instant,
@@ -139,7 +139,7 @@ impl Session {
             let now = Instant::now();
             let left = deadline.saturating_duration_since(now);
             let login_deadline = now + LANE_TIMEOUT.min(left / 4);
-            match login::again(&self.target, &mut self.pipeline, login_deadline) {
+            match login::connect_again(&self.target, &mut self.pipeline, login_deadline) {
                 Ok(pipeline) => pipelines.push(pipeline),
                 Err(_) => self.lone = true,
             }
@@ -148,11 +148,11 @@ impl Session {
         pipelines
     }
 
-    /// Reads beans over the first stream, however often it must be made anew.
+    /// Reads beans over the first connection, and reconnects as often as needed.
     fn pass(
         &mut self,
-        wanted: &[Wanted<'_>],
-        at_once: &AtOnce<'_>,
+        wanted: &[BeanRequest<'_>],
+        at_once: &BulkReads<'_>,
         range: Range<usize>,
         singly: &mut Vec<usize>,
         deadline: Instant,
@@ -178,14 +178,16 @@ impl Session {
             let progress = done > from;
             let at = done;
             match &outcome {
-                Err(Stopped::Aborted(_)) => self.unreadable.suspect(wanted[at_once[at].0].name),
-                Err(Stopped::Astray(_)) if progress => {
+                Err(PipelineError::Aborted(_)) => {
+                    self.unreadable.suspect(wanted[at_once[at].0].name)
+                }
+                Err(PipelineError::Astray(_)) if progress => {
                     self.unreadable.suspect(wanted[at_once[at - 1].0].name);
                 }
                 _ => {}
             }
-            let aborted = matches!(outcome, Err(Stopped::Aborted(_)));
-            self.go_on(outcome, progress, deadline, |error| {
+            let aborted = matches!(outcome, Err(PipelineError::Aborted(_)));
+            self.recover(outcome, progress, deadline, |error| {
                 if aborted {
                     singly.push(at_once[at].0);
                 } else {
@@ -201,7 +203,7 @@ impl Session {
     /// Reads beans with one call per attribute.
     fn attributes(
         &mut self,
-        wanted: &[Wanted<'_>],
+        wanted: &[BeanRequest<'_>],
         singly: &[usize],
         deadline: Instant,
         each: &mut dyn FnMut(usize, Answer),
@@ -219,7 +221,7 @@ impl Session {
             push_string(attribute, out);
             push_null(out);
         };
-        let mut gathered = Gathered::new(singly, each);
+        let mut gathered = ValueCollector::new(singly, each);
         let mut settled = 0;
         let mut done = 0;
         while done < pairs.len() {
@@ -256,8 +258,8 @@ impl Session {
                 });
             let progress = done > from;
             let to_blame = match &outcome {
-                Err(Stopped::Aborted(_)) => Some(done),
-                Err(Stopped::Astray(_)) if progress => Some(done - 1),
+                Err(PipelineError::Aborted(_)) => Some(done),
+                Err(PipelineError::Astray(_)) if progress => Some(done - 1),
                 _ => None,
             };
             if let Some((at, attribute)) = to_blame.and_then(|place| pairs.get(place)) {
@@ -267,7 +269,7 @@ impl Session {
                 self.unreadable.settle(wanted[*index].name);
             }
             settled = gathered.at;
-            self.go_on(outcome, progress, deadline, |_| done += 1)?;
+            self.recover(outcome, progress, deadline, |_| done += 1)?;
         }
         gathered.proceed(singly.len());
         for index in &singly[settled..] {
@@ -277,8 +279,8 @@ impl Session {
     }
 }
 
-/// Values that came one by one, put together bean by bean.
-struct Gathered<'a> {
+/// Groups values that were read one attribute at a time by their bean.
+struct ValueCollector<'a> {
     singly: &'a [usize],
     each: &'a mut dyn FnMut(usize, Answer),
     /// The bean whose values come, as a place in `singly`.
@@ -288,9 +290,9 @@ struct Gathered<'a> {
     budget: Budget,
 }
 
-// === impl Gathered ===
+// === impl ValueCollector ===
 
-impl<'a> Gathered<'a> {
+impl<'a> ValueCollector<'a> {
     fn new(singly: &'a [usize], each: &'a mut dyn FnMut(usize, Answer)) -> Self {
         Self {
             singly,
@@ -321,8 +323,8 @@ impl<'a> Gathered<'a> {
 /// Outcomes from the first on, as far as the stream goes.
 fn read_share(
     pipeline: &mut Pipeline,
-    wanted: &[Wanted<'_>],
-    at_once: &AtOnce<'_>,
+    wanted: &[BeanRequest<'_>],
+    at_once: &BulkReads<'_>,
     range: Range<usize>,
     deadline: Instant,
 ) -> Vec<Outcome> {
@@ -347,12 +349,12 @@ fn read_share(
 
 fn read(
     pipeline: &mut Pipeline,
-    wanted: &[Wanted<'_>],
-    at_once: &AtOnce<'_>,
+    wanted: &[BeanRequest<'_>],
+    at_once: &BulkReads<'_>,
     range: Range<usize>,
     deadline: Instant,
     each: &mut dyn FnMut(Outcome, usize),
-) -> Result<(), Stopped> {
+) -> Result<(), PipelineError> {
     let calls = Calls {
         method: methods::GET_ATTRIBUTES,
         range,
@@ -371,7 +373,7 @@ fn read(
                 let name = wanted[at_once[place].0].name.as_str().len();
                 match convert::list(graph, root, name, &mut budget) {
                     Ok(values) => Outcome::Answer(Ok(values)),
-                    Err(Spent) => Outcome::Threw,
+                    Err(BudgetExceeded) => Outcome::Threw,
                 }
             }
             Err(thrown) => {
@@ -388,7 +390,7 @@ fn read(
 }
 
 /// Bytes of the names in a call, about.
-fn size(bean: &Wanted<'_>) -> usize {
+fn size(bean: &BeanRequest<'_>) -> usize {
     let attributes: usize = bean.attributes.iter().map(|name| name.len() + 3).sum();
     bean.name.as_str().len() + attributes
 }

@@ -5,7 +5,7 @@ use crate::serialization::sample::Sample;
 use crate::session::Target;
 
 #[test]
-fn a_registry_of_rmi() {
+fn urls_of_an_rmi_registry_are_parsed() {
     let target = Target::from_url("service:jmx:rmi:///jndi/rmi://db-1:7199/jmxrmi").unwrap();
     assert_eq!((target.host.as_str(), target.port), ("db-1", 7199));
     assert_eq!((target.bound.as_str(), target.stub), ("jmxrmi", None));
@@ -16,7 +16,7 @@ fn a_registry_of_rmi() {
 }
 
 #[test]
-fn a_stub_is_the_object_itself() {
+fn a_stub_url_gives_the_address_of_the_remote_object() {
     let reference = [
         &b"\x00\x0aUnicastRef\x00\x05pod-7\x00\x00\x1f\x90"[..],
         &[9; 23],
@@ -45,7 +45,7 @@ fn a_stub_is_the_object_itself() {
 }
 
 #[test]
-fn what_is_not_rmi_is_refused_by_name() {
+fn other_protocols_than_rmi_are_refused_by_name() {
     for (url, word) in [
         ("service:jmx:jmxmp://h:1", "jmxmp"),
         ("service:jmx:remote+http://h:9990", "remote+http"),

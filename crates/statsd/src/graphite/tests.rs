@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn said(line: &[u8]) -> String {
+fn describe(line: &[u8]) -> String {
     match parse(line) {
         Ok(None) => String::new(),
         Ok(Some(sample)) => {
@@ -77,15 +77,15 @@ fn lines() {
         ("a time before 1970", "a 5 -7", "!malformed_timestamp"),
         ("a time without end", "a 5 inf", "!malformed_timestamp"),
     ] {
-        assert_eq!(said(line.as_bytes()), expected, "{title}: {line}");
+        assert_eq!(describe(line.as_bytes()), expected, "{title}: {line}");
     }
-    assert_eq!(said(b"a\xff 5 7"), "!malformed_line");
+    assert_eq!(describe(b"a\xff 5 7"), "!malformed_line");
     let long = "x".repeat(PATH_BYTES_MAX);
     assert_eq!(
-        said(format!("{long} 5 7").as_bytes()),
+        describe(format!("{long} 5 7").as_bytes()),
         format!("{long}{{}} 5 7")
     );
-    assert_eq!(said(format!("{long}x 5 7").as_bytes()), "!too_long");
+    assert_eq!(describe(format!("{long}x 5 7").as_bytes()), "!too_long");
 }
 
 #[test]

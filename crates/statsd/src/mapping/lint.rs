@@ -21,7 +21,7 @@ pub(super) fn warnings(mapping: &Mapping) -> Vec<Warning> {
             warnings.push((rule.line, message));
         }
         let winner = match &rule.matcher {
-            Matcher::Glob(_) => taken(mapping, at),
+            Matcher::Glob(_) => shadowing_rule(mapping, at),
             Matcher::Regex(_) => {
                 let known = [None, rule.metric_type];
                 let known = known
@@ -45,10 +45,10 @@ pub(super) fn warnings(mapping: &Mapping) -> Vec<Warning> {
     warnings
 }
 
-/// A rule that wins every name of this one; none if one is left to it.
+/// Finds another rule that wins for every name that this rule matches.
 ///
 /// Only a `*` takes a `*`. So whatever wins the pattern itself, read as a name, wins all its names.
-fn taken(mapping: &Mapping, at: usize) -> Option<usize> {
+fn shadowing_rule(mapping: &Mapping, at: usize) -> Option<usize> {
     let rule = &mapping.rules[at];
     let mut taken = None;
     for metric_type in [MetricType::Counter, MetricType::Gauge, MetricType::Observer] {

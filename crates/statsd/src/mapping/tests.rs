@@ -133,7 +133,7 @@ fn a_rule_that_cannot_match_is_warned_of() {
 }
 
 #[test]
-fn rules_say_what_was_written() {
+fn rules_keep_their_pattern_line_and_metric_type() {
     let text = "mappings:\n- match: a.*\n  name: x_$1\n  labels: {zz: $1, aa: b}\n\n- match: b(.*)\n  match_type: regex\n  match_metric_type: gauge\n  name: y";
     let mapping = mapping(text);
     let [first, second] = mapping.rules() else {
@@ -145,7 +145,7 @@ fn rules_say_what_was_written() {
 }
 
 #[test]
-fn a_deep_pattern_has_an_end() {
+fn matching_a_deep_pattern_terminates() {
     let deep = vec!["a"; 2000].join(".");
     assert_eq!(
         answer(

@@ -16,7 +16,7 @@ impl Registry {
             && due <= now
         {
             let slot = &self.slots[index as usize];
-            if slot.ttl > 0 && slot.goes() <= now {
+            if slot.ttl > 0 && slot.expires_at() <= now {
                 families.push(slot.family);
                 self.remove(index);
                 self.counters.expired += 1;
@@ -28,15 +28,15 @@ impl Registry {
         families.sort_unstable();
         families.dedup();
         for family in families {
-            self.tidy(family);
+            self.prune_family(family);
         }
-        self.weigh();
+        self.update_full();
     }
 
     /// Notes when a series is to be looked at next.
     pub(super) fn watch(&mut self, index: u32) {
         let slot = &mut self.slots[index as usize];
-        let goes = if slot.ttl > 0 { slot.goes() } else { 0 };
+        let goes = if slot.ttl > 0 { slot.expires_at() } else { 0 };
         let due = std::mem::replace(&mut slot.due, goes);
         self.due.remove(&(due, index));
         if goes > 0 {
@@ -44,20 +44,20 @@ impl Registry {
         }
     }
 
-    /// Gives a series another time to live. When it is to be looked at before that is over anyway,
-    /// it is seen then.
+    /// Changes the time to live of a series. If a check of the series is due before the new expiry,
+    /// that check finds the change.
     #[cold]
-    pub(super) fn live_for(&mut self, index: u32, ttl: u32) {
+    pub(super) fn set_ttl(&mut self, index: u32, ttl: u32) {
         let slot = &mut self.slots[index as usize];
         slot.ttl = ttl;
         self.has_ttl |= ttl > 0;
-        if ttl > 0 && (slot.due == 0 || slot.goes() < slot.due) {
+        if ttl > 0 && (slot.due == 0 || slot.expires_at() < slot.due) {
             self.watch(index);
         }
     }
 
-    /// Drops from a family's list what has been removed, and the family when nothing is left.
-    pub(super) fn tidy(&mut self, index: u32) {
+    /// Drops removed series from the list of a family, and the family itself if it becomes empty.
+    pub(super) fn prune_family(&mut self, index: u32) {
         let Self {
             families, slots, ..
         } = self;
@@ -75,8 +75,8 @@ impl Registry {
 // === impl Slot ===
 
 impl super::Slot {
-    /// The second in which it goes, unless it is touched.
-    fn goes(&self) -> Seconds {
+    /// The second in which the series expires, unless it is updated before.
+    fn expires_at(&self) -> Seconds {
         self.touched.saturating_add(self.ttl).saturating_add(1)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use exposition::NativeHistogram;
 
-use super::{HistogramOptions, plus, whole};
+use super::{HistogramOptions, saturating_add, whole};
 
 /// Observations by bucket.
 #[derive(Debug)]
@@ -63,8 +63,8 @@ impl Histogram {
             return false;
         }
         let at = self.options.buckets.partition_point(|bound| *bound < value);
-        self.counts[at] = plus(self.counts[at], weight);
-        self.sum = plus(self.sum, value * weight);
+        self.counts[at] = saturating_add(self.counts[at], weight);
+        self.sum = saturating_add(self.sum, value * weight);
         let Some(native) = &mut self.native else {
             return false;
         };

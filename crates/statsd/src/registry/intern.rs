@@ -9,7 +9,7 @@ use super::families::{Family, Members};
 use super::render::{self, Tally};
 use super::{Overflow, Refused, Registry, Seconds, SeriesId, Shape, Slot, Spec, whole_seconds};
 
-/// Labels of the series that takes what a limit keeps out.
+/// Labels of the overflow series, which gets the samples of series that exceed a limit.
 const OVERFLOW: &str = "overflow=\"true\"";
 /// Bytes of label text for each series that may be.
 const LABEL_BYTES_PER_SERIES: usize = 1_024;
@@ -146,10 +146,10 @@ impl Registry {
         for member in members {
             self.remove(member);
         }
-        self.tidy(index);
+        self.prune_family(index);
     }
 
-    /// Begins a summary or histogram anew whose options have changed with the mapping.
+    /// Resets a summary or histogram whose options have changed with the mapping.
     fn renew(&mut self, index: u32, shape: Shape<'_>, now: Seconds) {
         let cell = &self.slots[index as usize].cell;
         if cell.is_outdated(shape, self.remapped) && self.reset_cell(index, shape, now) {
@@ -186,7 +186,7 @@ impl Registry {
         };
         let ttl = whole_seconds(ttl);
         if slot.ttl != ttl {
-            self.live_for(index, ttl);
+            self.set_ttl(index, ttl);
         }
         id
     }

@@ -13,9 +13,8 @@ pub(super) struct Tally {
     pub(super) cut: u64,
 }
 
-/// Renders labels for a series of a kind into `text`, which is emptied first. A label without a
-/// value is left out: to a reader of the page it is the same as none, and a series with it would be
-/// the one without it a second time.
+/// Renders the labels of a series into `text`, which is emptied first. Labels with an empty value
+/// are left out: Prometheus treats them as missing, so keeping them could duplicate a series.
 pub(super) fn render(
     text: &mut String,
     labels: &[(&str, &str)],
@@ -40,7 +39,7 @@ pub(super) fn render(
     for (name, value) in labels {
         let name = cut(name, bytes_max, &mut tally);
         let value = cut(value, bytes_max, &mut tally);
-        sorted.push((mend(name), value));
+        sorted.push((sanitize(name), value));
     }
     // The sort is stable, so the later of two labels with the same name stays later, and wins.
     sorted.sort_by(|one, next| one.0.cmp(&next.0));
@@ -71,7 +70,7 @@ pub(super) fn render(
     tally
 }
 
-/// The longest beginning that fits.
+/// Truncates a text to `bytes_max` at a character boundary, and counts the truncation.
 pub(super) fn cut<'a>(text: &'a str, bytes_max: usize, tally: &mut Tally) -> &'a str {
     if text.len() <= bytes_max {
         return text;
@@ -84,8 +83,8 @@ fn is_reserved(name: &str, stored: Stored) -> bool {
     name.starts_with("__") || stored.label() == Some(name)
 }
 
-/// Puts `exported_` before a name until no other label has it. Two reserved names cannot become the
-/// same: none of them begins so.
+/// Puts `exported_` before a name until no other label has it. Two reserved names cannot collide,
+/// because no reserved name has this prefix.
 fn rename(name: &str, sorted: &[(Cow<'_, str>, &str)]) -> String {
     let mut renamed = format!("exported_{name}");
     while sorted
@@ -97,8 +96,9 @@ fn rename(name: &str, sorted: &[(Cow<'_, str>, &str)]) -> String {
     renamed
 }
 
-/// Names come escaped; one that does not would spoil the page.
-fn mend(name: &str) -> Cow<'_, str> {
+/// Replaces invalid characters in a label name. Callers escape names already, but a single invalid
+/// name would make Prometheus refuse the whole page.
+fn sanitize(name: &str) -> Cow<'_, str> {
     if is_name(name, false) {
         return Cow::Borrowed(name);
     }

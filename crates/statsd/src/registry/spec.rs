@@ -50,7 +50,7 @@ pub struct Spec<'a> {
     pub help: &'a str,
     /// Type of the series.
     pub shape: Shape<'a>,
-    /// Labels in any order, names already escaped. Of two with one name the last wins.
+    /// Labels in any order, with escaped names. If two have the same name, the last one wins.
     pub labels: &'a [(&'a str, &'a str)],
     /// Forgotten when untouched for so long; zero for never.
     pub ttl: Duration,
@@ -98,7 +98,7 @@ pub struct Counters {
     pub families: u64,
     /// Series that were removed because they had no value within their time to live.
     pub expired: u64,
-    /// Summaries and histograms begun anew because a new mapping has other options for them.
+    /// Summaries and histograms that were reset because a new mapping has other options for them.
     pub renewed: u64,
     /// Interned series that went into an overflow series, or nowhere, because of a limit.
     pub overflowed: u64,

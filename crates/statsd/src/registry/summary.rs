@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::quantiles::{Stream, TUPLES_MAX};
-use super::{Seconds, SummaryOptions, plus, whole};
+use super::{Seconds, SummaryOptions, saturating_add, whole};
 
 mod buffer;
 #[cfg(test)]
@@ -114,8 +114,8 @@ impl Summary {
         if weight == 0.0 {
             return false;
         }
-        self.sum = plus(self.sum, value * weight);
-        self.count = plus(self.count, weight);
+        self.sum = saturating_add(self.sum, value * weight);
+        self.count = saturating_add(self.count, weight);
         if self.options.quantiles.is_empty() {
             return false;
         }
@@ -169,7 +169,7 @@ impl Summary {
         let parts = u64::from(self.options.age_buckets);
         let ended = self.ended(now);
         if ended < parts {
-            // Streams that have ended by now will be begun anew at the next observation.
+            // Streams that have expired by now are reset at the next observation.
             let head = (self.head as u64 + ended) % parts;
             if let Some(head) = self.streams.get(head as usize) {
                 stream.copy(head);
@@ -195,7 +195,7 @@ impl Summary {
         streams + self.streams.capacity() * size_of::<Stream>() + self.buffer.bytes()
     }
 
-    /// Begins streams anew whose time is over; true when there was one.
+    /// Resets the streams that have expired. Returns whether there were any.
     fn turn(&mut self, now: Seconds, grow: bool) -> bool {
         let ended = self.ended(now);
         if ended == 0 {
@@ -256,7 +256,7 @@ fn milliseconds(now: Seconds) -> u64 {
 
 /// Milliseconds that the window slides by.
 fn part(options: &SummaryOptions) -> u64 {
-    let age = management::duration::millis(options.max_age);
-    // Longer than the clock goes is for ever.
+    let age = settings::duration::millis(options.max_age);
+    // An age beyond the range of the clock never expires.
     (age.min(1 << 50) / u64::from(options.age_buckets)).max(1)
 }

@@ -6,12 +6,12 @@ use libfuzzer_sys::fuzz_target;
 use statsd::{Action, Dialects, Reason, Repeat, Sample, Sink, Tag};
 
 #[derive(Default)]
-struct Heard {
+struct RecordingSink {
     said: Vec<(String, String, Action)>,
     other: usize,
 }
 
-impl Sink for Heard {
+impl Sink for RecordingSink {
     fn sample(&mut self, sample: &Sample<'_>) {
         let tags = format!("{:?}", sample.tags);
         self.said
@@ -46,7 +46,7 @@ fuzz_target!(|input: &[u8]| {
         librato: bit(2),
         signalfx: bit(3),
     };
-    let mut heard = Heard::default();
+    let mut heard = RecordingSink::default();
     let repeat = statsd::parse(line, dialects, &mut heard);
     assert!(heard.said.len() <= line.len());
     if repeat == Repeat::Never {
@@ -61,7 +61,7 @@ fuzz_target!(|input: &[u8]| {
         .position(|byte| *byte == b'|')
         .expect("a good line has a bar");
     let other = [&line[..=colon], b"7:-2.5", &line[bar..]].concat();
-    let mut again = Heard::default();
+    let mut again = RecordingSink::default();
     assert_eq!(statsd::parse(&other, dialects, &mut again), repeat);
     assert_eq!((again.said.len(), again.other), (2, 0));
     for (said, value) in again.said.iter().zip([&b"7"[..], b"-2.5"]) {

@@ -28,7 +28,7 @@ pub(crate) struct Process {
     pub(super) fixed: BTreeMap<&'static str, String>,
     pub(super) started: Instant,
     /// The file that each scrape checks for changes.
-    pub(super) watched: Option<Watched>,
+    pub(super) watched: Option<WatchedConfig>,
     /// Addresses of the pushed inputs, if there are any.
     pub(super) pushed: Option<PushedAddresses>,
 }
@@ -46,16 +46,16 @@ pub(super) struct PushedAddresses {
 
 /// A configuration file that is reloaded when its modification time advances.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct WatchedConfig {
     path: PathBuf,
-    seen: Mutex<Seen>,
+    seen: Mutex<ModificationTimes>,
     /// Held by the scrape that reloads the file, so that concurrent scrapes wait for that reload.
     looking: tokio::sync::Mutex<()>,
 }
 
 /// Modification times that the watched file had when it was read.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct ModificationTimes {
     /// Modification time of the file that is in use.
     good: Option<SystemTime>,
     /// Modification time of the file that was read last, even if it had an error.
@@ -134,7 +134,7 @@ pub(super) fn inputs(site: &AppState) -> Result<(), String> {
 }
 
 /// Describes the inputs for `/mgmt/v1/config`.
-pub(super) fn shown(site: &AppState) -> Value {
+pub(super) fn describe_inputs(site: &AppState) -> Value {
     let live = site.live();
     let counters = site
         .ingest
@@ -148,7 +148,7 @@ pub(super) fn shown(site: &AppState) -> Value {
     });
     let pulled = live.pulled.iter();
     let pulled = pulled.map(|it| json!({"name": it.name(), "address": it.config().kind.address()}));
-    let mut shown = json!({
+    let mut inputs = json!({
         "pushed": pushed.collect::<Vec<_>>(),
         "relays": counters.relays.iter().map(|it| &it.target).collect::<Vec<_>>(),
         "rules": counters.statsd_rules,
@@ -158,20 +158,20 @@ pub(super) fn shown(site: &AppState) -> Value {
 
     // Scripts of earlier versions read these two objects, which then were members of `pushed`.
     if let Some(addresses) = &site.process.pushed {
-        shown["statsd"] = json!({
+        inputs["statsd"] = json!({
             "udp": addresses.statsd_udp,
             "tcp": addresses.statsd_tcp,
             "unixgram": addresses.statsd_unixgram,
             "relay": addresses.relay,
             "rules": counters.statsd_rules,
         });
-        shown["graphite"] = json!({
+        inputs["graphite"] = json!({
             "udp": addresses.graphite_udp,
             "tcp": addresses.graphite_tcp,
             "rules": counters.graphite_rules,
         });
     }
-    shown
+    inputs
 }
 
 // === impl PushedAddresses ===
@@ -189,12 +189,12 @@ impl PushedAddresses {
     }
 }
 
-// === impl Watched ===
+// === impl WatchedConfig ===
 
-impl Watched {
+impl WatchedConfig {
     pub(super) fn new(path: PathBuf) -> Self {
         let modified_at = modified(&path);
-        let seen = Mutex::new(Seen {
+        let seen = Mutex::new(ModificationTimes {
             good: modified_at,
             tried: modified_at,
         });
@@ -205,7 +205,7 @@ impl Watched {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, ModificationTimes> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -225,7 +225,7 @@ impl Watched {
 impl Process {
     /// Loads and applies the configuration for a reload. Changed flags take effect only after a restart, but the reload
     /// fails if the process could not start with them.
-    pub(super) async fn take_up(&self, mut loaded: Loaded<Args>) -> Result<Reloaded, String> {
+    pub(super) async fn apply_reload(&self, mut loaded: Loaded<Args>) -> Result<Reloaded, String> {
         let site = self.site.upgrade().ok_or("the process is shutting down")?;
         let modified_at = self
             .watched

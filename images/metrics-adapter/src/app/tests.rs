@@ -43,7 +43,7 @@ fn site(file: &std::path::Path) -> AppState {
 }
 
 #[test]
-fn targets_of_probe_are_told_goodbye_at_the_end() {
+fn sessions_of_probe_targets_are_closed_at_shutdown() {
     let fake = Fake::start(|call: &Call| match call.hash {
         hash if hash == methods::QUERY_NAMES.hash => Action::Value(names(&[])),
         hash if hash == methods::GET_DEFAULT_DOMAIN.hash => {

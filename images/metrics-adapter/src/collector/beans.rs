@@ -6,9 +6,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use places::Places;
+use places::AttributeIndex;
 
-use jmx::session::{Session, SessionError, Wanted};
+use jmx::session::{BeanRequest, Session, SessionError};
 use jmx::{AttributeInfo, ObjectName, Value};
 
 use crate::jmx_rules::Selection;
@@ -26,7 +26,7 @@ const INFOS_BYTES_MAX: usize = 256 << 20;
 const SHARED_MAX: usize = 32;
 
 /// Receives the attributes of a bean.
-pub(super) type Each<'a> = dyn FnMut(&ObjectName, &[(&AttributeInfo, &Value)]) + 'a;
+pub(super) type OnBean<'a> = dyn FnMut(&ObjectName, &[(&AttributeInfo, &Value)]) + 'a;
 
 /// Known beans, and those of the current scrape in the order of the server.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ struct SharedSelections {
 
 /// The result of reading the attributes of a bean.
 #[derive(Debug, Default)]
-struct Answered {
+struct ReadResult {
     /// Attributes in it.
     count: usize,
     /// Some of them are of no use and will not be asked for again.
@@ -196,25 +196,25 @@ impl Beans {
         session: &mut Session,
         selection: &mut Selection,
         deadline: Instant,
-        each: &mut Each<'_>,
+        each: &mut OnBean<'_>,
     ) -> Result<(), SessionError> {
         let mut beans = Vec::with_capacity(self.names.len());
         let mut wanted = Vec::with_capacity(self.names.len());
         for name in &self.names {
             if let Some(bean) = self.known.get(name).filter(|bean| !bean.wanted.is_empty()) {
                 beans.push(bean);
-                wanted.push(Wanted {
+                wanted.push(BeanRequest {
                     name,
                     attributes: &bean.wanted,
                 });
             }
         }
-        let mut answered: Vec<Answered> = wanted.iter().map(|_| Answered::default()).collect();
+        let mut answered: Vec<ReadResult> = wanted.iter().map(|_| ReadResult::default()).collect();
         session.values(&wanted, deadline, &mut |index, answer| {
             let Ok(values) = answer else { return };
             let bean: &Bean = beans[index];
             let mut attributes = Vec::with_capacity(values.len().min(bean.wanted.len()));
-            let mut places = Places::new(&bean.wanted);
+            let mut places = AttributeIndex::new(&bean.wanted);
             for (name, value) in &values {
                 if let Some(place) = places.find(name) {
                     attributes.push((&bean.infos[bean.places[place]], value));
@@ -223,14 +223,14 @@ impl Beans {
             let name = wanted[index].name;
             each(name, &attributes);
             let learnt = selection.learn(name, &attributes);
-            answered[index] = Answered {
+            answered[index] = ReadResult {
                 count: values.len(),
                 learnt,
             };
         })?;
         let names: Vec<ObjectName> = wanted.iter().map(|bean| bean.name.clone()).collect();
         let mut shared_selections = SharedSelections::default();
-        for (name, Answered { count, learnt }) in names.into_iter().zip(answered) {
+        for (name, ReadResult { count, learnt }) in names.into_iter().zip(answered) {
             let Some(bean) = self.known.get_mut(&name) else {
                 continue;
             };
@@ -268,7 +268,7 @@ impl Beans {
     }
 }
 
-/// Memory of what a bean says of an attribute, about.
+/// Estimates the memory of an attribute's info.
 fn info_bytes(info: &AttributeInfo) -> usize {
     size_of::<AttributeInfo>() + info.name.len() + info.declared.len() + info.description.len()
 }

@@ -81,7 +81,7 @@ fn read(collector: &mut Collector) -> Vec<String> {
 }
 
 #[test]
-fn infos_are_asked_for_when_something_is_new() {
+fn bean_infos_are_requested_only_for_new_beans() {
     let there = beans(&[("a:n=1", &["X", "Y"]), ("a:n=2", &["X"])]);
     let served = Arc::clone(&there);
     let fake = Fake::start(move |call| respond(&served, call));
@@ -108,7 +108,7 @@ fn infos_are_asked_for_when_something_is_new() {
 }
 
 #[test]
-fn every_bean_is_asked_anew_in_time() {
+fn every_bean_info_is_refreshed_periodically() {
     let there = beans(&[("a:n=1", &["X"]), ("a:n=2", &["X"])]);
     let served = Arc::clone(&there);
     let fake = Fake::start(move |call| respond(&served, call));
@@ -125,7 +125,7 @@ fn every_bean_is_asked_anew_in_time() {
 }
 
 #[test]
-fn only_what_is_wanted_is_asked_for() {
+fn only_selected_beans_and_attributes_are_requested() {
     let there = beans(&[
         ("a:n=1", &["X", "Odd"]),
         ("b:n=1", &["X"]),
@@ -142,7 +142,7 @@ fn only_what_is_wanted_is_asked_for() {
 }
 
 #[test]
-fn a_kept_connection_that_has_ended_is_made_anew_once() {
+fn a_closed_connection_is_reopened_once() {
     let there = beans(&[("a:n=1", &["X"])]);
     let queries = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&queries);
@@ -173,7 +173,7 @@ fn a_kept_connection_that_has_ended_is_made_anew_once() {
     collector.heartbeat(soon());
     assert_eq!(fake.calls(methods::GET_DEFAULT_DOMAIN).len(), 1);
     collector.close();
-    // The goodbye is answered, so it has been heard.
+    // `close` waits for the answer, so the server has received the call.
     let last = fake.calls(methods::NEW_CLIENT).last().unwrap().connection;
     assert!(
         fake.calls(methods::CLOSE)
@@ -183,7 +183,7 @@ fn a_kept_connection_that_has_ended_is_made_anew_once() {
 }
 
 #[test]
-fn nobody_there_is_an_error_at_once() {
+fn a_refused_connection_fails_the_scrape_at_once() {
     let port = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -210,7 +210,7 @@ fn infos_of(fake: &Fake, name: &str) -> usize {
 }
 
 #[test]
-fn attributes_that_could_not_be_had_are_asked_for_again() {
+fn a_failed_request_for_a_bean_info_is_retried_with_backoff() {
     let there = beans(&[("a:n=1", &["X"]), ("a:n=2", &["X"]), ("a:n=3", &["X"])]);
     let failed = AtomicBool::new(false);
     let fake = Fake::start(move |call| {
@@ -233,7 +233,7 @@ fn attributes_that_could_not_be_had_are_asked_for_again() {
 }
 
 #[test]
-fn a_query_that_fails_leaves_what_is_known() {
+fn a_failed_query_keeps_the_known_beans() {
     let there = beans(&[("a:n=1", &["X"]), ("b:n=1", &["X"])]);
     let served = Arc::clone(&there);
     let queries = AtomicUsize::new(0);
@@ -261,7 +261,7 @@ fn a_query_that_fails_leaves_what_is_known() {
 }
 
 #[test]
-fn beans_that_come_and_go_do_not_keep_others_from_their_turn() {
+fn short_lived_beans_do_not_delay_the_refresh_of_others() {
     let there = beans(&[("a:n=1", &["X"])]);
     let served = Arc::clone(&there);
     let fake = Fake::start(move |call| respond(&served, call));
@@ -283,7 +283,7 @@ fn beans_that_come_and_go_do_not_keep_others_from_their_turn() {
 }
 
 #[test]
-fn a_scrape_that_failed_is_a_step_forward() {
+fn bean_infos_of_a_failed_scrape_are_kept_until_the_jvm_restarts() {
     let there = beans(&[("a:n=1", &["X"]), ("a:n=2", &["X"]), ("a:n=3", &["X"])]);
     let served = Arc::clone(&there);
     let hung = AtomicBool::new(false);

@@ -32,6 +32,11 @@ pub struct Args {
     /// machine
     #[arg(long, value_name = "[HOST]:PORT", default_value = ":9102")]
     pub listen: String,
+    /// Address on which statsd lines are received over UDP and TCP, unless a configuration file
+    /// has inputs. Can be repeated
+    #[arg(long, value_name = "[HOST]:PORT", default_value = ":9125", value_delimiter = ',',
+          value_parser = listen_address)]
+    pub statsd_listen: Vec<String>,
     /// Path of the metrics page. With statsd_exporter, use `--web.telemetry-path` instead
     #[arg(long, value_name = "PATH", default_value = "/metrics", value_parser = http_path)]
     pub metrics_path: String,
@@ -343,6 +348,13 @@ pub fn unlinked(argv: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
         argv.insert(1, name);
     }
     argv
+}
+
+fn listen_address(text: &str) -> Result<String, String> {
+    if !super::is_listen(text) {
+        return Err("expected [HOST]:PORT, such as :8125".to_owned());
+    }
+    Ok(text.to_owned())
 }
 
 fn http_path(text: &str) -> Result<String, String> {

@@ -4,36 +4,42 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::jmx::attach::Selector;
-use ::jmx::keystore::NameCheck;
 use ::jmx::session::Target;
 use ::jmx::url::Address;
+use keystore::NameCheck;
 use management::settings::Field;
-use management::settings::yaml::Key;
+use management::settings::values::Entries;
 use management::{ConfigError, Environment};
 
+use super::keys::inputs::{
+    AttachKeys, JmxKeys, JsonKeys, ModuleKeys, PulledKeys, PulledSource, RegistryKeys, RulesKeys,
+    TargetKeys,
+};
 use super::pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
-use super::remote::{Whom, credentials, remote};
+use super::remote::{RemoteKind, credentials, remote};
 use super::{Args, Fingerprint, jmx, mapping, web};
 use crate::jmx_rules::JmxConfig;
 
 /// An input that is pulled.
 pub(super) fn pulled(
     index: usize,
+    source: PulledSource,
     at: &Field<'_>,
     args: &Args,
     env: &dyn Environment,
 ) -> Result<PulledConfig, ConfigError> {
-    let kind = kind_of(at, args, env, Whom::Input)?;
+    let kind = kind_of(source, at, args, env, RemoteKind::Input)?;
     let rules = kind.rules();
-    let name = match at.read("name", Field::text)? {
+    let keys: PulledKeys = at.deserialize()?;
+    let name = match keys.name {
         Some(name) => name,
-        None => format!("{}-{index}", at.required("type", KINDS, Field::text)?),
+        None => format!("{}-{index}", at.at("type").text()?),
     };
-    let timeout = at.read("timeout", Field::duration)?;
-    let start_delay = at.read("start-delay", Field::duration)?;
+    let timeout = keys.timeout.map(|time| time.0);
+    let start_delay = keys.start_delay.map(|time| time.0);
     Ok(PulledConfig {
         name,
-        labels: labels(at)?,
+        labels: labels(keys.labels, &at.at("labels"))?,
         timeout: timeout.or_else(|| rules?.scrape_timeout),
         start_delay: start_delay
             .or_else(|| Some(rules?.start_delay))
@@ -43,54 +49,48 @@ pub(super) fn pulled(
     })
 }
 
-/// Types of inputs, for error messages.
-pub(super) const KINDS: &str = "statsd, graphite, jmx, attach, jolokia or json";
-
 /// Reads an input that is pulled, or a module of `/probe`.
-pub(super) fn kind_of(
+fn kind_of(
+    source: PulledSource,
     at: &Field<'_>,
     args: &Args,
     env: &dyn Environment,
-    whom: Whom,
+    remote_kind: RemoteKind,
 ) -> Result<PulledKind, ConfigError> {
-    let kinds = if whom == Whom::Input {
-        KINDS
-    } else {
-        "jmx, jolokia or json"
-    };
-    match (at.required("type", kinds, Field::text)?.as_str(), whom) {
-        ("jmx", _) => {
+    match source {
+        PulledSource::Jmx => {
             let (path, rules) = rules(at, args, env)?;
-            let target = jmx_target(at, &path, &rules, env, whom)?;
+            let target = jmx_target(at, &path, &rules, env, remote_kind)?;
             Ok(PulledKind::Jmx {
                 target,
                 rules: Arc::new(rules),
             })
         }
-        ("attach", Whom::Input) => {
+        PulledSource::Attach => {
             let (_, rules) = rules(at, args, env)?;
             Ok(PulledKind::Attach {
                 process: process(at)?,
                 rules: Arc::new(rules),
             })
         }
-        ("jolokia", _) => {
+        PulledSource::Jolokia => {
             let (_, rules) = rules(at, args, env)?;
             Ok(PulledKind::Jolokia {
-                remote: remote(at, env, whom)?,
+                remote: remote(at, env, remote_kind)?,
                 rules: Arc::new(rules),
             })
         }
-        ("json", _) => Ok(PulledKind::Json(JsonConfig {
-            remote: remote(at, env, whom)?,
-            mapping: Arc::new(
-                at.read("mapping", |it| mapping(&it.path()?))?
-                    .unwrap_or_default(),
-            ),
-            prefix: at.read("prefix", Field::text)?.unwrap_or_default(),
-            strict: at.read("strict", Field::boolean)?.unwrap_or(false),
-        })),
-        _ => at.required("type", kinds, |kind| Err(kind.wrong(kinds))),
+        PulledSource::Json => {
+            let keys: JsonKeys = at.deserialize()?;
+            let remote = remote(at, env, remote_kind)?;
+            let mapping = keys.mapping.map(|path| mapping(&path.0)).transpose()?;
+            Ok(PulledKind::Json(JsonConfig {
+                remote,
+                mapping: Arc::new(mapping.unwrap_or_default()),
+                prefix: keys.prefix,
+                strict: keys.strict,
+            }))
+        }
     }
 }
 
@@ -100,7 +100,8 @@ fn rules(
     args: &Args,
     env: &dyn Environment,
 ) -> Result<(PathBuf, JmxConfig), ConfigError> {
-    let path = at.read("rules", Field::path)?;
+    let keys: RulesKeys = at.deserialize()?;
+    let path = keys.rules.map(|path| path.0);
     let rules = match &path {
         Some(path) => jmx::rules_file(path, args, env)?,
         None => JmxConfig::parse(at.file(), "", env)?,
@@ -114,10 +115,10 @@ fn jmx_target(
     path: &Path,
     rules: &JmxConfig,
     env: &dyn Environment,
-    whom: Whom,
+    remote_kind: RemoteKind,
 ) -> Result<Target, ConfigError> {
     let mut target = jmx::target(path, rules)?;
-    if whom == Whom::Input {
+    if remote_kind == RemoteKind::Input {
         let read = |text: &str| {
             let address = Address::from_host_port(text)
                 .or_else(|_| Address::from_url(text))
@@ -125,14 +126,14 @@ fn jmx_target(
             Target::from_address(&address).ok()
         };
         let expected = "HOST:PORT, or service:jmx:rmi:///jndi/rmi://HOST:PORT/jmxrmi";
-        if let Some(place) = at.read("target", |it| it.value(expected, read))? {
+        if let Some(address) = at.deserialize::<TargetKeys>()?.target {
             let Target {
                 host,
                 port,
                 bound,
                 stub,
                 ..
-            } = place;
+            } = address.field(at).value(expected, read)?;
             target = Target {
                 host,
                 port,
@@ -150,12 +151,14 @@ fn jmx_target(
     if let Some(login) = credentials(at, env)? {
         target.credentials = Some(login);
     }
-    if let Some(advertised) = at.read("advertised-host", Field::boolean)? {
+    let keys: JmxKeys = at.deserialize()?;
+    if let Some(advertised) = keys.advertised_host {
         target.advertised_host = advertised;
     }
-    if let Some(tls) = at.read("tls", Field::map)? {
+    if let Some(tls) = keys.tls {
+        let tls = tls.field(at);
         let options = web::tls_options(&tls, env)?;
-        target.registry_tls = tls.read("registry", Field::boolean)?.unwrap_or(true);
+        target.registry_tls = tls.deserialize::<RegistryKeys>()?.registry;
         let config = options.client(NameCheck::Never);
         target.tls = Some(Arc::new(config.map_err(|error| tls.error(error))?));
     }
@@ -163,17 +166,10 @@ fn jmx_target(
 }
 
 fn process(at: &Field<'_>) -> Result<Selector, ConfigError> {
-    let pid = at.read("pid", |it| it.number(1..=1 << 22))?;
-    let pattern = |text: &str| {
-        regex::RegexBuilder::new(text)
-            .size_limit(1 << 20)
-            .build()
-            .ok()
-    };
-    let command = at.read("command", |it| it.value("a regular expression", pattern))?;
-    match (pid, command) {
-        (Some(pid), None) => Ok(Selector::Pid(pid)),
-        (None, Some(pattern)) => Ok(Selector::Pattern(pattern)),
+    let keys: AttachKeys = at.deserialize()?;
+    match (keys.pid, keys.command) {
+        (Some(pid), None) => Ok(Selector::Pid(pid.to_u32().cast_signed())),
+        (None, Some(pattern)) => Ok(Selector::Pattern(pattern.0)),
         _ => Err(at.error(
             "expected either pid or command, but not both, to choose the process of the JVM",
         )),
@@ -181,7 +177,10 @@ fn process(at: &Field<'_>) -> Result<Selector, ConfigError> {
 }
 
 /// Labels of all series of an input, in the order of their names.
-fn labels(at: &Field<'_>) -> Result<Vec<(String, String)>, ConfigError> {
+fn labels(
+    Entries(mut labels): Entries<String>,
+    at: &Field<'_>,
+) -> Result<Vec<(String, String)>, ConfigError> {
     let good = |name: &str| {
         let mut bytes = name.bytes();
         let first = bytes
@@ -189,14 +188,10 @@ fn labels(at: &Field<'_>) -> Result<Vec<(String, String)>, ConfigError> {
             .is_some_and(|it| it.is_ascii_alphabetic() || it == b'_');
         first && !name.starts_with("__") && bytes.all(|it| it.is_ascii_alphanumeric() || it == b'_')
     };
-    let mut labels = Vec::new();
-    for (name, value) in at.read("labels", Field::entries)?.unwrap_or_default() {
-        if !good(&name.text) {
-            let found = format!("the label name `{}`", name.text);
-            let expected = "letters, digits and `_`, without a digit or `__` at the beginning";
-            return Err(value.odd(found, expected));
-        }
-        labels.push((name.text.clone(), value.text()?));
+    if let Some((name, _)) = labels.iter().find(|(name, _)| !good(name)) {
+        let found = format!("the label name `{name}`");
+        let expected = "letters, digits and `_`, without a digit or `__` at the beginning";
+        return Err(at.at(name).odd(found, expected));
     }
     labels.sort();
     Ok(labels)
@@ -204,19 +199,19 @@ fn labels(at: &Field<'_>) -> Result<Vec<(String, String)>, ConfigError> {
 
 /// Modules of `/probe`.
 pub(super) fn modules(
-    top: &Field<'_>,
+    section: &Field<'_>,
     args: &Args,
     env: &dyn Environment,
 ) -> Result<Vec<ModuleConfig>, ConfigError> {
-    let modules = top.read("modules", Field::entries)?.unwrap_or_default();
-    let module = |(name, at): (&Key, Field<'_>)| {
-        let kind = kind_of(&at.map()?, args, env, Whom::Module)?;
-        let fingerprint = Fingerprint::of_field(&at, kind.rules(), env);
-        Ok(ModuleConfig {
+    let mut modules = Vec::new();
+    for (name, at) in section.entries()? {
+        let keys: ModuleKeys = at.deserialize()?;
+        let kind = kind_of(keys.r#type.0, &at, args, env, RemoteKind::Module)?;
+        modules.push(ModuleConfig {
             name: name.text.clone(),
+            fingerprint: Fingerprint::of_field(&at, kind.rules(), env),
             kind,
-            fingerprint,
-        })
-    };
-    modules.into_iter().map(module).collect()
+        });
+    }
+    Ok(modules)
 }

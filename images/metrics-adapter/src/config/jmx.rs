@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use jmx::keystore::{KeystoreError, NameCheck, Store, TlsOptions, foreign_ciphers};
 use jmx::session::Target;
+use keystore::{KeystoreError, NameCheck, Store, TlsOptions, foreign_ciphers};
 use management::settings::yaml::read_file;
 use management::{ConfigError, Environment, Location};
 

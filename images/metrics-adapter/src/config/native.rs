@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use management::settings::yaml::{Node, read_file};
-use management::settings::{Field, FileSettings};
+use management::settings::{Field, FileSettings, key_names};
 use management::{ConfigError, Environment, Location};
 
-use super::inputs::{self, KINDS};
-use super::pushed::{self, Seen};
-use super::web::{self, AllowedTarget, WebConfig};
+use super::inputs;
+use super::keys::inputs::Source;
+use super::keys::{FileKeys, WebKeys};
+use super::pushed::{self, ParsedInputs};
+use super::web::{self, WebConfig};
 use super::{Args, Config, Mode, is_listen};
 
-/// Keys of the file that are no flags.
-const SECTIONS: [&str; 5] = ["inputs", "limits", "modules", "targets", "web"];
 /// Flags that may stand under `limits`.
-const LIMITS: [&str; 11] = [
+pub(super) const LIMITS: [&str; 11] = [
     "series-max",
     "family-series-max",
     "series-bytes-max",
@@ -27,10 +27,6 @@ const LIMITS: [&str; 11] = [
     "target-sessions-max",
     "target-scrapes-max",
 ];
-/// Most inputs.
-pub const INPUTS_MAX: usize = 100;
-/// Most modules and targets of `/probe`.
-const TARGETS_MAX: usize = 10_000;
 
 /// Reads the flags in a configuration file.
 ///
@@ -47,17 +43,27 @@ fn settings(top: &Field<'_>) -> Result<FileSettings, ConfigError> {
     };
     for (key, field) in top.entries()? {
         match key.text.as_str() {
-            "limits" if !field.node().is_null() => {
-                field.only(&LIMITS)?;
-                for (key, limit) in field.entries()? {
-                    settings.insert(&key.text, &limit)?;
-                }
-            }
-            name if SECTIONS.contains(&name) => {}
+            "limits" if field.node().is_null() => {}
+            "limits" => limits(&field, &mut settings)?,
+            name if key_names::<FileKeys>().contains(&name) => {}
             name => settings.insert(name, &field)?,
         }
     }
     Ok(settings)
+}
+
+/// Reads the flags under `limits`.
+fn limits(section: &Field<'_>, settings: &mut FileSettings) -> Result<(), ConfigError> {
+    let mut entries = section.entries()?.into_iter();
+    if let Some((key, _)) = entries.find(|(key, _)| !LIMITS.contains(&key.text.as_str())) {
+        return Err(section.unknown(key, &LIMITS));
+    }
+    for name in LIMITS {
+        if let Some(limit) = section.get(name) {
+            settings.insert(name, &limit)?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn load(
@@ -86,13 +92,20 @@ pub(super) fn load(
     let text = file.map(read_file).transpose()?.unwrap_or_default();
     let root = Node::parse(path, &text)?;
     let top = Field::top(path, &root);
-    inputs(&mut config, args, &top, env)?;
-    if let Some(web) = top.read("web", Field::map)? {
-        config.web.users = web::users(&web, env)?;
-        config.web.tls = web::tls(&web, env)?;
+    let keys: FileKeys = top.deserialize()?;
+    inputs(&mut config, args, &keys, &top, env)?;
+    if let Some(section) = keys.web {
+        let section = section.field(&top);
+        let web_keys: WebKeys = section.deserialize()?;
+        config.web.users = web::users(web_keys.users.0, &section, env)?;
+        if let Some(tls) = web_keys.tls {
+            config.web.tls = Some(web::tls(&tls.field(&section), env)?);
+        }
     }
-    config.modules = inputs::modules(&top, args, env)?;
-    config.targets = targets(&top)?;
+    if let Some(modules) = keys.modules {
+        config.modules = inputs::modules(&modules.field(&top), args, env)?;
+    }
+    config.targets = keys.targets.0.into_iter().map(|target| target.0).collect();
     if !config.modules.is_empty() && config.targets.is_empty() {
         config.warnings.push(
             "modules has no effect without targets: list the hosts that /probe may read \
@@ -109,19 +122,20 @@ pub(super) fn load(
 fn inputs(
     config: &mut Config,
     args: &Args,
+    keys: &FileKeys,
     top: &Field<'_>,
     env: &dyn Environment,
 ) -> Result<(), ConfigError> {
-    let items = top.list("inputs", INPUTS_MAX)?;
+    let items = top.at("inputs").items().unwrap_or_default();
     let mut plan = pushed::plan(args);
-    let mut seen = Seen::default();
+    let mut seen = ParsedInputs::default();
     let mut pushes = false;
     for (index, input) in items.iter().enumerate() {
-        match input.map()?.required("type", KINDS, Field::text)?.as_str() {
-            "statsd" => pushed::statsd(&mut plan, input, &mut seen)?,
-            "graphite" => pushed::graphite(&mut plan, input, &mut seen)?,
-            _ => {
-                let pulled = inputs::pulled(index, input, args, env)?;
+        match keys.inputs.0[index].r#type.0 {
+            Source::Statsd => pushed::statsd(&mut plan, input, &mut seen)?,
+            Source::Graphite => pushed::graphite(&mut plan, input, &mut seen)?,
+            Source::Pulled(source) => {
+                let pulled = inputs::pulled(index, source, input, args, env)?;
                 if config.pulled.iter().any(|known| known.name == pulled.name) {
                     return Err(input
                         .error("another input has the same name: give each input its own `name`"));
@@ -132,10 +146,10 @@ fn inputs(
         }
         pushes = true;
     }
-    if items.is_empty() && top.get("modules").is_none() {
+    if items.is_empty() && keys.modules.is_none() {
         // Default inputs of a sidecar without a configuration.
-        plan.udp.push(":9125".to_owned());
-        plan.tcp.push(":9125".to_owned());
+        plan.udp.clone_from(&args.statsd_listen);
+        plan.tcp.clone_from(&args.statsd_listen);
         pushes = true;
     }
     if config.pulled.len() > 1 {
@@ -149,13 +163,4 @@ fn inputs(
     }
     config.ingest = pushes.then_some(plan);
     Ok(())
-}
-
-fn targets(top: &Field<'_>) -> Result<Vec<AllowedTarget>, ConfigError> {
-    let expected = "host:port, *.suffix:port or network/bits:port, such as 10.0.0.0/8:9999";
-    let items = top.list("targets", TARGETS_MAX)?;
-    items
-        .iter()
-        .map(|item| item.value(expected, AllowedTarget::parse))
-        .collect()
 }

@@ -113,7 +113,7 @@ impl PulledKind {
         }
     }
 
-    /// Whom it is asked of, for people.
+    /// The source of the metrics, as it is shown to people.
     #[must_use]
     pub fn address(&self) -> String {
         match self {

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use management::ConfigError;
 use management::settings::Field;
+use management::settings::values::Texts;
 use statsd::Dialects;
 use statsd::mapping::Mapping;
 
+use super::keys::inputs::{GraphiteKeys, ListenKeys, StatsdKeys};
 use super::{Args, is_listen, mapping, size};
 use crate::ingest::IngestConfig;
 
@@ -20,10 +22,12 @@ const ALL: Dialects = Dialects {
     signalfx: true,
 };
 /// Lines remembered, unless a file says otherwise. A line that is not costs five times as much.
-const CACHE_SIZE: usize = 65_536;
+pub(super) const CACHE_SIZE: usize = 65_536;
 /// Receive buffer asked for, unless a file or flag says otherwise: the system's default holds some
 /// hundred datagrams, a burst has thousands.
 pub(super) const READ_BUFFER: usize = 4 << 20;
+pub(super) const GRAPHITE_TTL: Duration = Duration::from_secs(300);
+pub(super) const RELAY_PACKET_BYTES_MAX: usize = 1400;
 
 /// An empty plan: nothing is listened on.
 pub(super) fn plan(args: &Args) -> IngestConfig {
@@ -38,17 +42,17 @@ pub(super) fn plan(args: &Args) -> IngestConfig {
         dialects: ALL,
         mapping: Arc::new(Mapping::default()),
         graphite_mapping: Arc::new(Mapping::default()),
-        graphite_ttl: Duration::from_secs(300),
+        graphite_ttl: GRAPHITE_TTL,
         limits: args.limits(),
         cache_size: CACHE_SIZE,
         relay: Vec::new(),
-        relay_packet_bytes_max: 1400,
+        relay_packet_bytes_max: RELAY_PACKET_BYTES_MAX,
     }
 }
 
 /// Which kinds have been read, to refuse a second one that says something else.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct ParsedInputs {
     statsd: Option<(Option<PathBuf>, Dialects)>,
     graphite: Option<(Option<PathBuf>, Duration)>,
 }
@@ -57,43 +61,44 @@ pub(super) struct Seen {
 pub(super) fn statsd(
     plan: &mut IngestConfig,
     at: &Field<'_>,
-    seen: &mut Seen,
+    seen: &mut ParsedInputs,
 ) -> Result<(), ConfigError> {
-    plan.udp.append(&mut listened(at, "udp")?);
-    plan.tcp.append(&mut listened(at, "tcp")?);
-    if let Some(path) = at.read("unixgram", Field::path)? {
+    let listen = listen_keys(at)?;
+    let keys: StatsdKeys = at.deserialize()?;
+    plan.udp.extend(listen.udp.0);
+    plan.tcp.extend(listen.tcp.0);
+    if let Some(path) = keys.unixgram {
         if plan.unixgram.is_some() {
             return Err(at.error(
                 "only one input can have a unixgram socket, and another one has it already",
             ));
         }
-        plan.unixgram = Some(path);
+        plan.unixgram = Some(path.0);
     }
-    let octal = |text: &str| {
-        u32::from_str_radix(text, 8)
-            .ok()
-            .filter(|mode| *mode <= 0o777)
+    if let Some(mode) = keys.unixgram_mode {
+        plan.unixgram_mode = mode.0;
+    }
+    if let Some(bytes) = keys.read_buffer {
+        plan.read_buffer = size(bytes.0);
+    }
+    if let Some(lines) = keys.cache_size {
+        plan.cache_size = lines.0;
+    }
+    if let Some(bytes) = keys.relay_packet_length {
+        plan.relay_packet_bytes_max = size(bytes.0);
+    }
+    if !keys.relay.0.iter().all(|target| is_relay(target)) {
+        return Err(at
+            .at("relay")
+            .wrong("udp://HOST:PORT, tcp://HOST:PORT or unix:///PATH"));
+    }
+    plan.relay.extend(keys.relay.0);
+
+    let path = listen.mapping.map(|path| path.0);
+    let dialects = match keys.dialects {
+        Some(names) => dialects(names, &at.at("dialects"))?,
+        None => ALL,
     };
-    let mode = at.read("unixgram-mode", |it| {
-        it.value("an octal mode such as 755", octal)
-    })?;
-    plan.unixgram_mode = mode.unwrap_or(plan.unixgram_mode);
-    let read_buffer = at.read("read-buffer", |it| it.bytes(0..=1 << 30))?;
-    plan.read_buffer = read_buffer.map_or(plan.read_buffer, size);
-    let cache_size = at.read("cache-size", |it| it.number(0..=10_000_000))?;
-    plan.cache_size = cache_size.unwrap_or(plan.cache_size);
-    let expected = "udp://HOST:PORT, tcp://HOST:PORT or unix:///PATH";
-    plan.relay.append(&mut texts(at, "relay", expected, |text| {
-        let address = text
-            .strip_prefix("udp://")
-            .or_else(|| text.strip_prefix("tcp://"));
-        let path = text.strip_prefix("unix://");
-        address.is_some_and(is_listen) || path.is_some_and(|path| path.starts_with('/'))
-    })?);
-    let packet = at.read("relay-packet-length", |it| it.bytes(1..=65_507))?;
-    plan.relay_packet_bytes_max = packet.map_or(plan.relay_packet_bytes_max, size);
-    let path = at.read("mapping", Field::path)?;
-    let dialects = dialects(at)?;
     match &seen.statsd {
         Some(known) if *known != (path.clone(), dialects) => {
             return Err(at.error(
@@ -119,14 +124,14 @@ pub(super) fn statsd(
 pub(super) fn graphite(
     plan: &mut IngestConfig,
     at: &Field<'_>,
-    seen: &mut Seen,
+    seen: &mut ParsedInputs,
 ) -> Result<(), ConfigError> {
-    plan.graphite_udp.append(&mut listened(at, "udp")?);
-    plan.graphite_tcp.append(&mut listened(at, "tcp")?);
-    let path = at.read("mapping", Field::path)?;
-    let ttl = at
-        .read("ttl", Field::duration)?
-        .unwrap_or(plan.graphite_ttl);
+    let listen = listen_keys(at)?;
+    let keys: GraphiteKeys = at.deserialize()?;
+    plan.graphite_udp.extend(listen.udp.0);
+    plan.graphite_tcp.extend(listen.tcp.0);
+    let path = listen.mapping.map(|path| path.0);
+    let ttl = keys.ttl.map_or(plan.graphite_ttl, |ttl| ttl.0);
     match &seen.graphite {
         Some(known) if *known != (path.clone(), ttl) => {
             return Err(
@@ -148,40 +153,34 @@ pub(super) fn graphite(
     Ok(())
 }
 
-fn listened(at: &Field<'_>, key: &str) -> Result<Vec<String>, ConfigError> {
-    texts(
-        at,
-        key,
-        "[HOST]:PORT such as \":9125\", or a list of such addresses",
-        is_listen,
-    )
+/// Reads the keys that both types have, and checks the addresses.
+fn listen_keys(at: &Field<'_>) -> Result<ListenKeys, ConfigError> {
+    let keys: ListenKeys = at.deserialize()?;
+    for (key, addresses) in [("udp", &keys.udp), ("tcp", &keys.tcp)] {
+        if !addresses.0.iter().all(|address| is_listen(address)) {
+            let expected = "[HOST]:PORT such as \":9125\", or a list of such addresses";
+            return Err(at.at(key).wrong(expected));
+        }
+    }
+    Ok(keys)
 }
 
-/// One text or several that are all `good`.
-fn texts(
-    at: &Field<'_>,
-    key: &str,
-    expected: &str,
-    good: impl Fn(&str) -> bool,
-) -> Result<Vec<String>, ConfigError> {
-    let read = |it: &Field<'_>| match it.texts()? {
-        texts if texts.iter().all(|text| good(text)) => Ok(texts),
-        _ => Err(it.wrong(expected)),
-    };
-    Ok(at.read(key, read)?.unwrap_or_default())
+fn is_relay(text: &str) -> bool {
+    match text.split_once("://") {
+        Some(("udp" | "tcp", address)) => is_listen(address),
+        Some(("unix", path)) => path.starts_with('/'),
+        _ => false,
+    }
 }
 
-fn dialects(at: &Field<'_>) -> Result<Dialects, ConfigError> {
-    let Some(at) = at.get("dialects") else {
-        return Ok(ALL);
-    };
+fn dialects(names: Texts, at: &Field<'_>) -> Result<Dialects, ConfigError> {
     let mut dialects = Dialects {
         dogstatsd: false,
         influxdb: false,
         librato: false,
         signalfx: false,
     };
-    for name in at.texts()? {
+    for name in names.0 {
         *match name.as_str() {
             "dogstatsd" => &mut dialects.dogstatsd,
             "influxdb" => &mut dialects.influxdb,

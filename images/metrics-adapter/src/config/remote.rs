@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use jmx::keystore::{NameCheck, TlsOptions};
+use keystore::{NameCheck, TlsOptions};
 use management::settings::Field;
 use management::settings::yaml::Key;
 use management::{ConfigError, Environment, Secret};
 
+use super::keys::inputs::{HttpKeys, LoginKeys, PathKeys, UrlKeys};
 use super::web;
 
 /// Something that answers HTTP.
@@ -24,7 +25,7 @@ pub struct Remote {
 
 /// Whether host and port are said here.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Whom {
+pub(super) enum RemoteKind {
     Input,
     /// Host and port come with the request.
     Module,
@@ -57,19 +58,18 @@ impl Remote {
 pub(super) fn remote(
     at: &Field<'_>,
     env: &dyn Environment,
-    whom: Whom,
+    remote_kind: RemoteKind,
 ) -> Result<Remote, ConfigError> {
-    let url = match whom {
-        Whom::Input => at
-            .read("url", |it| checked_url(it, &it.text()?))?
-            .ok_or_else(|| {
+    let url = match remote_kind {
+        RemoteKind::Input => {
+            let UrlKeys { url } = at.deserialize()?;
+            let url = url.ok_or_else(|| {
                 at.error("url is missing: expected the http or https address to read from")
-            })?,
-        Whom::Module => {
-            let https = at.read("https", Field::boolean)?.unwrap_or(false);
-            let path = at
-                .read("path", Field::text)?
-                .unwrap_or_else(|| "/".to_owned());
+            })?;
+            checked_url(&at.at("url"), &url)?
+        }
+        RemoteKind::Module => {
+            let PathKeys { https, path } = at.deserialize()?;
             let scheme = if https { "https" } else { "http" };
             if !path.starts_with('/') {
                 return Err(at.error("path must begin with /"));
@@ -78,9 +78,13 @@ pub(super) fn remote(
         }
     };
     let credentials = credentials(at, env)?;
-    let headers = headers(at)?;
-    let options = match at.read("tls", Field::map)? {
-        Some(tls) => web::tls_options(&tls, env)?,
+    let keys: HttpKeys = at.deserialize()?;
+    let headers = match keys.headers {
+        Some(section) => headers(&section.field(at))?,
+        None => Vec::new(),
+    };
+    let options = match keys.tls {
+        Some(tls) => web::tls_options(&tls.field(at), env)?,
         None => TlsOptions::default(),
     };
     let tls = if url.starts_with("https://") {
@@ -103,9 +107,11 @@ pub(super) fn credentials(
     at: &Field<'_>,
     env: &dyn Environment,
 ) -> Result<Option<(String, Secret)>, ConfigError> {
+    let keys: LoginKeys = at.deserialize()?;
+    let file = keys.password_file.map(|path| path.0);
     match (
-        at.read("username", Field::text)?,
-        at.secret("password", env)?,
+        keys.username,
+        at.secret("password", keys.password, file, env)?,
     ) {
         (Some(name), Some(password)) => Ok(Some((name, password))),
         (None, None) => Ok(None),
@@ -155,6 +161,5 @@ fn headers(at: &Field<'_>) -> Result<Vec<(String, String)>, ConfigError> {
             .map(|text| (name.text.clone(), text.to_owned()))
             .ok_or_else(bad)
     };
-    let headers = at.read("headers", Field::entries)?.unwrap_or_default();
-    headers.into_iter().map(header).collect()
+    at.entries()?.into_iter().map(header).collect()
 }

@@ -27,7 +27,7 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
             message,
         ));
     }
-    let listened = |flag: &str, text: &str| match text {
+    let listen_addresses = |flag: &str, text: &str| match text {
         "" => Ok(Vec::new()),
         text if is_listen(text) => Ok(vec![text.to_owned()]),
         text => Err(wrong(
@@ -64,8 +64,8 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
     };
     let switches = flags.switches;
     let ingest = IngestConfig {
-        udp: listened("statsd.listen-udp", &flags.listen_udp)?,
-        tcp: listened("statsd.listen-tcp", &flags.listen_tcp)?,
+        udp: listen_addresses("statsd.listen-udp", &flags.listen_udp)?,
+        tcp: listen_addresses("statsd.listen-tcp", &flags.listen_tcp)?,
         unixgram: Some(flags.listen_unixgram.as_str())
             .filter(|it| !none(it))
             .map(PathBuf::from),

@@ -137,7 +137,10 @@ fn secrets_come_from_the_file_a_variable_or_another_file() {
     ];
     for (text, expected) in table {
         let root = Node::parse(&path, text).unwrap();
-        let found = Field::top(&path, &root).secret("word", &env);
+        let top = Field::top(&path, &root);
+        let word = top.get("word").map(|word| word.text().unwrap());
+        let file = top.get("word-file").map(|file| file.path().unwrap());
+        let found = top.secret("word", word, file, &env);
         match (found, expected) {
             (Ok(Some(secret)), Ok(text)) => assert_eq!(secret.expose(), text),
             (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),

@@ -3,14 +3,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use jmx::keystore::{Store, TlsOptions, foreign_ciphers};
+use keystore::{Store, TlsOptions, foreign_ciphers};
 use management::settings::Field;
-use management::{ConfigError, Environment};
+use management::settings::values::FilePath;
+use management::{ConfigError, Environment, Secret};
 
-use crate::web::auth::{Algorithm, Hash, User};
-
-/// Most users of the page.
-const USERS_MAX: usize = 1000;
+use super::keys::{ClientAuthKeys, TlsKeys, UserKeys};
+use crate::web::auth::{Hash, User};
 
 /// The page.
 #[derive(Clone, Debug)]
@@ -131,48 +130,47 @@ fn within(ip: IpAddr, network: IpAddr, bits: u8) -> bool {
     }
 }
 
-/// Users of the superset file.
-pub(super) fn users(web: &Field<'_>, env: &dyn Environment) -> Result<Vec<User>, ConfigError> {
-    web.list("users", USERS_MAX)?
-        .iter()
-        .map(|item| user(&item.map()?, env))
-        .collect()
+/// Users of the page. `web` is the mapping that has the list.
+pub(super) fn users(
+    list: Vec<UserKeys>,
+    web: &Field<'_>,
+    env: &dyn Environment,
+) -> Result<Vec<User>, ConfigError> {
+    let items = web.at("users").items().unwrap_or_default();
+    let users = list.into_iter().zip(&items);
+    users.map(|(keys, item)| user(keys, item, env)).collect()
 }
 
-fn user(at: &Field<'_>, env: &dyn Environment) -> Result<User, ConfigError> {
-    let name = at.required("name", "a text", Field::text)?;
-    let password = at.secret("password", env)?;
-    let hash = at.read("password-hash", Field::text)?;
-    let salt = at.read("salt", Field::text)?.unwrap_or_default();
-    let algorithm = at.read("algorithm", |it| {
-        it.value(Algorithm::EXPECTED, Algorithm::parse)
-    })?;
-    let iterations = at.read("iterations", |it| it.number(1..=10_000_000))?;
-    let hash = match (password, hash, algorithm) {
+fn user(keys: UserKeys, at: &Field<'_>, env: &dyn Environment) -> Result<User, ConfigError> {
+    let file = keys.password_file.map(|path| path.0);
+    let password = at.secret("password", keys.password, file, env)?;
+    let iterations = keys.iterations.map(|count| count.to_u32());
+    let hash = match (password, keys.password_hash, keys.algorithm) {
         (Some(password), None, None) => Hash::Plain(password),
         (None, Some(hash), Some(algorithm)) => {
             let message = "password-hash must be an even number of hexadecimal digits";
-            Hash::salted(algorithm, &hash, &salt, iterations).ok_or_else(|| at.error(message))?
+            Hash::salted(algorithm.0, &hash, &keys.salt, iterations)
+                .ok_or_else(|| at.error(message))?
         }
         _ => return Err(at.error("expected password, or password-hash with algorithm and salt")),
     };
-    Ok(User { name, hash })
+    Ok(User {
+        name: keys.name,
+        hash,
+    })
 }
 
 /// TLS of the page.
 pub(super) fn tls(
-    web: &Field<'_>,
+    at: &Field<'_>,
     env: &dyn Environment,
-) -> Result<Option<Arc<rustls::ServerConfig>>, ConfigError> {
-    let Some(at) = web.read("tls", Field::map)? else {
-        return Ok(None);
-    };
-    let mut options = tls_options(&at, env)?;
-    let mutual = at.read("client-auth", Field::boolean)?;
+) -> Result<Arc<rustls::ServerConfig>, ConfigError> {
+    let mut options = tls_options(at, env)?;
+    let mutual = at.deserialize::<ClientAuthKeys>()?.client_auth;
     options.mutual = mutual.unwrap_or(options.trust_store.is_some());
     options
         .server()
-        .map(|server| Some(Arc::new(server)))
+        .map(Arc::new)
         .map_err(|error| at.error(error))
 }
 
@@ -181,48 +179,60 @@ pub(super) fn tls_options(
     at: &Field<'_>,
     env: &dyn Environment,
 ) -> Result<TlsOptions, ConfigError> {
-    let own = store(at, env, "cert-file", "key-store")?;
-    let key_path = at.read("key-file", Field::path)?;
-    let ciphers = |it: &Field<'_>| {
-        let ciphers = it.texts()?;
+    let keys: TlsKeys = at.deserialize()?;
+    let file = keys.key_store_password_file.map(|path| path.0);
+    let password = at.secret("key-store-password", keys.key_store_password, file, env)?;
+    let own = store(
+        at,
+        keys.cert_file,
+        keys.key_store,
+        keys.key_store_type,
+        password,
+    )?;
+    let key_path = keys.key_file.map(|path| path.0);
+
+    let file = keys.trust_store_password_file.map(|path| path.0);
+    let password = at.secret("trust-store-password", keys.trust_store_password, file, env)?;
+    let trust_store = store(
+        at,
+        keys.ca_file,
+        keys.trust_store,
+        keys.trust_store_type,
+        password,
+    )?;
+
+    if let Some(name) = foreign_ciphers(&keys.ciphers.0).next() {
         let expected = "Java names of cipher suites of TLS 1.3, or of TLS 1.2 with forward secrecy";
-        let foreign = foreign_ciphers(&ciphers)
-            .next()
-            .map(|name| format!("`{name}`"));
-        foreign.map_or(Ok(()), |name| Err(it.odd(name, expected)))?;
-        Ok(ciphers)
-    };
+        return Err(at.at("ciphers").odd(format!("`{name}`"), expected));
+    }
     Ok(TlsOptions {
         key_store: own.map(|store| Store { key_path, ..store }),
-        alias: at.read("key-alias", Field::text)?,
-        trust_store: store(at, env, "ca-file", "trust-store")?,
-        protocols: at.read("protocols", Field::texts)?.unwrap_or_default(),
-        ciphers: at.read("ciphers", ciphers)?.unwrap_or_default(),
+        alias: keys.key_alias,
+        trust_store,
+        protocols: keys.protocols.0,
+        ciphers: keys.ciphers.0,
         mutual: false,
     })
 }
 
-/// The PEM file `pem`, or the key store `store` with `store-type` and `store-password`.
+/// Either a PEM file, or a key store with its type and its password.
 fn store(
     at: &Field<'_>,
-    env: &dyn Environment,
-    pem: &str,
-    store: &str,
+    pem_path: Option<FilePath>,
+    store_path: Option<FilePath>,
+    type_name: Option<String>,
+    password: Option<Secret>,
 ) -> Result<Option<Store>, ConfigError> {
-    let pem_path = at.read(pem, Field::path)?;
-    let store_path = at.read(store, Field::path)?;
-    let type_name = at.read(&format!("{store}-type"), Field::text)?;
-    let password = at.secret(&format!("{store}-password"), env)?;
     match (pem_path, store_path) {
         (Some(_), Some(_)) => {
             Err(at.error("found both a PEM file and a key store: use only one of them"))
         }
-        (Some(path), None) => Ok(Some(Store {
+        (Some(FilePath(path)), None) => Ok(Some(Store {
             path,
             type_name: Some("PEM".to_owned()),
             ..Store::default()
         })),
-        (None, path) => Ok(path.map(|path| Store {
+        (None, path) => Ok(path.map(|FilePath(path)| Store {
             path,
             key_path: None,
             type_name,

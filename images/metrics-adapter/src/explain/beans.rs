@@ -15,8 +15,8 @@ use crate::jmx_rules::{Explained, Explanation, Rules};
 /// Time for the JVM to answer.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Says for every value of every bean that is wanted what rules were compared with, which one was
-/// hit, and what came of it.
+/// Prints for each value of each selected bean the text that rules are matched against, the rule
+/// that matches, and the result.
 pub(super) fn explain(input: &PulledConfig, out: &mut impl Write) -> anyhow::Result<()> {
     let end = Instant::now() + PATIENCE.max(input.timeout.unwrap_or_default());
     let (target, config) = match &input.kind {

@@ -10,7 +10,7 @@ use statsd::{Action, Reason, Sample, Sink, Tag};
 
 use crate::ingest::{Core, IngestConfig};
 
-/// Says what a line is, which rule each of its samples hits, and what stands on the page then.
+/// Prints how a line is parsed, which rule each of its samples matches, and the resulting series.
 pub(super) fn explain(
     line: &[u8],
     plan: &IngestConfig,
@@ -20,7 +20,7 @@ pub(super) fn explain(
         return Ok(());
     }
     writeln!(out, "line: {}", String::from_utf8_lossy(line))?;
-    let mut told = Told {
+    let mut told = ExplainingSink {
         mapping: &plan.mapping,
         lines: Vec::new(),
     };
@@ -44,14 +44,14 @@ pub(super) fn explain(
     Ok(())
 }
 
-struct Told<'a> {
+struct ExplainingSink<'a> {
     mapping: &'a Mapping,
     lines: Vec<String>,
 }
 
-// === impl Told ===
+// === impl ExplainingSink ===
 
-impl Told<'_> {
+impl ExplainingSink<'_> {
     fn rule(&mut self, name: &str, metric_type: MetricType) {
         let text = match self.mapping.find(name, metric_type) {
             None => "rule: no rule matches, the name is kept".to_owned(),
@@ -78,7 +78,7 @@ impl Told<'_> {
     }
 }
 
-impl Sink for Told<'_> {
+impl Sink for ExplainingSink<'_> {
     fn sample(&mut self, sample: &Sample<'_>) {
         let mut text = format!("sample: {}: {}", sample.name, sample.action);
         if sample.action == Action::Insert {

@@ -153,7 +153,7 @@ impl Cache {
         self.gets += 1;
         let index = self.find(hash, key)?;
         self.hits += 1;
-        self.came(index);
+        self.record_successor(index);
         let entry = &mut self.entries[index as usize];
         entry.second_chance = true;
         Some((entry.target, self.effects.get(entry.effect)))
@@ -213,9 +213,9 @@ impl Cache {
         self.last = index;
     }
 
-    /// Notes which line came after which.
+    /// Records that this entry followed the previous one, to predict the next line.
     #[inline]
-    fn came(&mut self, index: u32) {
+    fn record_successor(&mut self, index: u32) {
         if let Some(last) = self.entries.get_mut(self.last as usize) {
             last.is_in_sequence = last.next == index;
             last.next = index;
@@ -272,7 +272,7 @@ impl Cache {
         table.insert_unique(hash, index, |&index| {
             self::hash(hasher, entries[index as usize].key(text))
         });
-        self.came(index);
+        self.record_successor(index);
     }
 
     /// Forgets one line.

@@ -51,7 +51,7 @@ enum Replay {
 }
 
 /// Takes the samples of one line that has not been seen before.
-struct Take<'a> {
+struct UncachedLineSink<'a> {
     mapping: &'a Mapping,
     counters: &'a mut Counters,
     registry: &'a mut Registry,
@@ -84,7 +84,7 @@ enum Change {
 
 /// Why there is no [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Impossible {
+enum InvalidChange {
     /// A counter would go down.
     Negative,
     /// A sum would never recover from it.
@@ -184,7 +184,7 @@ impl Core {
     pub fn sweep(&mut self, registry: &mut Registry, now: Seconds) -> u64 {
         registry.sweep(now);
         let counters = registry.counters();
-        // There may be room for what has gone into an overflow series so far.
+        // Series have expired, so lines that went to an overflow series may get their own now.
         if counters.expired != self.expired && counters.overflowed > 0 {
             self.cache.clear();
         }
@@ -222,7 +222,7 @@ impl Core {
         line: &[u8],
         now: Seconds,
     ) -> Option<(Target, Effect)> {
-        let mut take = Take {
+        let mut take = UncachedLineSink {
             mapping: &self.mapping,
             counters: &mut self.counters,
             registry,
@@ -252,7 +252,7 @@ impl Core {
     }
 }
 
-/// Does what a line did before, with other values.
+/// Applies the cached effect of a line to new values.
 #[inline]
 fn replay(
     counters: &mut Counters,
@@ -332,9 +332,9 @@ fn count(counters: &mut Counters, target: Target, effect: &Effect, samples: u64)
     counters.events[effect.repeat.kind() as usize] += samples;
 }
 
-// === impl Take ===
+// === impl UncachedLineSink ===
 
-impl Sink for Take<'_> {
+impl Sink for UncachedLineSink<'_> {
     fn received(&mut self) {
         self.counters.samples += 1;
     }
@@ -377,7 +377,7 @@ impl Sink for Take<'_> {
     }
 }
 
-impl Take<'_> {
+impl UncachedLineSink<'_> {
     /// Maps an event and gives it to its series. `None` when it came to nothing.
     fn event(&mut self, kind: EventKind, sample: &Sample<'_>) -> Option<SharedSample> {
         let tagged = !sample.tags.is_empty();
@@ -414,11 +414,11 @@ impl Take<'_> {
         };
         let change = match Change::new(sample.action, scale) {
             Ok(change) => change,
-            Err(Impossible::Negative) => {
+            Err(InvalidChange::Negative) => {
                 self.counters.illegal_negative_counter += 1;
                 return None;
             }
-            Err(Impossible::NotFinite) => {
+            Err(InvalidChange::NotFinite) => {
                 self.counters.refused(Reason::NotFinite);
                 return None;
             }
@@ -454,16 +454,16 @@ impl Take<'_> {
 
 impl Change {
     #[inline(always)]
-    fn new(action: Action, scale: f64) -> Result<Self, Impossible> {
+    fn new(action: Action, scale: f64) -> Result<Self, InvalidChange> {
         let finite = |value: f64| {
             if value.is_finite() {
                 Ok(value)
             } else {
-                Err(Impossible::NotFinite)
+                Err(InvalidChange::NotFinite)
             }
         };
         Ok(match action {
-            Action::Count { value } if value * scale < 0.0 => return Err(Impossible::Negative),
+            Action::Count { value } if value * scale < 0.0 => return Err(InvalidChange::Negative),
             Action::Count { value } => Self::Add(finite(value * scale)?),
             Action::Set { value } => Self::Set(value * scale),
             Action::Shift { value } => Self::Shift(value * scale),
@@ -506,7 +506,7 @@ fn intern(
     }
 }
 
-/// The bytes that a line is known by, and its values.
+/// Splits a line into its cache key and its values.
 #[inline]
 fn cut(line: &[u8]) -> Option<(Key<'_>, &[u8])> {
     let colon = memchr(b':', line)?;

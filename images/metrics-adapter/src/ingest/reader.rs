@@ -19,7 +19,7 @@ use super::{Ingest, IngestConfig};
 
 /// Time between two looks at what expires, waits or has been lost.
 const TICK: Duration = Duration::from_secs(1);
-/// Time for what is in the sockets, and then for what waits for relays, at the end.
+/// Time at shutdown for emptying the sockets, and then for sending the queued lines to relays.
 const DRAIN: Duration = Duration::from_secs(1);
 /// Longest wait for more to come, when much comes. Waking for each datagram costs more than taking it.
 const PAUSE_MAX: Duration = Duration::from_millis(1);
@@ -151,7 +151,7 @@ impl Reader {
         self.relay.counts().cloned().collect()
     }
 
-    /// Reads until the end is asked for, and then what is there already.
+    /// Reads until a stop is requested, and then empties the sockets.
     pub(super) fn run(mut self, ingest: &Ingest, beat: &dyn Fn()) -> io::Result<()> {
         let mut batch = RecvBatch::new();
         let mut events = Events::with_capacity(256);
@@ -224,7 +224,7 @@ impl Reader {
         }
     }
 
-    /// Nothing is known to be there to read.
+    /// Whether no source is known to have data.
     fn is_idle(&self) -> bool {
         self.ready.is_empty() && !self.streams.are_ready()
     }

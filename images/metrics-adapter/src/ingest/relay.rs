@@ -126,7 +126,7 @@ impl Relay {
         });
     }
 
-    /// Goes on with what was left for others to have their turn.
+    /// Continues work that was interrupted so that other sockets get their turn.
     pub(super) fn turn(&mut self) {
         self.links
             .iter_mut()
@@ -134,7 +134,7 @@ impl Relay {
             .for_each(Link::ready);
     }
 
-    /// Something happened to the socket with this token.
+    /// Handles a poll event for the socket with this token.
     pub(super) fn ready(&mut self, token: Token) {
         if let Some(link) = self.links.iter_mut().find(|link| link.token() == token) {
             link.ready();

@@ -46,7 +46,7 @@ pub(super) struct Counts {
 /// A socket with datagrams.
 #[derive(Debug)]
 pub(super) struct Datagrams {
-    socket: Kept,
+    socket: DatagramSocket,
     pub(super) counts: Arc<Counts>,
     pub(super) failures: RecentFailures,
 }
@@ -60,7 +60,7 @@ pub(super) struct Connections {
 }
 
 #[derive(Debug)]
-enum Kept {
+enum DatagramSocket {
     Udp(mio::net::UdpSocket),
     Unix(
         mio::net::UnixDatagram,
@@ -104,7 +104,7 @@ impl Counts {
     /// The kernel has counted this far, in 32 bits.
     pub(super) fn saw_drops(&self, drops: u32) {
         self.kernel_drops
-            .raise(unwrapped(self.kernel_drops.get(), drops));
+            .raise(extend_counter(self.kernel_drops.get(), drops));
     }
 
     pub(super) fn kernel_drops(&self) -> u64 {
@@ -140,9 +140,9 @@ impl Datagrams {
         let doing = || format!("listening on udp {address}");
         let socket = bind(address, Type::DGRAM).with_context(doing)?;
         let local = local_address(&socket).with_context(doing)?;
-        grow(&socket, &local, buffer);
+        grow_receive_buffer(&socket, &local, buffer);
         let counts = Counts::new(Transport::Udp, protocol, local, &socket);
-        let socket = Kept::Udp(mio::net::UdpSocket::from_std(socket.into()));
+        let socket = DatagramSocket::Udp(mio::net::UdpSocket::from_std(socket.into()));
         Ok(Self {
             socket,
             counts,
@@ -173,9 +173,9 @@ impl Datagrams {
         let permissions = std::fs::Permissions::from_mode(mode);
         std::fs::set_permissions(path, permissions).with_context(doing)?;
         socket.set_nonblocking(true).with_context(doing)?;
-        grow(&socket, &name, buffer);
+        grow_receive_buffer(&socket, &name, buffer);
         let counts = Counts::new(Transport::Unixgram, protocol, name, &socket);
-        let socket = Kept::Unix(mio::net::UnixDatagram::from_std(socket.into()), file);
+        let socket = DatagramSocket::Unix(mio::net::UnixDatagram::from_std(socket.into()), file);
         Ok(Self {
             socket,
             counts,
@@ -185,15 +185,15 @@ impl Datagrams {
 
     pub(super) fn register(&mut self, registry: &Registry, token: Token) -> std::io::Result<()> {
         match &mut self.socket {
-            Kept::Udp(socket) => registry.register(socket, token, Interest::READABLE),
-            Kept::Unix(socket, _) => registry.register(socket, token, Interest::READABLE),
+            DatagramSocket::Udp(socket) => registry.register(socket, token, Interest::READABLE),
+            DatagramSocket::Unix(socket, _) => registry.register(socket, token, Interest::READABLE),
         }
     }
 
     pub(super) fn fd(&self) -> RawFd {
         match &self.socket {
-            Kept::Udp(socket) => socket.as_raw_fd(),
-            Kept::Unix(socket, _) => socket.as_raw_fd(),
+            DatagramSocket::Udp(socket) => socket.as_raw_fd(),
+            DatagramSocket::Unix(socket, _) => socket.as_raw_fd(),
         }
     }
 }
@@ -265,8 +265,9 @@ fn drops_of(table: &str, inode: u64) -> Option<u32> {
     })
 }
 
-/// A counter of 32 bits that wraps around, carried on in 64: of all that end so, the nearest.
-fn unwrapped(known: u64, low: u32) -> u64 {
+/// Extends a wrapping 32-bit counter to 64 bits: returns the value nearest to `known` that has
+/// `low` as its low bits.
+fn extend_counter(known: u64, low: u32) -> u64 {
     const ROUND: u64 = 1 << 32;
     let same_round = known / ROUND * ROUND + u64::from(low);
     if same_round + ROUND / 2 < known {
@@ -339,7 +340,7 @@ fn local_address(socket: &Socket) -> anyhow::Result<String> {
 }
 
 /// Raises the receive buffer, past the system's limit where that is allowed.
-fn grow(socket: &Socket, address: &str, wanted: usize) {
+fn grow_receive_buffer(socket: &Socket, address: &str, wanted: usize) {
     if wanted == 0 {
         return;
     }

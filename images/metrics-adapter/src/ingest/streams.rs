@@ -40,7 +40,7 @@ pub(super) struct Streams {
     ticks: u32,
     /// The token of the first slot.
     first_token: usize,
-    /// Room for what is read.
+    /// The read buffer.
     room: Vec<u8>,
 }
 
@@ -68,13 +68,13 @@ struct Connection {
 }
 
 /// The last, incomplete line of a connection that its client has closed.
-struct Last {
+struct UnfinishedLine {
     protocol: Protocol,
     framing: Framing,
 }
 
 /// Why a connection was closed.
-enum Ended {
+enum CloseReason {
     Well,
     Failed,
     LongLine,
@@ -101,7 +101,7 @@ impl Streams {
         }
     }
 
-    /// Something may be there to read.
+    /// Queues a socket that may have data to read.
     pub(super) fn queue(&mut self, token: Token) {
         self.queue_slot(token.0 - self.first_token);
     }
@@ -178,7 +178,7 @@ impl Streams {
                 self.free.push(slot);
                 continue;
             }
-            // A peer that has gone without a word must not keep its place for ever.
+            // Keepalive frees the slot of a peer that has vanished without closing its connection.
             if let Err(error) = socket2::SockRef::from(&stream).set_keepalive(true) {
                 tracing::debug!(
                     address = counts.address,
@@ -215,7 +215,7 @@ impl Streams {
                 continue;
             };
             let ended = match connection.stream.read(&mut self.room) {
-                Ok(0) => Err(Ended::Well),
+                Ok(0) => Err(CloseReason::Well),
                 Ok(read) => {
                     left = left.saturating_sub(read);
                     connection.heard = self.ticks;
@@ -226,12 +226,12 @@ impl Streams {
                     connection.ready = false;
                     continue;
                 }
-                Err(_) => Err(Ended::Failed),
+                Err(_) => Err(CloseReason::Failed),
             };
             match ended {
                 Ok(()) => self.ready.push_back(slot),
-                Err(Ended::Well) => {
-                    if let Some(last) = self.close(slot, &Ended::Well) {
+                Err(CloseReason::Well) => {
+                    if let Some(last) = self.close(slot, &CloseReason::Well) {
                         last.take(ingest, relay, beat);
                     }
                 }
@@ -247,7 +247,7 @@ impl Streams {
     pub(super) fn close_all(&mut self) {
         self.ready.clear();
         for slot in 0..self.slots.len() {
-            self.close(slot, &Ended::Stopped);
+            self.close(slot, &CloseReason::Stopped);
         }
     }
 
@@ -268,13 +268,13 @@ impl Streams {
             self.queue_slot(slot);
             return false;
         }
-        self.close(slot, &Ended::Idle);
+        self.close(slot, &CloseReason::Idle);
         true
     }
 
     /// Closes a connection. If the client closed it, the text after the last line feed is a line too. If this process
     /// closes it, that text may be incomplete, and half a line can be another valid line.
-    fn close(&mut self, slot: usize, ended: &Ended) -> Option<Last> {
+    fn close(&mut self, slot: usize, ended: &CloseReason) -> Option<UnfinishedLine> {
         let connection = self.slots[slot].take()?;
         self.free.push(slot);
         let is_cut = connection.framing.is_partial() || connection.is_unread();
@@ -283,27 +283,27 @@ impl Streams {
         } = connection;
         counts.open.set(counts.open.get() - 1);
         match ended {
-            Ended::LongLine => counts.long_lines.add(1),
-            Ended::Failed => counts.connection_errors.add(1),
-            Ended::Idle => counts.connections_idle.add(1),
-            Ended::Stopped => {}
-            Ended::Well => {
-                return Some(Last {
+            CloseReason::LongLine => counts.long_lines.add(1),
+            CloseReason::Failed => counts.connection_errors.add(1),
+            CloseReason::Idle => counts.connections_idle.add(1),
+            CloseReason::Stopped => {}
+            CloseReason::Well => {
+                return Some(UnfinishedLine {
                     protocol: counts.protocol,
                     framing,
                 });
             }
         }
-        if matches!(ended, Ended::Idle | Ended::Stopped) {
+        if matches!(ended, CloseReason::Idle | CloseReason::Stopped) {
             counts.connections_cut.add(u64::from(is_cut));
         }
         None
     }
 }
 
-// === impl Last ===
+// === impl UnfinishedLine ===
 
-impl Last {
+impl UnfinishedLine {
     fn take(self, ingest: &Ingest, relay: &mut Relay, beat: &dyn Fn()) {
         let Self { protocol, framing } = self;
         framing.finish(|line| {
@@ -329,10 +329,10 @@ impl Connection {
         ingest: &Ingest,
         relay: &mut Relay,
         beat: &dyn Fn(),
-    ) -> Result<(), Ended> {
+    ) -> Result<(), CloseReason> {
         if std::mem::take(&mut self.is_new) && is_http(bytes) {
             tracing::debug!("closing a connection that sent an HTTP request instead of metrics");
-            return Err(Ended::Failed);
+            return Err(CloseReason::Failed);
         }
 
         let counts = &self.counts;
@@ -347,7 +347,7 @@ impl Connection {
                 relay.lines(lines);
             }
         });
-        framed.map_err(|_| Ended::LongLine)
+        framed.map_err(|_| CloseReason::LongLine)
     }
 }
 

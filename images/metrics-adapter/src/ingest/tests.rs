@@ -146,7 +146,7 @@ fn every_transport_feeds_one_registry() {
 }
 
 #[test]
-fn graphite_comes_by_both_ways() {
+fn graphite_is_received_over_tcp_and_udp() {
     let ingest = Ingest::bind(IngestConfig {
         graphite_udp: loopback(),
         graphite_tcp: loopback(),
@@ -235,7 +235,7 @@ fn a_unix_datagram_that_is_too_long_loses_its_cut_line_only() {
 }
 
 #[test]
-fn what_arrived_and_what_was_dropped_is_what_was_sent() {
+fn received_and_dropped_packets_add_up_to_those_sent() {
     let config = IngestConfig {
         udp: loopback(),
         read_buffer: 16 << 10,
@@ -307,7 +307,7 @@ fn connections_past_the_limit_are_closed_and_counted() {
 }
 
 #[test]
-fn lines_are_passed_on_as_they_came() {
+fn lines_are_relayed_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("relay.sock");
     let udp = sender();
@@ -358,7 +358,7 @@ fn lines_are_passed_on_as_they_came() {
 }
 
 #[test]
-fn a_target_that_takes_nothing_holds_up_nobody() {
+fn a_stalled_relay_target_does_not_block_ingestion() {
     // The kernel completes connections to this listener, but the test never reads from them.
     let slow = TcpListener::bind("127.0.0.1:0").unwrap();
     let gone = TcpListener::bind("127.0.0.1:0")

@@ -5,6 +5,7 @@
 
 mod connection;
 mod http;
+pub(crate) mod keys;
 pub(super) mod rule;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,8 @@ use std::time::Duration;
 use jmx::ObjectName;
 use jmx::url::Address;
 use management::settings::Field;
-use management::settings::yaml::{Key, Node, Value, integer};
+use management::settings::values::Entries;
+use management::settings::yaml::{Node, Value, integer};
 use management::{ConfigError, Environment, Location, Secret};
 
 pub use connection::{JmxTls, StoreFile};
@@ -24,11 +26,21 @@ pub use http::{
 };
 pub use rule::{ExtraMetric, ExtraValue, MetricCustomizer, RuleConfig, RuleKind};
 
+use self::keys::{BeanNames, RulesFileKeys};
 use super::pattern::Pattern;
 use super::template::broken_templates;
 
-/// No upper bound but that of Java's `int`.
-const MAX: u32 = i32::MAX as u32;
+/// Keys for which `jmx_exporter` refuses null. An empty `rules:` would otherwise show all beans.
+const NEVER_NULL: [&str; 8] = [
+    "includeObjectNames",
+    "whitelistObjectNames",
+    "excludeObjectNames",
+    "blacklistObjectNames",
+    "includeObjectNameAttributes",
+    "excludeObjectNameAttributes",
+    "metricCustomizers",
+    "rules",
+];
 
 /// A rules file, checked; patterns compile.
 #[derive(Clone, Debug)]
@@ -134,35 +146,53 @@ impl JmxConfig {
         // If a key is written twice, the last value counts, as in `jmx_exporter`.
         let (mut root, _) = Node::parse_lenient(file, text)?;
         print_as_java(&mut root);
-        let top = Field::top(file, &root).map()?;
-        let seconds = |name, min| {
-            let seconds = top.read(name, |it| it.number(min..=MAX))?;
-            Ok(seconds.map(|seconds| Duration::from_secs(seconds.into())))
-        };
-        let flag = |name| Ok(top.read(name, Field::boolean)?.unwrap_or(false));
+        refuse_null(&mut root);
+        let top = Field::top(file, &root);
+        let keys: RulesFileKeys = top.deserialize()?;
+
+        let username = connection::resolved(keys.username, &top.at("username"), env)?;
+        let include = newer(keys.include_object_names, keys.whitelist_object_names, &top);
+        let exclude = newer(keys.exclude_object_names, keys.blacklist_object_names, &top);
+        let start_delay = keys
+            .start_delay_seconds
+            .map_or(0, |seconds| seconds.to_u64());
+        let scrape_timeout = keys.scrape_timeout_seconds.map(|seconds| seconds.to_u64());
         let mut config = Self {
-            address: connection::address(&top)?,
-            username: connection::resolved(&top, "username", env)?.filter(|user| !user.is_empty()),
-            password: connection::secret(&top, "password", env)?,
-            tls: connection::tls(&top, env)?,
-            start_delay: seconds("startDelaySeconds", 0)?.unwrap_or_default(),
-            scrape_timeout: seconds("scrapeTimeoutSeconds", 1)?,
-            lowercase_output_name: flag("lowercaseOutputName")?,
-            lowercase_output_label_names: flag("lowercaseOutputLabelNames")?,
-            infer_counter_type_from_name: flag("inferCounterTypeFromName")?,
-            include: names(&top, "includeObjectNames", "whitelistObjectNames")?,
-            exclude: names(&top, "excludeObjectNames", "blacklistObjectNames")?.unwrap_or_default(),
-            exclude_jvm_metrics: flag("excludeJvmMetrics")?,
-            include_attributes: attributes(&top, "includeObjectNameAttributes")?,
-            exclude_attributes: attributes(&top, "excludeObjectNameAttributes")?,
-            auto_exclude_attributes: top
-                .read("autoExcludeObjectNameAttributes", Field::boolean)?
-                .unwrap_or(true),
-            customizers: rule::customizers(&top)?,
-            rules: rule::rules(&top)?,
-            http: http::http(&top, env)?,
-            naming: naming(&top)?,
-            jvm_metrics: flag("jvmMetrics")?,
+            address: connection::address(keys.host_port, keys.jmx_url, &top)?,
+            username: username.filter(|user| !user.is_empty()),
+            password: connection::secret(keys.password, &top, env)?,
+            tls: connection::tls(keys.ssl, &top.at("ssl"), env)?,
+            start_delay: Duration::from_secs(start_delay),
+            scrape_timeout: scrape_timeout.map(Duration::from_secs),
+            lowercase_output_name: keys.lowercase_output_name,
+            lowercase_output_label_names: keys.lowercase_output_label_names,
+            infer_counter_type_from_name: keys.infer_counter_type_from_name,
+            include: include.map(names).transpose()?,
+            exclude: exclude.map(names).transpose()?.unwrap_or_default(),
+            exclude_jvm_metrics: keys.exclude_jvm_metrics,
+            include_attributes: attributes(
+                keys.include_object_name_attributes,
+                &top.at("includeObjectNameAttributes"),
+            )?,
+            exclude_attributes: attributes(
+                keys.exclude_object_name_attributes,
+                &top.at("excludeObjectNameAttributes"),
+            )?,
+            auto_exclude_attributes: keys.auto_exclude_object_name_attributes,
+            customizers: match keys.metric_customizers {
+                Some(list) => rule::customizers(&list.field(&top))?,
+                None => Vec::new(),
+            },
+            rules: match keys.rules {
+                Some(list) => rule::rules(&list.field(&top))?,
+                None => vec![RuleConfig::default()],
+            },
+            http: match keys.http_server {
+                Some(server) => http::http(server, &top.at("httpServer"), env)?,
+                None => HttpServerConfig::default(),
+            },
+            naming: keys.naming.0,
+            jvm_metrics: keys.jvm_metrics,
             warnings: Vec::new(),
             patterns: Vec::new(),
         };
@@ -225,37 +255,45 @@ fn print_as_java(node: &mut Node) {
     }
 }
 
-fn names(top: &Field<'_>, name: &str, alias: &str) -> Result<Option<Vec<ObjectName>>, ConfigError> {
-    let Some(at) = top.member(name).or_else(|| top.member(alias)) else {
-        return Ok(None);
+/// Marks the values of [`NEVER_NULL`] as quoted. Null is then a text, which their types refuse.
+fn refuse_null(root: &mut Node) {
+    let Value::Map(top) = &mut root.value else {
+        return;
     };
+    for (key, node) in &mut top.pairs {
+        if let Value::Scalar { plain, .. } = &mut node.value
+            && NEVER_NULL.contains(&key.text.as_str())
+        {
+            *plain = false;
+        }
+    }
+}
+
+/// The list under the new name of a key, or else under its old name. Beside the new name, the old one has no effect.
+fn newer<'a>(new: Option<BeanNames>, old: Option<BeanNames>, top: &Field<'a>) -> Option<Field<'a>> {
+    let old = old.map(|list| list.field(top));
+    let Some(new) = new else {
+        return old;
+    };
+    if let Some(old) = old {
+        top.forget(old.key());
+    }
+    Some(new.field(top))
+}
+
+fn names(list: Field<'_>) -> Result<Vec<ObjectName>, ConfigError> {
     let name = |at: &Field<'_>| ObjectName::parse(&at.text()?).map_err(|error| at.error(error));
-    at.items()?
-        .iter()
-        .map(name)
-        .collect::<Result<_, _>>()
-        .map(Some)
+    list.items()?.iter().map(name).collect()
 }
 
-fn attributes(top: &Field<'_>, name: &str) -> Result<Vec<BeanAttributes>, ConfigError> {
-    let Some(at) = top.member(name) else {
-        return Ok(Vec::new());
-    };
-    let entry = |(name, at): (&Key, Field<'_>)| {
-        let bean = ObjectName::parse(&name.text).map_err(|error| at.error(error))?;
-        let attributes = at
-            .items()?
-            .iter()
-            .map(Field::text)
-            .collect::<Result<_, _>>()?;
-        Ok(BeanAttributes { bean, attributes })
-    };
-    at.entries()?.into_iter().map(entry).collect()
-}
-
-fn naming(top: &Field<'_>) -> Result<Naming, ConfigError> {
-    let namings = [("jmx_1.x", Naming::V1), ("jmx_0.20", Naming::V0)];
-    Ok(top
-        .read("naming", |it| it.choice(&namings))?
-        .unwrap_or_default())
+fn attributes(
+    entries: Entries<Vec<String>>,
+    at: &Field<'_>,
+) -> Result<Vec<BeanAttributes>, ConfigError> {
+    let mut beans = Vec::new();
+    for (name, attributes) in entries.0 {
+        let bean = ObjectName::parse(&name).map_err(|error| at.at(&name).error(error))?;
+        beans.push(BeanAttributes { bean, attributes });
+    }
+    Ok(beans)
 }

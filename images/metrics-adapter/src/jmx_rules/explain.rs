@@ -7,7 +7,7 @@ use jmx::{AttributeInfo, ObjectName, Value};
 use super::budget::Budget;
 use super::engine::{Dropped, Outcome};
 use super::flatten::{BeanText, Flattener, Scalar, ScalarPath};
-use super::names::without_reserved;
+use super::names::without_reserved_suffixes;
 use super::scrape::{customizer_labels, extra_attributes};
 use super::{Naming, Rules, customizer};
 
@@ -120,7 +120,7 @@ fn explained(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Explained 
         _ => metric.factor,
     };
     let name = match naming {
-        Naming::V1 => without_reserved(&metric.name).to_owned(),
+        Naming::V1 => without_reserved_suffixes(&metric.name).to_owned(),
         Naming::V0 => metric.name,
     };
     match metric.fixed.or_else(|| scalar.number()) {

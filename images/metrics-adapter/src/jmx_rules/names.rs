@@ -1,10 +1,11 @@
 //! Replaces characters that names of metrics and labels cannot have.
 
-/// Ends that a name of 1.x cannot have, in the order in which they are looked for.
-const RESERVED: [&str; 4] = ["_total", "_created", "_bucket", "_info"];
+/// Suffixes that `jmx_exporter` 1.x removes from metric names, in the order in which they are
+/// checked.
+const RESERVED_SUFFIXES: [&str; 4] = ["_total", "_created", "_bucket", "_info"];
 
-/// A name with nothing but letters and digits of ASCII, `:` and `_`; runs of `_` become one, and a
-/// digit does not stand first.
+/// Replaces all characters but ASCII letters, digits and `:` with `_`. Runs of `_` become one, and
+/// a leading digit gets `_` before it.
 pub(super) fn safe(name: &str) -> String {
     let mut out = String::with_capacity(name.len() + 1);
     let mut underscore = false;
@@ -48,12 +49,12 @@ pub(super) fn snake_case(name: &str) -> String {
     out
 }
 
-/// The name without the ends that its kind would give it.
-pub(super) fn without_reserved(name: &str) -> &str {
+/// Removes all reserved suffixes from a metric name.
+pub(super) fn without_reserved_suffixes(name: &str) -> &str {
     let mut name = name;
     loop {
         let before = name;
-        for end in RESERVED {
+        for end in RESERVED_SUFFIXES {
             if name == end {
                 return &name[1..];
             }

@@ -10,7 +10,7 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use java::{DOT, Mode, Refused, Rewritten};
+use java::{DOT, Mode, RewriteError, Rewritten};
 
 /// Most memory of one compiled pattern in bytes.
 const COMPILED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -53,12 +53,15 @@ pub(super) struct StepLimitHits(AtomicU64);
 impl Pattern {
     /// Compiles a pattern of Java.
     pub(super) fn compile(text: &str) -> Result<Self, String> {
-        let loose = java::rewrite(text, Mode::Loose).map_err(said)?.text;
+        let loose = java::rewrite(text, Mode::Loose)
+            .map_err(error_message)?
+            .text;
         let (rewritten, backtracking) = match java::rewrite(text, Mode::Plain) {
-            Err(Refused::Backtracking) => {
-                (java::rewrite(text, Mode::Backtracking).map_err(said)?, true)
-            }
-            rewritten => (rewritten.map_err(said)?, false),
+            Err(RewriteError::Backtracking) => (
+                java::rewrite(text, Mode::Backtracking).map_err(error_message)?,
+                true,
+            ),
+            rewritten => (rewritten.map_err(error_message)?, false),
         };
         let Rewritten {
             text: inner,
@@ -82,7 +85,7 @@ impl Pattern {
                 .map(Engine::Automaton)
                 .map_err(|error| error.to_string())
         };
-        // Engines draw pictures of several lines; the last one says what is wrong.
+        // Errors of the regex engines have several lines, and the last one has the reason.
         let engine = engine.map_err(|error| {
             let last = error.lines().last().unwrap_or_default();
             format!(
@@ -103,7 +106,7 @@ impl Pattern {
         Self::compile(text).unwrap_or_else(|_| Self::compile(NEVER).expect("a constant compiles"))
     }
 
-    /// Something that an automaton can search for and that is found wherever the pattern fits.
+    /// A looser pattern that needs no backtracking, and matches wherever this pattern matches.
     pub(super) fn loose(&self) -> &str {
         &self.loose
     }
@@ -150,10 +153,12 @@ impl Pattern {
     }
 }
 
-fn said(refused: Refused) -> String {
+fn error_message(refused: RewriteError) -> String {
     match refused {
-        Refused::Syntax(what) => what,
-        Refused::Backtracking => "this feature of Java patterns is not supported here".to_owned(),
+        RewriteError::Syntax(what) => what,
+        RewriteError::Backtracking => {
+            "this feature of Java patterns is not supported here".to_owned()
+        }
     }
 }
 

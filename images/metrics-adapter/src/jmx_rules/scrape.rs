@@ -14,12 +14,12 @@ use super::engine::{Engine, MappedMetric, Outcome};
 use super::flatten::short;
 use super::flatten::{BeanText, Flattener, Scalar, ScalarPath, text};
 use super::jvm::{self, JvmFamilies};
-use super::names::without_reserved;
+use super::names::without_reserved_suffixes;
 use super::prefilter::ALPHABET;
 use super::{Rules, customizer};
-use families::{Emit, Help, Sample, families};
+use families::{Help, Sample, SeriesTemplate, families};
 
-/// Most places whose outcome is kept; what is beyond is evaluated each time.
+/// Limit for cached results. Further values are evaluated in every scrape.
 const PLANS_MAX: usize = 500_000;
 /// Longest text whose outcome is kept, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
@@ -42,16 +42,16 @@ pub(super) struct Bean {
     customizer: Option<usize>,
     /// Labels of the customizer; with other values nothing that is known holds.
     custom: Vec<(String, String)>,
-    places: HashMap<Box<str>, Known>,
+    places: HashMap<Box<str>, CachedResult>,
     seen: u32,
 }
 
 /// The cached result for an attribute.
 #[derive(Debug)]
-struct Known {
+struct CachedResult {
     /// For numbers and truth values, or for one text.
     of: Option<Box<str>>,
-    emit: Option<Arc<Emit>>,
+    emit: Option<Arc<SeriesTemplate>>,
     /// The original would call it cached.
     cached: bool,
     seen: u32,
@@ -64,7 +64,7 @@ struct Visit<'a> {
     engine: &'a mut Engine,
     names: &'a mut HashSet<Arc<str>>,
     samples: &'a mut Vec<Sample>,
-    places: &'a mut HashMap<Box<str>, Known>,
+    places: &'a mut HashMap<Box<str>, CachedResult>,
     custom: &'a [(String, String)],
     naming: Naming,
     seen: u32,
@@ -102,13 +102,13 @@ impl<'a> Scrape<'a> {
                 .iter()
                 .filter(|(info, _)| ruled.wants_attribute(name, info));
             let seen: Vec<_> = seen.copied().collect();
-            return self.ruled(name, &seen);
+            return self.apply_rules(name, &seen);
         }
-        self.ruled(name, attributes);
+        self.apply_rules(name, attributes);
     }
 
-    /// Shows a bean to the rules.
-    fn ruled(&mut self, name: &ObjectName, attributes: &[(&AttributeInfo, &Value)]) {
+    /// Applies the rules to the attributes of a bean.
+    fn apply_rules(&mut self, name: &ObjectName, attributes: &[(&AttributeInfo, &Value)]) {
         let Rules {
             engine,
             beans,
@@ -178,7 +178,8 @@ impl<'a> Scrape<'a> {
         budget.refuse(refused);
     }
 
-    /// Families in the order of their names. What was not seen in this scrape is forgotten.
+    /// Returns the families, sorted by name. Cached results that this scrape did not use are
+    /// removed.
     #[must_use]
     pub fn finish(self) -> Vec<Family> {
         let rules = &mut *self.rules;
@@ -224,7 +225,7 @@ impl Bean {
     /// Bytes of the places that something is known of, and of the labels of their series.
     #[cfg(test)]
     pub(super) fn known_bytes(&self) -> usize {
-        let labels = |known: &Known| {
+        let labels = |known: &CachedResult| {
             known
                 .emit
                 .as_ref()
@@ -337,7 +338,7 @@ impl Visit<'_> {
         };
         let path = place.path.filter(|_| keeps && *self.plans < PLANS_MAX);
         let of_place = path.map_or(0, |path| {
-            size_of::<(Box<str>, Known)>() + path.len() + of_text.map_or(0, str::len)
+            size_of::<(Box<str>, CachedResult)>() + path.len() + of_text.map_or(0, str::len)
         });
         let weight = of_place + emit.as_ref().map_or(0, |emit| own + emit.weight());
         if !self.budget.held.take(weight) {
@@ -347,7 +348,7 @@ impl Visit<'_> {
         *self.cached_beans += u64::from(cached);
         if let Some(path) = path {
             let of = of_text.map(Box::from);
-            let known = Known {
+            let known = CachedResult {
                 of,
                 emit: emit.clone(),
                 cached,
@@ -365,7 +366,7 @@ impl Visit<'_> {
         self.sample(emit, scalar);
     }
 
-    /// Forgets what was known of a place.
+    /// Removes the cached result for a value.
     fn forget(&mut self, place: &ScalarPath<'_>) {
         if let Some(before) = place.path.and_then(|path| self.places.remove(path)) {
             *self.plans -= 1;
@@ -373,7 +374,7 @@ impl Visit<'_> {
         }
     }
 
-    fn sample(&mut self, emit: Option<Arc<Emit>>, scalar: Scalar<'_>) {
+    fn sample(&mut self, emit: Option<Arc<SeriesTemplate>>, scalar: Scalar<'_>) {
         if let Some(emit) = emit
             && let Some(value) = emit.value(scalar)
         {
@@ -382,12 +383,17 @@ impl Visit<'_> {
     }
 
     /// Counts a sample that is left out, if there would have been one.
-    fn refuse(&mut self, emit: Option<&Emit>, scalar: Scalar<'_>) {
+    fn refuse(&mut self, emit: Option<&SeriesTemplate>, scalar: Scalar<'_>) {
         let made = emit.is_some_and(|emit| emit.value(scalar).is_some());
         self.budget.refuse(u64::from(made));
     }
 
-    fn emit(&mut self, made: MappedMetric, bean: &Arc<BeanText>, place: &ScalarPath<'_>) -> Emit {
+    fn emit(
+        &mut self,
+        made: MappedMetric,
+        bean: &Arc<BeanText>,
+        place: &ScalarPath<'_>,
+    ) -> SeriesTemplate {
         let MappedMetric {
             name,
             labels,
@@ -398,7 +404,7 @@ impl Visit<'_> {
             origin,
         } = made;
         let name = match self.naming {
-            Naming::V1 => without_reserved(&name),
+            Naming::V1 => without_reserved_suffixes(&name),
             Naming::V0 => &name,
         };
         let help = match help {
@@ -411,7 +417,7 @@ impl Visit<'_> {
         let tail = origin.strip_prefix(&*bean.angled).unwrap_or(&origin).into();
         let name = self.intern(name);
         let bean = Arc::clone(bean);
-        Emit {
+        SeriesTemplate {
             name,
             labels: Labels::new(labels),
             kind,

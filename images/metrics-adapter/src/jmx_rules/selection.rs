@@ -78,8 +78,8 @@ impl Selection {
         }
     }
 
-    /// Patterns to ask the server with; `None` asks for all names. What several patterns find is
-    /// one set.
+    /// Patterns for querying the server; `None` queries all names. The results of several patterns
+    /// are merged.
     #[must_use]
     pub fn queries(&self) -> Vec<Option<ObjectName>> {
         match &self.include {

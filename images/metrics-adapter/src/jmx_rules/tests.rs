@@ -11,7 +11,7 @@ use jmx::{AttributeInfo, Number, Value};
 use super::*;
 
 /// A bean of a test: its name, and attributes with their values.
-type Given = (&'static str, Vec<(&'static str, Value)>);
+type TestBean = (&'static str, Vec<(&'static str, Value)>);
 
 fn config(text: &str) -> JmxConfig {
     let none: &[(&str, &str)] = &[];
@@ -47,7 +47,7 @@ fn composite(entries: &[(&str, Value)]) -> Value {
     Value::composite(entries.iter().map(entry).collect())
 }
 
-fn scrape(rules: &mut Rules, beans: &[Given]) -> Vec<Family> {
+fn scrape(rules: &mut Rules, beans: &[TestBean]) -> Vec<Family> {
     let mut scrape = rules.scrape();
     for (name, attributes) in beans {
         let name = ObjectName::parse(name).expect("a name of a test");
@@ -79,7 +79,7 @@ fn lines(families: &[Family]) -> Vec<String> {
 }
 
 /// The lines of two scrapes, which must be alike: the second knows what the first has learnt.
-fn twice(config_text: &str, beans: &[Given]) -> Vec<String> {
+fn twice(config_text: &str, beans: &[TestBean]) -> Vec<String> {
     let mut rules = Rules::new(&config(config_text));
     let first = scrape(&mut rules, beans);
     let second = scrape(&mut rules, beans);

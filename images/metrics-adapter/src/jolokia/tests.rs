@@ -32,7 +32,7 @@ fn patterns_and_names_are_read() {
 }
 
 #[test]
-fn a_number_that_is_too_large_costs_no_other() {
+fn a_number_that_is_too_large_does_not_affect_the_others() {
     let body = r#"[{"status":200,"request":{"mbean":"a:b=c"},"value":{"A":1e999,"B":2}}]"#;
     let beans = beans(body.as_bytes()).unwrap();
     let expected = [("A", Value::Null), ("B", Value::Number(Number::Integer(2)))];
@@ -43,7 +43,7 @@ fn a_number_that_is_too_large_costs_no_other() {
 }
 
 #[test]
-fn errors_are_told() {
+fn invalid_answers_and_errors_are_reported() {
     let table = [
         ("nonsense", "the answer is not from Jolokia"),
         ("{}", "the answer is not from Jolokia"),
@@ -67,7 +67,7 @@ fn errors_are_told() {
 }
 
 #[test]
-fn a_list_tells_types_and_descriptions() {
+fn a_list_gives_types_and_descriptions() {
     let body = json!({"value": {"a": {"type=X,name=y": {
         "attr": {"Count": {"type": "long", "desc": "how many", "rw": false}},
     }}}});

@@ -38,7 +38,7 @@ fn every_number_has_its_path() {
 }
 
 #[test]
-fn what_is_no_json_is_refused() {
+fn invalid_json_is_refused() {
     for document in ["", "{", "[1,]", "{} {}", "nan"] {
         assert!(
             numbers(document.as_bytes(), "", &mut |_, _| {}).is_err(),
@@ -76,7 +76,7 @@ fn depth_and_paths_have_limits() {
 }
 
 #[test]
-fn a_number_that_is_too_large_costs_no_other() {
+fn a_number_that_is_too_large_does_not_affect_the_others() {
     let digits = "7".repeat(400);
     let document = format!(
         r#"{{"a": 1e999, "b": [2, -2e308,3], "1e999\\": "\" 1e999", "d": {digits}, "e": 1e308}}"#
@@ -87,7 +87,7 @@ fn a_number_that_is_too_large_costs_no_other() {
     assert_eq!(numbers(document.as_bytes(), "", &mut |_, _| {}).unwrap(), 3);
     for text in ["\"", "\"\\", "-", "1e", "1e999"] {
         assert_eq!(
-            mend(text.as_bytes()).1,
+            sanitize(text.as_bytes()).1,
             u64::from(text == "1e999"),
             "{text}"
         );
@@ -95,7 +95,7 @@ fn a_number_that_is_too_large_costs_no_other() {
 }
 
 #[test]
-fn words_for_numbers_that_json_does_not_have_cost_no_other_number() {
+fn nan_and_infinity_do_not_affect_other_numbers() {
     let document = r#"{"a": NaN, "b": [Infinity, -Infinity,1], "NaN": 2, "c": "NaN", "d":NaN}"#;
     let found = [("b.2", 1.0), ("NaN", 2.0)];
     let found = found.map(|(path, value)| (path.to_owned(), value));

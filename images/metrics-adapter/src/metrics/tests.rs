@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 #[test]
-fn names_are_good_and_differ() {
+fn metric_names_are_valid_and_unique() {
     let ours = declared();
     let theirs = declared_as_statsd_exporter();
     let mut names = BTreeSet::new();

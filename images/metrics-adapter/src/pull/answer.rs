@@ -86,14 +86,14 @@ impl Answer {
     }
 }
 
-type Rival<'a> = (&'a Answer, Cow<'a, Family>);
+type AnswerFamily<'a> = (&'a Answer, Cow<'a, Family>);
 
-/// Joins answers into families in the order of their names. What an answer says of its scrape goes
-/// before what was read. A family that one answer alone has, and that gets no labels, is not
-/// copied: those of a large JVM are some megabytes.
+/// Merges answers into families, sorted by name. The metrics about a scrape win over scraped
+/// metrics of the same name. A family that only one answer has, and that gets no labels, is not
+/// copied, because the families of a large JVM take some megabytes.
 #[must_use]
 pub fn merge(answers: &[Answer]) -> (Vec<Cow<'_, Family>>, Conflicts) {
-    let mut named: BTreeMap<Cow<'_, str>, Vec<Rival<'_>>> = BTreeMap::new();
+    let mut named: BTreeMap<Cow<'_, str>, Vec<AnswerFamily<'_>>> = BTreeMap::new();
     for answer in answers {
         for family in answer.figures() {
             let name = Cow::Owned(family.name.clone());
@@ -123,7 +123,7 @@ pub fn merge(answers: &[Answer]) -> (Vec<Cow<'_, Family>>, Conflicts) {
 
 /// Families of one name, at least one, as one; of two series with the same labels, in whatever
 /// order, the first stays.
-fn join(rivals: &[Rival<'_>], conflicts: &mut Conflicts) -> Family {
+fn join(rivals: &[AnswerFamily<'_>], conflicts: &mut Conflicts) -> Family {
     let first = &rivals[0].1;
     let mut seen: HashSet<String> = HashSet::new();
     let mut kind = first.kind;

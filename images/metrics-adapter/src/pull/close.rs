@@ -10,13 +10,13 @@ use super::Pulled;
 /// Most connections that are closed at the same time.
 const GOODBYES_MAX: usize = 32;
 /// How long to wait for all connections to close.
-const GOODBYES_END: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Closes the connections of the inputs in parallel. Blocks until all are closed, for two seconds at most.
 pub fn close(inputs: &[Arc<Pulled>]) {
     let goodbyes: Vec<_> = inputs
         .iter()
-        .filter_map(|pulled| pulled.source.goodbye())
+        .filter_map(|pulled| pulled.source.closer())
         .collect();
     let threads = goodbyes.len().min(GOODBYES_MAX);
     let goodbyes = Arc::new(Mutex::new(goodbyes));
@@ -30,11 +30,11 @@ pub fn close(inputs: &[Arc<Pulled>]) {
                 .unwrap_or_else(PoisonError::into_inner)
                 .pop()
         };
-        let thread = std::thread::Builder::new().name("goodbye".to_owned());
+        let thread = std::thread::Builder::new().name("close_session".to_owned());
         let thread = thread.spawn(move || {
             let _running = running;
-            while let Some(goodbye) = next() {
-                goodbye();
+            while let Some(close_session) = next() {
+                close_session();
             }
         });
         if let Err(error) = thread {
@@ -47,5 +47,5 @@ pub fn close(inputs: &[Arc<Pulled>]) {
     }
     drop(running);
     // Nothing is ever sent. The wait ends when the last thread drops its sender, or at the timeout.
-    let _ = all_finished.recv_timeout(GOODBYES_END);
+    let _ = all_finished.recv_timeout(CLOSE_TIMEOUT);
 }

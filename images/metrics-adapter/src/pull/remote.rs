@@ -14,7 +14,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Most of a reason that is passed on.
 const SAID_CHARS_MAX: usize = 200;
 
-/// Something that is asked again and again.
+/// An HTTP endpoint that is scraped repeatedly.
 #[derive(Debug)]
 pub(crate) struct HttpSource {
     client: Client,

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use exposition::Family;
 use jmx::attach::{self, Selector};
-use jmx::session::{GivenUp, Target};
+use jmx::session::{CancelFlag, Target};
 
 use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind};
@@ -33,14 +33,14 @@ pub(super) struct Attached {
     process: Selector,
     rules: JmxConfig,
     collector: Option<Collector>,
-    given_up: GivenUp,
+    given_up: CancelFlag,
 }
 
 /// A way to ask.
 #[derive(Debug)]
 pub(super) enum Source {
-    Jmx(Arc<Mutex<Collector>>, GivenUp),
-    Attach(Arc<Mutex<Attached>>, GivenUp),
+    Jmx(Arc<Mutex<Collector>>, CancelFlag),
+    Attach(Arc<Mutex<Attached>>, CancelFlag),
     Jolokia(Arc<Jolokia>),
     Json(Arc<Json>),
 }
@@ -61,7 +61,7 @@ impl Source {
     pub(super) fn new(config: &PulledConfig, limits: &PullLimits) -> anyhow::Result<Self> {
         Ok(match &config.kind {
             PulledKind::Jmx { target, rules } => {
-                let given_up = GivenUp::default();
+                let given_up = CancelFlag::default();
                 let target = Target {
                     given_up: given_up.clone(),
                     ..target.clone()
@@ -70,7 +70,7 @@ impl Source {
                 Self::Jmx(Arc::new(Mutex::new(collector)), given_up)
             }
             PulledKind::Attach { process, rules } => {
-                let given_up = GivenUp::default();
+                let given_up = CancelFlag::default();
                 let attached = Attached {
                     process: process.clone(),
                     rules: rules.as_ref().clone(),
@@ -171,22 +171,22 @@ impl Source {
 }
 
 impl Drop for Source {
-    /// Says goodbye, so that a server need not keep its side for two minutes; not here where
-    /// others would wait for it.
+    /// Closes the session, which the server would otherwise keep for two minutes. Closing blocks,
+    /// so it must not run on a thread of the runtime.
     fn drop(&mut self) {
-        let Some(goodbye) = self.goodbye() else {
+        let Some(close_session) = self.closer() else {
             return;
         };
         match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(goodbye)),
-            Err(_) => goodbye(),
+            Ok(runtime) => drop(runtime.spawn_blocking(close_session)),
+            Err(_) => close_session(),
         }
     }
 }
 
 impl Source {
     /// Returns a function that closes the connection, unless a scrape is using it.
-    pub(super) fn goodbye(&self) -> Option<Box<dyn FnOnce() + Send>> {
+    pub(super) fn closer(&self) -> Option<Box<dyn FnOnce() + Send>> {
         match self {
             Self::Jmx(collector, _) => {
                 let collector = Arc::clone(collector);

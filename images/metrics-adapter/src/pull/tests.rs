@@ -54,7 +54,7 @@ fn inputs_are_told_apart_by_their_labels() {
 }
 
 #[test]
-fn what_two_inputs_say_alike_is_there_once() {
+fn a_series_of_two_inputs_appears_once() {
     let gauge = answer("", vec![family("a", Kind::Gauge, &[("", 1.0)])]);
     let counter = answer(
         "",
@@ -75,7 +75,7 @@ fn what_two_inputs_say_alike_is_there_once() {
 }
 
 #[test]
-fn the_order_of_labels_makes_no_other_series() {
+fn labels_in_another_order_are_the_same_series() {
     let one = answer(
         "",
         vec![family("a", Kind::Gauge, &[("x=\"1\",y=\"2\"", 1.0)])],
@@ -110,7 +110,7 @@ fn the_order_of_labels_makes_no_other_series() {
 }
 
 #[test]
-fn what_is_said_of_a_scrape_is_not_said_twice_by_a_rule() {
+fn a_rule_cannot_duplicate_the_metrics_of_the_scrape() {
     let samples = [("", 7.0), ("bean=\"x\"", 8.0)];
     let mut one = answer("", vec![family("jmx_scrape_error", Kind::Gauge, &samples)]);
     one.jmx = Some(answer::JmxFigures {

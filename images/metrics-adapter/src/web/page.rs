@@ -31,14 +31,14 @@ const LOGGED_NAMES_MAX: usize = 64;
 
 /// Format and compression of an answer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shown {
+pub(super) struct PageEncoding {
     pub(super) format: Format,
     pub(super) gzip: bool,
 }
 
-// === impl Shown ===
+// === impl PageEncoding ===
 
-impl Shown {
+impl PageEncoding {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let mut accept = String::new();
         for value in headers.get_all(header::ACCEPT) {
@@ -89,14 +89,14 @@ pub(super) async fn render(
     site: &AppState,
     live: &Live,
     deadlines: Deadlines,
-    shown: Shown,
+    encoding: PageEncoding,
     names: Vec<String>,
 ) -> Vec<u8> {
     let start = Instant::now();
     let answers = pulled(live, deadlines).await;
     // The limit on connections also limits how many requests wait here.
     let _permit = site.renders.acquire().await;
-    let mut page = Page::new(shown.format).asked(names);
+    let mut page = Page::new(encoding.format).asked(names);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
     families(&mut page, &site.process.families()).await;
@@ -119,7 +119,7 @@ pub(super) async fn render(
         .pushed_left_out
         .fetch_add(pushed - before, Ordering::Relaxed);
     pulled_families(site, &mut page, &answers).await;
-    let body = finish(page, shown).await;
+    let body = finish(page, encoding).await;
     Counters::count(&site.counters.scrapes);
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
     site.counters
@@ -206,9 +206,9 @@ async fn families<F: Borrow<Family>>(page: &mut Page, families: &[F]) -> Vec<Str
 
 /// Returns the body of a page. A small one gets the format of gzip too, because the header says so, but is not
 /// compressed.
-pub(super) async fn finish(page: Page, shown: Shown) -> Vec<u8> {
+pub(super) async fn finish(page: Page, encoding: PageEncoding) -> Vec<u8> {
     let body = page.finish();
-    if !shown.gzip {
+    if !encoding.gzip {
         return body;
     }
     let level = if body.len() < GZIP_BYTES_MIN {

@@ -5,7 +5,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use exposition::{Family, Kind, Labels, Page};
 
-use super::page::{self, Shown};
+use super::page::{self, PageEncoding};
 use super::{AppState, Counters, Live, response};
 use crate::pull::{Deadlines, ProbeError};
 
@@ -14,7 +14,7 @@ pub(super) async fn answer(
     live: &Live,
     request: &Parts,
     deadlines: Deadlines,
-    shown: Shown,
+    encoding: PageEncoding,
 ) -> Response {
     let query = response::query(request);
     let parameter = |name: &str| {
@@ -43,7 +43,7 @@ pub(super) async fn answer(
         }
     };
     let good = answer.error.is_none();
-    let mut page = Page::new(shown.format);
+    let mut page = Page::new(encoding.format);
     let gauge = |name: &str, help: &str, value| Family {
         name: name.to_owned(),
         help: help.to_owned(),
@@ -64,6 +64,6 @@ pub(super) async fn answer(
     ));
     page::pulled_families(site, &mut page, &[answer]).await;
     Counters::count(&site.counters.scrapes);
-    let body = page::finish(page, shown).await;
-    response::response(site, request, body, shown)
+    let body = page::finish(page, encoding).await;
+    response::response(site, request, body, encoding)
 }

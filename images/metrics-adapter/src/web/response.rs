@@ -19,7 +19,7 @@ pub(super) fn response(
     site: &AppState,
     request: &Parts,
     body: Vec<u8>,
-    shown: page::Shown,
+    encoding: page::PageEncoding,
 ) -> Response {
     let count = std::sync::atomic::Ordering::Relaxed;
     site.counters.bytes_out.fetch_add(body.len() as u64, count);
@@ -31,13 +31,13 @@ pub(super) fn response(
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,
-        header::HeaderValue::from_static(shown.content_type()),
+        header::HeaderValue::from_static(encoding.content_type()),
     );
     headers.insert(
         header::VARY,
         header::HeaderValue::from_static("Accept, Accept-Encoding"),
     );
-    if shown.gzip {
+    if encoding.gzip {
         headers.insert(
             header::CONTENT_ENCODING,
             header::HeaderValue::from_static("gzip"),

@@ -59,7 +59,7 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
     }
     match path {
         _ if path == live.web.metrics_path && reading => metrics(site, &live, request).await,
-        "/-/healthy" | "/-/ready" if reading => said(path, live.web.landing).into_response(),
+        "/-/healthy" | "/-/ready" if reading => health_text(path, live.web.landing).into_response(),
         "/-/reload" | "/-/quit" if live.web.lifecycle && changing => {
             match refuse_browsers(&request.headers, false) {
                 Ok(()) => change(site, path == "/-/quit").await,
@@ -73,8 +73,8 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
             .into_response(),
         "/probe" if live.probes.is_enabled() && reading => {
             let deadlines = site.deadlines(text(&request.headers, TIMEOUT_HEADER));
-            let shown = page::Shown::of(&request.headers);
-            probe::answer(site, &live, request, deadlines, shown).await
+            let encoding = page::PageEncoding::of(&request.headers);
+            probe::answer(site, &live, request, deadlines, encoding).await
         }
         "/" if reading => landing(&live).into_response(),
         _ if path == live.web.metrics_path => (
@@ -88,13 +88,13 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
 
 async fn metrics(site: &AppState, live: &Live, request: &Parts) -> Response {
     let deadlines = site.deadlines(text(&request.headers, TIMEOUT_HEADER));
-    let shown = page::Shown::of(&request.headers);
+    let encoding = page::PageEncoding::of(&request.headers);
     let asked = query(request)
         .into_iter()
         .filter(|(key, _)| key == "name[]");
     let asked = asked.map(|(_, name)| name).collect();
-    let body = page::render(site, live, deadlines, shown, asked).await;
-    response(site, request, body, shown)
+    let body = page::render(site, live, deadlines, encoding, asked).await;
+    response(site, request, body, encoding)
 }
 
 async fn change(site: &AppState, quit: bool) -> Response {
@@ -112,7 +112,7 @@ async fn change(site: &AppState, quit: bool) -> Response {
     }
 }
 
-fn said(path: &str, landing: Landing) -> &'static str {
+fn health_text(path: &str, landing: Landing) -> &'static str {
     match (landing, path) {
         (Landing::Statsd, "/-/healthy") => "Statsd Exporter is Healthy.\n",
         (Landing::Statsd, _) => "Statsd Exporter is Ready.\n",

@@ -64,8 +64,7 @@ fn a_jvm_in_a_process_namespace_of_its_own() {
         .arg("true")
         .output();
     if !allowed.is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: {TEST}: namespaces cannot be made here");
-        return;
+        return testing::skip::because("only root can create namespaces");
     }
     let mark = format!("-Dinner={}", std::process::id());
     let jvm = Launch::new(&jdk).through(&UNSHARE).flags(&[&mark]).start();
@@ -86,7 +85,7 @@ fn a_jvm_that_would_die_of_the_signal_is_left_alone() {
     let Some(jdk) = Jdk::any("a_jvm_that_would_die_of_the_signal_is_left_alone") else {
         return;
     };
-    // It has signals left alone, and its door is closed: the signal would end it.
+    // This JVM has no signal handler and no attach mechanism, so the signal would end it.
     let flags = ["-Xrs", "-XX:+DisableAttachMechanism"];
     let mut jvm = Launch::new(&jdk).flags(&flags).start();
     let error = attach(&which(&jvm), soon()).unwrap_err();
@@ -96,8 +95,8 @@ fn a_jvm_that_would_die_of_the_signal_is_left_alone() {
 }
 
 #[test]
-fn a_jvm_that_leaves_signals_alone_needs_none() {
-    let Some(jdk) = Jdk::any("a_jvm_that_leaves_signals_alone_needs_none") else {
+fn a_jvm_with_xrs_is_attached_without_a_signal() {
+    let Some(jdk) = Jdk::any("a_jvm_with_xrs_is_attached_without_a_signal") else {
         return;
     };
     let mut jvm = Launch::new(&jdk).flags(&["-Xrs"]).start();
@@ -106,8 +105,8 @@ fn a_jvm_that_leaves_signals_alone_needs_none() {
 }
 
 #[test]
-fn a_closed_door_is_told_by_the_deadline() {
-    let Some(jdk) = Jdk::any("a_closed_door_is_told_by_the_deadline") else {
+fn attaching_times_out_if_the_jvm_has_disabled_it() {
+    let Some(jdk) = Jdk::any("attaching_times_out_if_the_jvm_has_disabled_it") else {
         return;
     };
     let mut jvm = Launch::new(&jdk)
@@ -121,8 +120,8 @@ fn a_closed_door_is_told_by_the_deadline() {
 }
 
 #[test]
-fn a_jvm_that_stands_still_is_told_by_the_deadline() {
-    let Some(jdk) = Jdk::any("a_jvm_that_stands_still_is_told_by_the_deadline") else {
+fn attaching_to_a_frozen_jvm_times_out() {
+    let Some(jdk) = Jdk::any("attaching_to_a_frozen_jvm_times_out") else {
         return;
     };
     let jvm = Launch::new(&jdk).start();

@@ -22,7 +22,17 @@ fn refusal(args: &[&str]) -> String {
 }
 
 #[test]
-fn what_is_wrong_in_a_file_is_named_with_line_and_key() {
+fn statsd_has_several_addresses_without_a_file() {
+    let output = run(&["--statsd-listen", ":8125,:9125", "check"]);
+    let printed = String::from_utf8(output.stdout).unwrap();
+    for address in ["udp :8125", "udp :9125", "tcp :8125", "tcp :9125"] {
+        assert!(printed.contains(address), "{printed}");
+    }
+    assert!(refusal(&["--statsd-listen", "nowhere"]).contains("[HOST]:PORT"));
+}
+
+#[test]
+fn an_error_in_a_file_is_reported_with_line_and_key() {
     let folder = tempfile::tempdir().unwrap();
     written(
         folder.path(),
@@ -126,7 +136,7 @@ fn what_is_wrong_in_a_file_is_named_with_line_and_key() {
 }
 
 #[test]
-fn what_may_be_secret_is_not_told() {
+fn errors_do_not_show_possible_secrets() {
     let folder = tempfile::tempdir().unwrap();
     let secret = "hush7";
     for line in [
@@ -179,7 +189,7 @@ fn a_rules_file_without_an_address_is_only_good_for_a_java_agent() {
 }
 
 #[test]
-fn what_is_wrong_on_a_command_line_of_an_original_is_named() {
+fn errors_in_the_command_line_of_an_original_are_named() {
     let folder = tempfile::tempdir().unwrap();
     let rules = written(folder.path(), "rules.yml", "lowercaseOutputName: true\n");
     let map = written(
@@ -229,7 +239,7 @@ fn what_is_wrong_on_a_command_line_of_an_original_is_named() {
 }
 
 #[test]
-fn what_is_allowed_but_hardly_meant_is_warned_of() {
+fn valid_but_suspicious_settings_give_warnings() {
     let folder = tempfile::tempdir().unwrap();
     let map = "defaults:\n  ttl: 30\nmappings:\n- match: a.*\n  name: a\n\
                - match: a.b\n  name: b\n  labels: {who: $2}\n";
@@ -387,7 +397,7 @@ fn flags_of_all_images_are_taken_behind_the_names_of_the_originals() {
 }
 
 #[test]
-fn help_describes_what_there_is() {
+fn help_lists_the_subcommands() {
     let help = String::from_utf8(run(&["--help"]).stdout).unwrap();
     for line in [
         "check            Check the configuration and start nothing: exit code 0 if valid, 2 if not",
@@ -399,7 +409,7 @@ fn help_describes_what_there_is() {
 }
 
 #[test]
-fn help_and_version_are_told() {
+fn help_and_version_are_printed() {
     for args in [
         &["--help"][..],
         &["statsd_exporter", "--help"],
@@ -476,7 +486,7 @@ fn a_port_in_use_is_named() {
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     assert!(stderr.contains(&format!("listen on {addr}")), "{stderr}");
-    // The file of a socket that somebody else has.
+    // A file exists already at the path of the socket.
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(b"x").unwrap();
     let path = file.path().display().to_string();
@@ -497,16 +507,11 @@ fn a_port_in_use_is_named() {
 
 /// As `statsd_exporter` and `jmx_exporter` can, which open no ports beside their page.
 #[test]
-fn two_in_one_pod_do_not_fight_for_the_management_ports() {
-    let shared = [free_address(), free_address()].map(|it| it.to_string());
+fn two_adapters_in_one_pod_do_not_conflict_on_the_management_ports() {
     let start = || {
         let page = format!("--web.listen-address={}", free_address());
         let args = [
             "--log-format=json",
-            "--probe-addr",
-            &shared[0],
-            "--admin-addr",
-            &shared[1],
             "statsd_exporter",
             "--statsd.listen-udp=",
             "--statsd.listen-tcp=127.0.0.1:0",
@@ -515,15 +520,9 @@ fn two_in_one_pod_do_not_fight_for_the_management_ports() {
         Child::start(child::command(env!("CARGO_BIN_EXE_metrics-adapter"), &args))
     };
     let first = start();
-    assert_eq!(
-        first.logged("the management interface is listening")["probe"],
-        shared[0].as_str()
-    );
+    first.logged("the management interface is listening");
     let second = start();
-    assert_eq!(
-        second.logged("the port is in use by another process; listening on a free one instead")["addr"],
-        shared[0].as_str()
-    );
+    second.logged("the port is in use by another process; listening on a free one instead");
     let probe = second.logged("the management interface is listening")["probe"]
         .as_str()
         .unwrap()

@@ -42,7 +42,7 @@ fn family(families: &[Family], name: &str) -> (f64, usize) {
 }
 
 #[track_caller]
-fn whole(families: &[Family]) {
+fn assert_complete(families: &[Family]) {
     let sum: usize = (0..BEANS).map(|index| index * 7 + 1).sum();
     assert_eq!(
         family(families, "load_Generated_Errors"),
@@ -52,8 +52,8 @@ fn whole(families: &[Family]) {
 }
 
 #[test]
-fn scrapes_follow_what_changes() {
-    let Some(jdk) = Jdk::any("scrapes_follow_what_changes") else {
+fn scrapes_show_changed_values() {
+    let Some(jdk) = Jdk::any("scrapes_show_changed_values") else {
         return;
     };
     let mut jvm = launch(&jdk, "0").start();
@@ -61,7 +61,7 @@ fn scrapes_follow_what_changes() {
     for value in [0, 7, 1_000_000] {
         jvm.command(&format!("set {value}"));
         let families = collector.scrape(soon()).unwrap();
-        whole(&families);
+        assert_complete(&families);
         assert_eq!(
             family(&families, "shapes_Live_Counter"),
             (f64::from(value), 1)
@@ -69,17 +69,17 @@ fn scrapes_follow_what_changes() {
         collector.heartbeat(soon());
     }
     collector.close();
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
 }
 
 #[test]
-fn a_bean_that_cannot_be_sent_costs_no_scrape() {
-    for jdk in Jdk::all("a_bean_that_cannot_be_sent_costs_no_scrape") {
+fn an_unserializable_bean_does_not_fail_the_scrape() {
+    for jdk in Jdk::all("an_unserializable_bean_does_not_fail_the_scrape") {
         let jvm = launch(&jdk, "0").args(&["--unserializable"]).start();
         let mut collector = collector(&jvm);
         for _ in 0..3 {
             let families = collector.scrape(soon()).unwrap();
-            whole(&families);
+            assert_complete(&families);
             assert_eq!(family(&families, "shapes_Unserializable_Last"), (2.0, 1));
             assert_eq!(family(&families, "shapes_Unknown_After"), (16.0, 1));
         }
@@ -88,36 +88,36 @@ fn a_bean_that_cannot_be_sent_costs_no_scrape() {
 
 /// Each of these would be an error if the old connection were all there is.
 #[test]
-fn what_happens_between_scrapes_is_not_noticed() {
-    let Some(jdk) = Jdk::any("what_happens_between_scrapes_is_not_noticed") else {
+fn a_connection_lost_between_scrapes_does_not_fail_the_next() {
+    let Some(jdk) = Jdk::any("a_connection_lost_between_scrapes_does_not_fail_the_next") else {
         return;
     };
     let port = free_port().to_string();
     let mut jvm = launch(&jdk, &port).args(&["--idle-ms", "300"]).start();
     let mut collector = collector(&jvm);
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
     jvm.command("cut");
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
     jvm.command("restart-server");
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
     jvm.kill();
     jvm = launch(&jdk, &port).args(&["--idle-ms", "300"]).start();
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
     let mut watcher = Session::connect(&Target::new("127.0.0.1", jvm.port()), soon()).unwrap();
     until("the server has thrown us out", || {
         read_one(&mut watcher, "shapes:type=Live", "Connections") == Some(integer(1))
     });
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
 }
 
 #[test]
-fn a_jvm_that_is_not_there_or_stands_still_is_an_error_until_it_is_back() {
-    let test = "a_jvm_that_is_not_there_or_stands_still_is_an_error_until_it_is_back";
+fn scrapes_of_a_dead_or_frozen_jvm_fail_until_it_is_back() {
+    let test = "scrapes_of_a_dead_or_frozen_jvm_fail_until_it_is_back";
     let Some(jdk) = Jdk::any(test) else { return };
     let port = free_port().to_string();
     let mut jvm = launch(&jdk, &port).start();
     let mut collector = collector(&jvm);
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
     jvm.freeze(true);
     for _ in 0..2 {
         let error = collector
@@ -126,12 +126,12 @@ fn a_jvm_that_is_not_there_or_stands_still_is_an_error_until_it_is_back() {
         assert!(matches!(error, SessionError::Deadline), "{error}");
     }
     jvm.freeze(false);
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
     jvm.kill();
     for _ in 0..2 {
         let error = collector.scrape(soon()).unwrap_err();
         assert!(matches!(error, SessionError::Io { .. }), "{error}");
     }
     let _jvm = launch(&jdk, &port).start();
-    whole(&collector.scrape(soon()).unwrap());
+    assert_complete(&collector.scrape(soon()).unwrap());
 }

@@ -1,4 +1,5 @@
-//! What the originals make of the same input, beside what is made of it here.
+//! Compares the pages of `statsd_exporter` and `jmx_exporter` with those of the adapter, for the
+//! same input.
 //!
 //! A case in `tests/facts` is a headline, its input behind `>`, and the samples of the page; those of
 //! the original alone stand behind `-`, ours alone behind `+`. So each difference that is known has its
@@ -26,7 +27,7 @@ type Samples = BTreeSet<String>;
 
 /// Sent last: when it is on the page, everything is.
 const LAST: &str = "the_last:1|c";
-/// What the originals say of themselves, and what is as different as the processes are.
+/// Metrics that are not compared, because they describe the exporter or its process.
 const HIDDEN: [&str; 12] = [
     "go_",
     "jmx_",

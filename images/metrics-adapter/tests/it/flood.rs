@@ -12,15 +12,15 @@ const PACKED: u64 = 20;
 /// Different names in the flood.
 const NAMES: u64 = 30;
 
-/// Who sends.
+/// The sender of the packets.
 struct Flood {
     socket: UdpSocket,
     datagrams: Vec<String>,
 }
 
-/// What the page says of itself.
+/// The adapter's own counters, as its page shows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Said {
+struct IngestCounts {
     packets: u64,
     drops: u64,
     lines: u64,
@@ -28,14 +28,14 @@ struct Said {
     counted: u64,
 }
 
-fn said(adapter: &Adapter) -> Said {
+fn ingest_counts(adapter: &Adapter) -> IngestCounts {
     let page = adapter.metrics();
     let read = |prefix: &str| -> u64 {
         let rows = page.lines().filter_map(|line| line.strip_prefix(prefix));
         let values = rows.map(|row| row.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
         values.sum::<f64>() as u64
     };
-    Said {
+    IngestCounts {
         packets: read("statsd_exporter_udp_packets_total "),
         drops: read("statsd_exporter_udp_packet_drops_total "),
         lines: read("statsd_exporter_lines_total "),
@@ -70,17 +70,17 @@ impl Flood {
 }
 
 /// Waits until every datagram is accounted for.
-fn settled(adapter: &Adapter, sent: u64) -> Said {
+fn settled(adapter: &Adapter, sent: u64) -> IngestCounts {
     until("every datagram is accounted for", || {
-        let said = said(adapter);
+        let said = ingest_counts(adapter);
         assert!(
             said.packets + said.drops <= sent,
             "{said:?} of {sent} datagrams"
         );
         said.packets + said.drops == sent
     });
-    // What is said of series is read before them.
-    said(adapter)
+    // The counters are rendered before the series, so the page is read once more.
+    ingest_counts(adapter)
 }
 
 #[test]

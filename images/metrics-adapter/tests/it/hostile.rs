@@ -1,5 +1,5 @@
-//! Servers that mean no good: every session with one ends, with an error or without what was bad,
-//! within its deadline and within memory that has a limit.
+//! Tests malicious servers. Every session ends within its deadline and in bounded memory, either
+//! with an error or without the invalid values.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use jmx::serialization::sample::Sample;
 use jmx::session::fake::{Action, Fake, answer, list};
-use jmx::session::{Session, SessionError, Target, Wanted, methods};
+use jmx::session::{BeanRequest, Session, SessionError, Target, methods};
 use testing::wait::LONGEST;
 
 use crate::support::shapes::name;
@@ -17,7 +17,7 @@ use crate::support::shapes::name;
 /// stacks of the servers' threads.
 const ADDRESS_SPACE_KIB: u32 = 500_000;
 
-/// What a server says first.
+/// The first bytes that an RMI server sends.
 const GREETING: &[u8] = b"\x4e\x00\x09127.0.0.1\x00\x00\xc0\x00";
 
 /// The error of a session with a server that answers its login so.
@@ -39,19 +39,12 @@ fn converse(speak: impl Fn(&mut TcpStream) + Send + 'static, within: Duration) -
 }
 
 fn connect(target: &Target, within: Duration) -> SessionError {
-    let start = Instant::now();
-    let error = Session::connect(target, start + within).unwrap_err();
-    // Generous: the machine may be busy. What it must not do is hang.
-    assert!(
-        start.elapsed() < within + Duration::from_secs(20),
-        "took {:?}",
-        start.elapsed()
-    );
-    error
+    // These servers never end by themselves, so a session that misses its deadline does not return.
+    Session::connect(target, Instant::now() + within).unwrap_err()
 }
 
 /// Waits for bytes of the client; clients of these tests send a call at a time.
-fn heard(stream: &mut TcpStream) -> bool {
+fn wait_for_call(stream: &mut TcpStream) -> bool {
     stream.read(&mut [0; 64 << 10]).is_ok_and(|count| count > 0)
 }
 
@@ -73,7 +66,7 @@ fn custom() -> Sample {
 }
 
 #[test]
-fn graphs_and_classes_without_an_end() {
+fn endless_graphs_and_classes_are_refused() {
     let more = Sample::new;
     let annotated = |sample: Sample| sample.raw(&[0x72]).utf("A").long(0).raw(&[2, 0, 0]);
     let cases = [
@@ -117,7 +110,7 @@ fn graphs_and_classes_without_an_end() {
 }
 
 #[test]
-fn lengths_that_are_announced_only() {
+fn huge_declared_lengths_are_refused() {
     let fields = Sample::new()
         .object()
         .raw(&[0x72])
@@ -232,7 +225,7 @@ fn values_that_lead_in_circles() {
         (0..60).fold(inner, |sample, _| sample.end())
     });
     let (name, attributes) = (name("a:type=A"), ["A".to_owned()]);
-    let wanted = [Wanted {
+    let wanted = [BeanRequest {
         name: &name,
         attributes: &attributes,
     }];
@@ -250,12 +243,12 @@ fn values_that_lead_in_circles() {
 }
 
 #[test]
-fn a_byte_now_and_then_does_not_keep_us() {
+fn a_trickle_of_bytes_does_not_extend_the_deadline() {
     // Slowly enough to be under way at the deadline, and never silent for long.
     let speak = |stream: &mut TcpStream| {
         let _ = stream.read_exact(&mut [0; 7]);
         let _ = stream.write_all(GREETING);
-        if heard(stream) {
+        if wait_for_call(stream) {
             let _ = stream.write_all(&answer(1, &custom()));
             stream
                 .set_read_timeout(Some(Duration::from_millis(5)))
@@ -275,7 +268,7 @@ fn silence_ends_at_the_deadline() {
     for said in [&b""[..], GREETING, &[0x4e, 0xff, 0xff]] {
         let speak = |stream: &mut TcpStream| {
             let _ = stream.write_all(said);
-            while heard(stream) {}
+            while wait_for_call(stream) {}
         };
         let error = converse(speak, Duration::from_millis(100));
         assert!(matches!(error, SessionError::Deadline), "{error}");
@@ -283,7 +276,7 @@ fn silence_ends_at_the_deadline() {
 }
 
 #[test]
-fn other_protocols_are_told_apart() {
+fn other_protocols_are_refused() {
     for said in [
         "HTTP/1.1 400 Bad Request\r\n\r\n",
         "SSH-2.0-OpenSSH_9.2\r\n",

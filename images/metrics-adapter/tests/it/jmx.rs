@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use jmx::attach::{Selector, attach};
-use jmx::session::{Session, SessionError, Target, Wanted};
+use jmx::session::{BeanRequest, Session, SessionError, Target};
 use jmx::{ObjectName, Value};
 use testing::free_port;
 use testing::wait::until;
@@ -62,8 +62,8 @@ fn an_attached_jvm_is_read() {
 }
 
 #[test]
-fn a_value_that_cannot_be_sent_costs_only_itself() {
-    for jdk in Jdk::all("a_value_that_cannot_be_sent_costs_only_itself") {
+fn an_unserializable_value_does_not_affect_other_attributes() {
+    for jdk in Jdk::all("an_unserializable_value_does_not_affect_other_attributes") {
         let jvm = Launch::new(&jdk)
             .agent()
             .args(&["--unserializable"])
@@ -114,9 +114,9 @@ fn generated() -> Vec<ObjectName> {
 fn read_generated(session: &mut Session, midway: &mut dyn FnMut()) -> Result<(), SessionError> {
     let names = generated();
     let attributes = ATTRIBUTES.map(str::to_owned);
-    let wanted: Vec<Wanted<'_>> = names
+    let wanted: Vec<BeanRequest<'_>> = names
         .iter()
-        .map(|name| Wanted {
+        .map(|name| BeanRequest {
             name,
             attributes: &attributes,
         })
@@ -223,15 +223,15 @@ fn a_server_that_stops_answering_is_left_at_the_deadline() {
     let error = Session::connect(&target(&jvm), deadline()).unwrap_err();
     assert!(matches!(error, SessionError::Deadline), "{error}");
     jvm.freeze(false);
-    // What was asked before may still be answered on the old connection: it is not used again.
+    // A late answer could still arrive on the old connection, so it is not used again.
     assert!(session.is_broken());
     session.reconnect(soon()).unwrap();
     read_generated(&mut session, &mut || {}).unwrap();
 }
 
 #[test]
-fn a_connection_that_the_server_closed_is_made_anew() {
-    let Some(jdk) = Jdk::any("a_connection_that_the_server_closed_is_made_anew") else {
+fn a_session_reconnects_after_the_server_has_closed_it() {
+    let Some(jdk) = Jdk::any("a_session_reconnects_after_the_server_has_closed_it") else {
         return;
     };
     let jvm = Launch::new(&jdk)
@@ -250,8 +250,8 @@ fn a_connection_that_the_server_closed_is_made_anew() {
 }
 
 #[test]
-fn the_server_forgets_a_session_that_says_goodbye() {
-    let Some(jdk) = Jdk::any("the_server_forgets_a_session_that_says_goodbye") else {
+fn the_server_forgets_a_closed_session() {
+    let Some(jdk) = Jdk::any("the_server_forgets_a_closed_session") else {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();

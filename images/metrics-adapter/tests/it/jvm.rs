@@ -14,8 +14,8 @@ fn round(jdk: &Jdk, port: u16) -> serde_json::Value {
 }
 
 #[test]
-fn the_application_serves_what_it_registers() {
-    for jdk in Jdk::all("the_application_serves_what_it_registers") {
+fn the_test_application_serves_its_beans() {
+    for jdk in Jdk::all("the_test_application_serves_its_beans") {
         let mut jvm = Launch::new(&jdk)
             .args(&["--port", "0", "--beans", "20"])
             .start();

@@ -1,11 +1,12 @@
 //! What the image does, seen from outside.
 
-#![expect(clippy::print_stderr, reason = "a test that is skipped says so")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod attach;
+mod behaviour;
 mod cli;
 mod collector;
+mod config_errors;
 mod explain;
 mod facts;
 mod flood;
@@ -19,6 +20,7 @@ mod pause;
 mod probe;
 mod pulled;
 mod readme;
+mod released;
 mod rules;
 mod saved_state;
 mod secured;

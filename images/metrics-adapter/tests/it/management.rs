@@ -1,4 +1,4 @@
-//! What the image has in common with all others.
+//! Runs the conformance tests that all images share.
 
 use std::path::Path;
 

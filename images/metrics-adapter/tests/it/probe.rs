@@ -46,7 +46,7 @@ fn a_target_on_the_list_is_asked_with_a_module() {
 }
 
 #[test]
-fn what_is_not_on_the_list_is_never_asked() {
+fn a_target_that_is_not_allowed_gets_no_request() {
     let (server, folder) = (server(), tempfile::tempdir().unwrap());
     let port = server.address.port();
     let adapter = adapter(
@@ -80,7 +80,7 @@ fn what_is_not_on_the_list_is_never_asked() {
 }
 
 #[test]
-fn a_target_that_is_down_is_told_and_does_not_fail_the_scrape() {
+fn a_target_that_is_down_is_reported_and_does_not_fail_the_scrape() {
     let folder = tempfile::tempdir().unwrap();
     let port = testing::free_port();
     let adapter = adapter(folder.path(), &format!("\"127.0.0.1:{port}\""), "");
@@ -90,7 +90,7 @@ fn a_target_that_is_down_is_told_and_does_not_fail_the_scrape() {
 }
 
 #[test]
-fn a_target_cannot_say_of_itself_that_it_answered() {
+fn a_target_cannot_override_probe_success() {
     let server = Server::start(|_| (200, r#"{"probe_success": 7, "a": 1}"#.to_owned()));
     let folder = tempfile::tempdir().unwrap();
     let adapter = adapter(folder.path(), &format!("\"{}\"", server.address), "");
@@ -142,7 +142,7 @@ fn a_target_that_hangs_keeps_its_place_and_its_session() {
 }
 
 #[test]
-fn only_so_many_targets_are_asked_at_a_time_and_kept() {
+fn concurrent_probes_and_kept_sessions_are_limited() {
     let (server, folder) = (server(), tempfile::tempdir().unwrap());
     let other = self::server();
     let targets = format!(

@@ -67,7 +67,7 @@ fn numbers_of_a_document_are_mapped() {
 }
 
 #[test]
-fn what_a_server_says_of_its_refusal_is_told() {
+fn the_error_message_of_a_server_is_reported() {
     let said = r#"{"status": 403, "error": "no access from here"}"#;
     let refusing = Server::start(move |_| (403, said.to_owned()));
     let refused = Server::start(move |_| (200, said.to_owned()));
@@ -98,7 +98,7 @@ fn what_a_server_says_of_its_refusal_is_told() {
 
 /// Jolokia 2 before November 2025 answers so if one of the attributes is NaN.
 #[test]
-fn a_bean_that_jolokia_cannot_read_costs_no_other_bean() {
+fn a_bean_that_jolokia_cannot_read_does_not_affect_the_others() {
     const REFUSED: &str = r#"{"status": 400, "error": "java.lang.NumberFormatException"}"#;
     let server = Server::start(|request| {
         let request = request.text();
@@ -156,7 +156,7 @@ fn each_reason_for_a_failure_is_logged_once() {
 }
 
 #[test]
-fn of_an_address_no_more_than_host_and_port_is_shown() {
+fn only_host_and_port_of_a_url_are_shown() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
     let folder = tempfile::tempdir().unwrap();
     let origin = format!("http://{}", server.address);
@@ -171,7 +171,7 @@ fn of_an_address_no_more_than_host_and_port_is_shown() {
 }
 
 #[test]
-fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_told() {
+fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_logged() {
     let server = Server::start(|_| (200, r#"{"hits": 1, "took_sum": 1, "own": 1}"#.to_owned()));
     let folder = tempfile::tempdir().unwrap();
     let text = format!(
@@ -210,7 +210,7 @@ fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_told() {
 }
 
 #[test]
-fn who_waits_shares_a_scrape_and_gets_the_last_answer_when_time_is_up() {
+fn concurrent_requests_share_a_scrape_and_get_the_last_answer_on_timeout() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
     let folder = tempfile::tempdir().unwrap();
     let text = format!(
@@ -345,7 +345,7 @@ fn a_reload_keeps_the_inputs_that_are_the_same() {
 }
 
 #[test]
-fn a_file_that_was_wrong_is_tried_again_but_not_for_strangers() {
+fn a_failed_reload_is_retried_only_for_authenticated_requests() {
     let folder = tempfile::tempdir().unwrap();
     let rules = folder.path().join("rules.yml");
     let authority = folder.path().join("ca.pem");
@@ -429,6 +429,10 @@ fn an_input_that_fails_leaves_the_others_on_the_page() {
     until("health tells", || {
         get(adapter.probe, "/readyz", &[]).text().contains("bad")
     });
+    let status = get(adapter.admin, "/mgmt/v1/status", &[]).json();
+    let first_input = &status["service"]["tables"][0]["rows"][0];
+    assert_eq!(first_input["cells"][0], "bad");
+    assert_eq!(first_input["level"], "trouble");
     assert_eq!(
         count(&adapter, "metrics_adapter_input_up{input=\"bad\"}"),
         0.0

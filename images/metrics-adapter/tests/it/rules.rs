@@ -159,7 +159,7 @@ fn pages_of_rule_files() {
         let families = scrape(&mut rules, &selection, &beans);
         assert!(!families.is_empty(), "{name} names none of the beans");
         expect_file![format!("../golden/{name}.txt")].assert_eq(&page(&families));
-        // What rules have learnt from one scrape changes nothing in the next.
+        // The cache that the first scrape has filled does not change the second scrape.
         assert_eq!(scrape(&mut rules, &selection, &beans), families, "{name}");
     }
 }
@@ -193,8 +193,8 @@ fn shapes_of_a_live_jvm() {
 }
 
 #[test]
-fn what_a_live_jvm_says_of_itself_is_selected() {
-    for jdk in Jdk::all("what_a_live_jvm_says_of_itself_is_selected") {
+fn platform_beans_of_a_live_jvm_can_be_excluded() {
+    for jdk in Jdk::all("platform_beans_of_a_live_jvm_can_be_excluded") {
         let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
         let mut all = Collector::new(Target::new("127.0.0.1", jvm.port()), config(""));
         let mut families = all.scrape(soon()).unwrap();
@@ -229,7 +229,7 @@ fn what_a_live_jvm_says_of_itself_is_selected() {
 fn metrics_of_a_live_jvm_as_the_agent_has_them() {
     for jdk in Jdk::all("metrics_of_a_live_jvm_as_the_agent_has_them") {
         let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
-        // Nothing of the platform is asked for by the file itself.
+        // The file selects no platform bean.
         let text = "jvmMetrics: true\nincludeObjectNames: ['shapes:type=Numbers']\n\
                     includeObjectNameAttributes: {'shapes:type=Numbers': [Int]}";
         let target = Target::new("127.0.0.1", jvm.port());

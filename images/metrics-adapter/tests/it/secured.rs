@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use jmx::keystore::{NameCheck, Store, TlsOptions};
 use jmx::session::{Session, SessionError, Target};
+use keystore::{NameCheck, Store, TlsOptions};
 use management::Secret;
 
 use crate::jmx::{every_shape, target};
@@ -168,8 +168,8 @@ fn tls_with_and_without_the_registry() {
 }
 
 #[test]
-fn a_port_that_speaks_something_else_is_told_in_words() {
-    let Some(jdk) = Jdk::any("a_port_that_speaks_something_else_is_told_in_words") else {
+fn the_error_explains_that_a_port_speaks_another_protocol() {
+    let Some(jdk) = Jdk::any("the_error_explains_that_a_port_speaks_another_protocol") else {
         return;
     };
     let files = Files::new();
@@ -212,8 +212,9 @@ fn a_port_that_speaks_something_else_is_told_in_words() {
 
 /// As with the original, which is started with these options.
 #[test]
-fn key_stores_come_from_the_options_of_the_jvm_that_was() {
-    let Some(jdk) = Jdk::any("key_stores_come_from_the_options_of_the_jvm_that_was") else {
+fn key_stores_are_taken_from_the_jvm_options_of_the_replaced_exporter() {
+    let Some(jdk) = Jdk::any("key_stores_are_taken_from_the_jvm_options_of_the_replaced_exporter")
+    else {
         return;
     };
     let files = Files::new();

@@ -44,7 +44,7 @@ fn every_transport_is_read() {
     ] {
         assert!(has(&page, line), "{line} is not in\n{page}");
     }
-    // The file is somebody's while the adapter runs.
+    // The socket file is in use while the adapter runs.
     let second = run(&[
         "statsd_exporter",
         "--statsd.listen-udp=",
@@ -112,9 +112,9 @@ fn no_line_harms_the_page() {
     }
 }
 
-/// What has arrived when the adapter is asked to end is taken and passed on before it does.
+/// Lines that have arrived before a stop request are read and relayed before the adapter exits.
 #[test]
-fn the_end_loses_nothing_that_has_arrived() {
+fn a_shutdown_loses_no_received_line() {
     let target = UdpSocket::bind("127.0.0.1:0").unwrap();
     target.set_read_timeout(Some(LONGEST)).unwrap();
     let flag = format!("--statsd.relay.address={}", target.local_addr().unwrap());

@@ -1,4 +1,4 @@
-//! What tests of several parts need: the adapter, a real JVM, what JVMs say.
+//! Helpers for the tests: the adapter, a real JVM, and recorded conversations with JVMs.
 
 pub(crate) mod adapter;
 pub(crate) mod jvm;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use jmx::Value;
-use jmx::keystore::{NameCheck, Store, TlsOptions};
 use jmx::session::{Session, SessionError, Target};
+use keystore::{NameCheck, Store, TlsOptions};
 use management::Secret;
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
@@ -17,7 +17,7 @@ use crate::support::transcript::{BothTls, Recorder, Replay, Transcript};
 /// Set, real JVMs are recorded.
 const RECORD_VARIABLE: &str = "RECORD_TRANSCRIPTS";
 
-/// What is done with a JVM.
+/// A scenario that is run against a JVM or its recording.
 struct Scene {
     name: &'static str,
     /// The versions it is recorded with.

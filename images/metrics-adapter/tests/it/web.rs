@@ -14,7 +14,7 @@ use crate::support::adapter::{Adapter, call, get, run};
 const MAPPED: &str =
     "mappings:\n- match: \"web.*.hits\"\n  name: web_hits\n  labels:\n    site: $1\n";
 
-/// Fails unless `promtool` reads the page. What it says about names is for their owners.
+/// Fails unless `promtool` can parse the page. Its complaints about metric names are ignored.
 pub(crate) fn accepted_by_promtool(page: &str) {
     let (code, said) = promtool::check(page);
     // 3 is for what its linter would name otherwise.
@@ -132,7 +132,7 @@ fn formats_are_negotiated_and_compressed() {
 }
 
 #[test]
-fn what_is_pushed_takes_no_name_of_the_adapters_own_metrics() {
+fn pushed_metrics_cannot_take_the_names_of_the_adapters_own() {
     let adapter = Adapter::statsd(&[]);
     adapter
         .send("statsd_exporter_udp_packet_drops_total:5|c\nstatsd_exporter_lines:5|ms\nhits:1|c");
@@ -159,7 +159,7 @@ fn what_is_pushed_takes_no_name_of_the_adapters_own_metrics() {
 }
 
 #[test]
-fn what_is_cut_refused_or_discarded_is_counted() {
+fn cut_refused_and_discarded_input_is_counted() {
     let folder = tempfile::tempdir().unwrap();
     let mapping = "mappings:\n- match: noise.*\n  name: noise\n  action: drop\n";
     std::fs::write(folder.path().join("map.yml"), mapping).unwrap();
@@ -253,7 +253,34 @@ fn a_reload_takes_a_good_mapping_and_keeps_the_old_one_for_a_bad_one() {
 }
 
 #[test]
-fn what_check_refuses_a_reload_refuses() {
+fn a_changed_mapping_and_a_changed_password_are_noticed() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    file("map.yml", MAPPED);
+    file("password", "old");
+    let text = "watch-interval: 20ms\ninputs: [{type: statsd, udp: '127.0.0.1:0', mapping: map.yml}]\n\
+                web: {users: [{name: a, password-file: password}]}\n";
+    file("own.yml", text);
+    let adapter = Adapter::own(&folder.path().join("own.yml"));
+    // This is `a:new` in base64.
+    let login = [("Authorization", "Basic YTpuZXc=")];
+    let page = || get(adapter.page, "/metrics", &login);
+    assert_eq!(page().status, 401);
+
+    file("password", "new");
+    until("the new password is accepted", || page().status == 200);
+
+    file("map.yml", &MAPPED.replace("web_hits", "site_hits"));
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let statsd = adapter.listener("statsd-udp");
+    until("the new mapping is used", || {
+        socket.send_to(b"web.a.hits:1|c", statsd).unwrap();
+        page().text().contains("site_hits{site=\"a\"}")
+    });
+}
+
+#[test]
+fn a_reload_refuses_the_same_files_as_check() {
     const GOOD: &str = "inputs:\n- {type: statsd, udp: \"127.0.0.1:0\"}\n";
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("own.yml");
@@ -347,7 +374,7 @@ fn users_are_asked_for_their_password() {
 }
 
 #[test]
-fn the_page_can_be_had_over_tls_with_certificates_on_both_sides() {
+fn the_page_is_served_over_mutual_tls() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
@@ -356,7 +383,8 @@ fn the_page_can_be_had_over_tls_with_certificates_on_both_sides() {
     file("key.pem", &own.signing_key.serialize_pem());
     file("client.pem", &client.cert.pem());
     let text = "inputs:\n- type: statsd\n  udp: 127.0.0.1:0\nweb:\n  tls:\n    \
-                cert-file: cert.pem\n    key-file: key.pem\n    ca-file: client.pem\n";
+                cert-file: cert.pem\n    key-file: key.pem\n    ca-file: client.pem\n\
+                watch-interval: 20ms\n";
     file("own.yml", text);
     let adapter = Adapter::own(&folder.path().join("own.yml"));
     let ask = |shows: bool| -> std::io::Result<u8> {
@@ -392,6 +420,9 @@ fn the_page_can_be_had_over_tls_with_certificates_on_both_sides() {
         let ours = get(adapter.probe, "/metrics", &[]).text();
         ours.contains("metrics_adapter_page_tls_failures_total 1")
     });
+
+    file("client.pem", &own.cert.pem());
+    until("the replaced certificate is refused", || ask(true).is_err());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Strings, runs of bytes, handles, and what is counted.
+//! Reads strings, byte sequences and handles, and counts objects and elements against the limits.
 
 use std::io::Read;
 
@@ -28,7 +28,7 @@ impl<R: Read> Reader<'_, R> {
                 });
             }
         };
-        self.handled(Node::Text(span))?;
+        self.new_node_with_handle(Node::Text(span))?;
         Ok(span)
     }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::{list, value_of};
 use crate::serialization::sample::Sample;
 use crate::serialization::{Limits, read_object};
-use crate::session::budget::{Budget, Spent};
+use crate::session::budget::{Budget, BudgetExceeded};
 use crate::session::fake;
 use crate::{Number, Value};
 
@@ -202,7 +202,7 @@ fn open_type(sample: Sample, class: &str, fields: &[&str]) -> Sample {
 }
 
 #[test]
-fn what_a_type_says_of_itself_is_kept() {
+fn the_description_of_an_open_type_is_kept() {
     for (text, description) in [("memory in use", Some("memory in use")), ("", None)] {
         let data = Sample::new()
             .object()
@@ -340,7 +340,7 @@ fn tabular_data_has_its_index_and_rows() {
 }
 
 #[test]
-fn loops_and_doubling_end() {
+fn a_cyclic_value_is_cut_at_the_depth_limit() {
     // Composite data whose column is itself: handle 4 is the outer object.
     let looped = composite(Sample::new(), "me").reference(3).end();
     let mut found = value(&looped);
@@ -374,13 +374,13 @@ fn columns(sample: Sample, count: usize, column: impl Fn(usize, Sample) -> Sampl
 }
 
 /// Converts an `AttributeList` and returns the number of attributes in the result.
-fn listed(sample: &Sample, bean: usize) -> Result<usize, Spent> {
+fn listed(sample: &Sample, bean: usize) -> Result<usize, BudgetExceeded> {
     let (graph, root) = read_object(&sample.bytes, &Limits::default()).unwrap();
     list(&graph, root, bean, &mut Budget::reply()).map(|values| values.len())
 }
 
 #[test]
-fn what_is_referred_to_often_is_too_much() {
+fn repeated_references_count_towards_the_budget() {
     // The first attribute: its class is handle 3 with two types of fields, itself 6, its name 7; the
     // value 10, behind its class and the type of a field.
     let text = "x".repeat(1000);
@@ -409,11 +409,11 @@ fn what_is_referred_to_often_is_too_much() {
     );
     let other = |sample: Sample| sample.object().reference(3).reference(7).reference(10);
     assert_eq!(listed(&further(20, other), 10), Ok(21));
-    assert_eq!(listed(&further(40, other), 10), Err(Spent));
+    assert_eq!(listed(&further(40, other), 10), Err(BudgetExceeded));
 }
 
 #[test]
-fn what_a_metric_repeats_for_each_value_counts() {
+fn text_that_is_repeated_for_each_value_counts_towards_the_budget() {
     let wide = |count| {
         let value = |_: &str, sample| {
             columns(sample, count, |at, sample| {
@@ -424,9 +424,9 @@ fn what_a_metric_repeats_for_each_value_counts() {
     };
     // The name of the bean.
     assert_eq!(listed(&wide(2_000), 10_000), Ok(1));
-    assert_eq!(listed(&wide(2_000), 20_000), Err(Spent));
+    assert_eq!(listed(&wide(2_000), 20_000), Err(BudgetExceeded));
     assert_eq!(listed(&wide(249_000), 10), Ok(1));
-    assert_eq!(listed(&wide(251_000), 10), Err(Spent));
+    assert_eq!(listed(&wide(251_000), 10), Err(BudgetExceeded));
     // A key above.
     let key = "k".repeat(20_000);
     let nested = columns(Sample::new(), 1, |_, sample| {

@@ -16,7 +16,7 @@ fn set(name: &str, rest: impl Fn(Sample) -> Sample) -> Sample {
 }
 
 #[test]
-fn a_name_that_is_referred_to_is_one() {
+fn repeated_references_to_a_name_give_one_name() {
     let sample = set("a:b=c", |set| {
         (0..10_000).fold(set, |set, _| set.reference(3))
     });
@@ -29,7 +29,7 @@ fn a_name_that_is_referred_to_is_one() {
 }
 
 #[test]
-fn names_with_a_long_text_in_common_are_too_much() {
+fn many_names_that_share_a_long_text_exceed_the_limit() {
     let long = format!("a:b={}", "x".repeat(60_000));
     let further = |count| {
         move |set| {
@@ -38,9 +38,10 @@ fn names_with_a_long_text_in_common_are_too_much() {
             })
         }
     };
-    let sample = set(&long, further(499));
+    let allowed = testing::rng::amount(20, 500);
+    let sample = set(&long, further(allowed - 1));
     let (graph, root) = read_object(&sample.bytes, &Limits::default()).unwrap();
-    assert_eq!(names(&graph, root).unwrap().len(), 500);
+    assert_eq!(names(&graph, root).unwrap().len(), allowed);
     let sample = set(&long, further(600));
     let (graph, root) = read_object(&sample.bytes, &Limits::default()).unwrap();
     let error = names(&graph, root).unwrap_err();
@@ -84,7 +85,7 @@ fn info(description: &str, count: i32, rest: impl Fn(Sample) -> Sample) -> Sampl
 }
 
 #[test]
-fn an_attribute_that_is_referred_to_is_one() {
+fn repeated_references_to_an_attribute_give_one_attribute() {
     let rest = |sample| (1..10_000).fold(sample, |sample: Sample, _| sample.reference(11));
     let sample = info(&"d".repeat(10_000), 10_000, rest);
     let (graph, root) = read_object(&sample.bytes, &Limits::default()).unwrap();
@@ -101,7 +102,7 @@ fn an_attribute_that_is_referred_to_is_one() {
 }
 
 #[test]
-fn attributes_with_a_long_description_in_common_are_too_much() {
+fn many_attributes_that_share_a_long_description_exceed_the_limit() {
     let further = |sample: Sample| {
         let sample = sample
             .object()

@@ -5,7 +5,7 @@ use socket2::{Domain, Socket, Type};
 use super::*;
 
 /// Creates a listener whose accept queue is full and never drained, so the kernel drops further connection attempts.
-fn deaf() -> (Socket, SocketAddr, Vec<TcpStream>) {
+fn full_listener() -> (Socket, SocketAddr, Vec<TcpStream>) {
     let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     listener
         .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
@@ -21,20 +21,20 @@ fn deaf() -> (Socket, SocketAddr, Vec<TcpStream>) {
 }
 
 #[test]
-fn an_address_that_swallows_packets_leaves_time_to_the_next() {
-    let (_listener, deaf, _waiting) = deaf();
+fn an_address_that_drops_packets_leaves_time_for_the_next() {
+    let (_listener, deaf, _waiting) = full_listener();
     let good = TcpListener::bind("127.0.0.1:0").unwrap();
     let good = good.local_addr().unwrap();
     let deadline = Instant::now() + Duration::from_secs(2);
     assert_eq!(
-        reach(&[deaf, good], deadline, CONNECT_MAX)
+        connect_to_any(&[deaf, good], deadline, CONNECT_MAX)
             .unwrap()
             .peer_addr()
             .unwrap(),
         good
     );
     assert!(Instant::now() < deadline);
-    let error = reach(
+    let error = connect_to_any(
         &[deaf],
         Instant::now() + Duration::from_millis(50),
         CONNECT_MAX,
@@ -42,16 +42,18 @@ fn an_address_that_swallows_packets_leaves_time_to_the_next() {
     .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     assert_eq!(
-        reach(&[], deadline, CONNECT_MAX).unwrap_err().kind(),
+        connect_to_any(&[], deadline, CONNECT_MAX)
+            .unwrap_err()
+            .kind(),
         ErrorKind::NotFound
     );
 }
 
 #[test]
-fn a_host_that_takes_no_connection_costs_less_than_the_deadline() {
-    let (_listener, deaf, _waiting) = deaf();
+fn the_connect_timeout_ends_an_attempt_before_the_deadline() {
+    let (_listener, deaf, _waiting) = full_listener();
     let deadline = Instant::now() + Duration::from_secs(60);
-    let error = reach(&[deaf], deadline, Duration::from_millis(50)).unwrap_err();
+    let error = connect_to_any(&[deaf], deadline, Duration::from_millis(50)).unwrap_err();
     assert!(!is_timeout(&error), "it is no deadline: {error}");
     assert!(
         error.to_string().contains("no connection within 50ms"),

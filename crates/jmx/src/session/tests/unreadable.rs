@@ -1,9 +1,9 @@
-//! What cannot be read at once, and what a session learns of it.
+//! Tests beans that cannot be read in one call, and how a session remembers them.
 
 use super::*;
 
 /// `index: attributes` of all beans, by their order.
-fn counts(session: &mut Session, wanted: &[Wanted<'_>]) -> Vec<(usize, usize)> {
+fn counts(session: &mut Session, wanted: &[BeanRequest<'_>]) -> Vec<(usize, usize)> {
     let answers = read(session, wanted);
     answers
         .iter()
@@ -18,7 +18,7 @@ fn abort(begun: Sample) -> Action {
 }
 
 #[test]
-fn what_cannot_be_serialized_is_asked_for_once() {
+fn an_unserializable_attribute_is_requested_only_once() {
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::GET_ATTRIBUTES.hash
             && call.name == "test:n=1"
@@ -48,7 +48,7 @@ fn what_cannot_be_serialized_is_asked_for_once() {
 }
 
 #[test]
-fn what_a_pass_that_failed_has_learnt_is_known_to_the_next() {
+fn unreadable_beans_are_remembered_after_a_failed_pass() {
     let hung = AtomicBool::new(false);
     let fake = Fake::start(move |call| {
         let bulk = call.hash == methods::GET_ATTRIBUTES.hash;
@@ -83,7 +83,7 @@ fn what_a_pass_that_failed_has_learnt_is_known_to_the_next() {
 }
 
 #[test]
-fn a_failing_connection_is_no_fault_of_the_beans() {
+fn a_failing_connection_does_not_mark_beans_as_unreadable() {
     for class in [
         "java.io.IOException",
         "java.rmi.ServerError",
@@ -136,7 +136,7 @@ fn a_bean_that_ends_every_connection_is_left_out() {
 }
 
 #[test]
-fn what_was_learnt_is_for_one_process() {
+fn unreadable_beans_are_forgotten_when_the_jvm_restarts() {
     let fake = Fake::start(|call| {
         if call.hash == methods::GET_ATTRIBUTES.hash && call.name == "test:n=0" {
             Action::Throw(exception("java.lang.RuntimeException", "bulk"))
@@ -147,7 +147,7 @@ fn what_was_learnt_is_for_one_process() {
     let mut session = Session::connect(&fake.target(), soon()).unwrap();
     let names = object_names(1);
     let attributes = ["A".to_owned()];
-    let wanted = [Wanted {
+    let wanted = [BeanRequest {
         name: &names[0],
         attributes: &attributes,
     }];
@@ -174,7 +174,7 @@ fn without_its_field(sample: Sample) -> Sample {
 }
 
 #[test]
-fn a_class_that_leaves_out_its_fields_costs_itself_only() {
+fn a_value_with_missing_fields_does_not_affect_other_attributes() {
     let fake = Fake::start(|call| match (call.name.as_str(), call.hash) {
         ("test:n=1", hash) if hash == methods::GET_ATTRIBUTES.hash => {
             let texts = call.texts.iter().map(String::as_str);
@@ -199,7 +199,7 @@ fn a_class_that_leaves_out_its_fields_costs_itself_only() {
 }
 
 #[test]
-fn bytes_behind_an_answer_are_the_fault_of_that_answer() {
+fn trailing_bytes_are_blamed_on_the_answer_before_them() {
     let junk = |sample: &Sample| Action::Raw([&answer(1, sample)[..], &[1, 2, 3]].concat());
     let fake = Fake::start(move |call| match (call.name.as_str(), call.hash) {
         ("test:n=1", hash) if hash == methods::GET_ATTRIBUTES.hash && call.texts.len() == 2 => {
@@ -232,7 +232,7 @@ fn bytes_behind_an_answer_are_the_fault_of_that_answer() {
 }
 
 #[test]
-fn what_is_too_much_at_once_is_read_by_attribute() {
+fn a_bean_that_exceeds_the_budget_is_read_by_attribute() {
     // A megabyte of texts, from a kilobyte.
     let text = "x".repeat(1000);
     let value = move |sample: Sample, handle: u32| {
@@ -267,7 +267,7 @@ fn what_is_too_much_at_once_is_read_by_attribute() {
     let mut session = Session::connect(&fake.target(), soon()).unwrap();
     let names = object_names(1);
     let attributes: Vec<String> = (0..40).map(|number| format!("A{number}")).collect();
-    let wanted = [Wanted {
+    let wanted = [BeanRequest {
         name: &names[0],
         attributes: &attributes,
     }];
@@ -289,7 +289,7 @@ fn what_is_too_much_at_once_is_read_by_attribute() {
 }
 
 #[test]
-fn a_further_stream_holds_back_only_so_much() {
+fn a_second_connection_buffers_a_limited_amount() {
     // Each reply has five kilobytes and expands to half a megabyte.
     let text = "x".repeat(1000);
     let fake = Fake::start(move |call| match call.hash {

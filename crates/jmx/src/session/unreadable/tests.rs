@@ -5,28 +5,32 @@ fn bean(number: usize) -> ObjectName {
 }
 
 #[test]
-fn a_suspect_is_asked_singly_until_it_is_clear_what_is_to_blame() {
+fn a_suspect_bean_is_read_by_attribute_until_the_cause_is_found() {
     let mut memory = Unreadable::default();
     let found = bean(1);
     let not_found = bean(2);
     for bean in [&found, &not_found] {
         memory.suspect(bean);
-        assert!(memory.singly(bean));
+        assert!(memory.is_read_by_attribute(bean));
     }
     memory.refuse(&found, "X");
-    assert!(memory.singly(&found), "there may be more");
+    assert!(memory.is_read_by_attribute(&found), "there may be more");
     memory.settle(&found);
     memory.settle(&not_found);
-    assert!(!memory.singly(&found) && !memory.allows(&found, "X") && memory.allows(&found, "Y"));
-    assert!(memory.singly(&not_found));
+    assert!(
+        !memory.is_read_by_attribute(&found)
+            && !memory.allows(&found, "X")
+            && memory.allows(&found, "Y")
+    );
+    assert!(memory.is_read_by_attribute(&not_found));
     // The bulk read fails again, and this time no further attribute is found to be the cause.
     memory.suspect(&found);
     memory.settle(&found);
-    assert!(memory.singly(&found));
+    assert!(memory.is_read_by_attribute(&found));
 }
 
 #[test]
-fn what_is_old_is_forgotten_one_bean_a_pass() {
+fn old_entries_expire_one_bean_per_pass() {
     let mut memory = Unreadable::default();
     memory.begin_pass();
     memory.refuse(&bean(1), "X");

@@ -22,7 +22,7 @@ fn rule(defaults: &str, keys: &str) -> Settings {
 }
 
 #[test]
-fn what_nobody_sets() {
+fn unset_settings_have_their_defaults() {
     let without_file = Mapping::default().unmapped;
     let of_empty_file = mapping("").unmapped;
     let of_rule = rule("", "");
@@ -55,7 +55,7 @@ fn what_nobody_sets() {
 }
 
 #[test]
-fn a_rule_sets_what_it_names() {
+fn the_settings_of_a_rule_are_read() {
     let settings = rule(
         "",
         "  help: How long.\n  honor_labels: on\n  ttl: 1h30m\n  scale: 1e-3\n  observer_type: histogram\n  histogram_options:\n    buckets: [-1, 0x10p0, 32, .inf]\n    native_histogram_bucket_factor: 1.5\n    native_histogram_max_buckets: 0x20p0\n",
@@ -132,7 +132,7 @@ fn a_rule_inherits_field_by_field() {
 }
 
 #[test]
-fn old_keys_are_taken() {
+fn deprecated_keys_are_accepted() {
     let defaults = "defaults:\n  timer_type: histogram\n  buckets: [1, 2]\n  quantiles: [{quantile: 0.1, error: 0.1}]\n";
     let unmapped = mapping(defaults).unmapped;
     assert_eq!(unmapped.observer, Observer::Histogram);
@@ -156,7 +156,7 @@ fn old_keys_are_taken() {
 }
 
 #[test]
-fn times_as_go_writes_them() {
+fn durations_are_parsed_as_in_go() {
     for (text, expected) in [
         ("0", Some(0)),
         ("0s", Some(0)),

@@ -52,7 +52,7 @@ fn noise(seed: u64) -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn errors_are_kept_and_memory_is_small() {
+fn quantiles_stay_within_their_error_bounds_in_little_memory() {
     type Order = fn(usize, u64) -> f64;
     let orders: [(&str, Order); 6] = [
         ("random", |_, noise| (noise % 1_000_003) as f64),
@@ -127,7 +127,7 @@ fn few_observations_are_answered_exactly() {
 }
 
 #[test]
-fn a_weight_counts_as_often_as_it_says() {
+fn a_weighted_observation_counts_as_that_many_observations() {
     let stream = filled(
         &[(1.0, 10.0), (2.0, 80.0), (3.0, 10.0)],
         10,
@@ -152,7 +152,7 @@ fn an_error_of_zero_does_not_keep_everything() {
 
 proptest! {
     #[test]
-    fn errors_are_kept_for_any_targets(
+    fn quantiles_stay_within_their_error_bounds_for_any_targets(
         values in prop::collection::vec((-1_000..1_000_i32, 1..20_u8), 1..3_000),
         targets in prop::collection::vec((0.01..0.99_f64, 0.001..0.1_f64), 1..4),
         batch in 1..700_usize,

@@ -43,7 +43,7 @@ fn the_window_slides_by_its_parts() {
                 "second {now}, buffer of {buf_cap}"
             );
         }
-        // Asking has changed nothing, and what is begun anew takes what comes.
+        // The query has changed nothing, and a stream that was reset takes new observations.
         summary.observe(9.0, 1.0, 62, true);
         assert_eq!(ends(&summary, 62), Some((4.0, 9.0)));
         summary.observe(8.0, 1.0, 4_000_000, true);
@@ -53,7 +53,7 @@ fn the_window_slides_by_its_parts() {
 }
 
 #[test]
-fn a_clock_that_goes_back_spoils_nothing() {
+fn a_clock_that_goes_back_does_not_corrupt_the_window() {
     let mut summary = summary(2);
     for second in [100, 40, 0, 101] {
         summary.observe(1.0, 1.0, second, true);
@@ -63,7 +63,7 @@ fn a_clock_that_goes_back_spoils_nothing() {
 }
 
 #[test]
-fn memory_grows_with_what_comes_only() {
+fn memory_is_allocated_only_as_observations_arrive() {
     let mut summary = summary(500);
     assert_eq!(summary.bytes(), 0);
     summary.observe(1.0, 1.0, 0, true);
@@ -77,7 +77,7 @@ fn memory_grows_with_what_comes_only() {
 }
 
 #[test]
-fn weights_count_whenever_they_begin() {
+fn weighted_and_unweighted_observations_can_be_mixed() {
     for grow in [true, false] {
         let options = SummaryOptions {
             quantiles: vec![(0.5, 0.001)],
@@ -100,7 +100,7 @@ fn weights_count_whenever_they_begin() {
 }
 
 #[test]
-fn options_are_made_good() {
+fn invalid_options_are_corrected() {
     let given = SummaryOptions {
         quantiles: vec![
             (0.9, 0.1),

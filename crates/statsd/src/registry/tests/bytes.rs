@@ -96,7 +96,7 @@ fn past_the_limit_of_bytes_series_overflow() {
 }
 
 #[test]
-fn summaries_become_coarser_in_the_memory_there_is() {
+fn summaries_become_coarser_at_the_memory_limit() {
     let mut registry = limited();
     let options = summary_options();
     let ids = fill(&mut registry, Shape::Summary(&options));
@@ -132,7 +132,7 @@ fn summaries_become_coarser_in_the_memory_there_is() {
 }
 
 #[test]
-fn native_histograms_become_coarser_in_the_memory_there_is() {
+fn native_histograms_become_coarser_at_the_memory_limit() {
     let mut registry = limited();
     let options = HistogramOptions {
         native_max_buckets: 0,
@@ -170,7 +170,7 @@ fn native_histograms_become_coarser_in_the_memory_there_is() {
 }
 
 #[test]
-fn sets_are_counted_as_large_as_they_become() {
+fn sets_reserve_their_largest_size() {
     let mut registry = limited();
     let ids = fill(&mut registry, Shape::Set);
     let before = registry.counters().bytes_reserved;
@@ -190,7 +190,7 @@ fn sets_are_counted_as_large_as_they_become() {
 }
 
 #[test]
-fn room_that_was_given_back_is_used() {
+fn memory_of_expired_series_is_reused() {
     let mut registry = limited();
     let options = summary_options();
     let ttl = Duration::from_secs(5);
@@ -224,7 +224,7 @@ fn weights_near_the_largest_number_take_no_memory_and_no_time() {
         .intern(&spec("m", Shape::Summary(&options), &[]), 0)
         .unwrap();
     registry.limits.bytes_max = 1;
-    registry.weigh();
+    registry.update_full();
     for (at, value) in numbers().take(5_000).enumerate() {
         let weight = [1.0, f64::MAX, f64::MIN_POSITIVE, 1e300][at % 4];
         registry.observe(id, value, weight, 0);

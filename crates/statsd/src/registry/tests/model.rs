@@ -341,7 +341,7 @@ fn compare(registry: &Registry, model: &Model) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
     #[test]
-    fn a_registry_does_what_plain_maps_do(
+    fn the_registry_agrees_with_a_model_of_plain_maps(
         operations in prop::collection::vec(operation(), 1..200),
         family_series_max in 1..6_usize,
         series_max in 1..20_usize,

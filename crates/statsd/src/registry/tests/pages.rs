@@ -1,4 +1,4 @@
-//! What comes out, at once and in slices.
+//! Tests the rendered page, written at once and in slices.
 
 use expect_test::expect;
 
@@ -137,7 +137,7 @@ fn sampled_observations_are_whole_in_every_format() {
 }
 
 #[test]
-fn slices_are_the_whole_page() {
+fn slices_add_up_to_the_whole_page() {
     let registry = filled();
     for format in [Format::Text, Format::OpenMetrics, Format::Protobuf] {
         let whole = page(&registry, format, usize::MAX, 0);
@@ -151,7 +151,7 @@ fn slices_are_the_whole_page() {
 }
 
 #[test]
-fn a_slice_is_bounded_by_what_it_costs() {
+fn a_slice_is_limited_by_the_cost_of_its_series() {
     let registry = filled();
     let mut cursor = Cursor::default();
     let mut page = Page::new(Format::Text);
@@ -160,7 +160,7 @@ fn a_slice_is_bounded_by_what_it_costs() {
         slices += 1;
     }
     // 400 numbers at 1, 200 sets at 10, 200 summaries at 30, 200 histograms at 3: 90 times 100, and
-    // each slice ends with something dear.
+    // each slice ends with an expensive series.
     assert!((75..=90).contains(&slices), "{slices}");
 }
 

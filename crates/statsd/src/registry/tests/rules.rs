@@ -172,7 +172,7 @@ fn labels_are_sorted_reserved_ones_renamed_and_the_last_of_two_wins() {
 }
 
 #[test]
-fn a_label_without_a_value_is_none() {
+fn a_label_with_an_empty_value_is_left_out() {
     let mut registry = Registry::new(LIMITS);
     let plain = registry.intern(&spec("m", Shape::Counter, &[]), 0).unwrap();
     let empty = registry
@@ -183,7 +183,7 @@ fn a_label_without_a_value_is_none() {
 }
 
 #[test]
-fn many_labels_cost_no_more_than_their_bytes() {
+fn a_series_with_thousands_of_reserved_labels_is_rendered() {
     let names: Vec<String> = (0..20_000).map(|at| format!("__{}", at % 10_000)).collect();
     let labels: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "v")).collect();
     let mut registry = Registry::new(LIMITS);
@@ -195,7 +195,7 @@ fn many_labels_cost_no_more_than_their_bytes() {
 }
 
 #[test]
-fn past_the_limit_of_a_family_an_overflow_series_takes_what_comes() {
+fn samples_past_the_limit_of_a_family_go_to_an_overflow_series() {
     let mut registry = Registry::new(Limits {
         family_series_max: 2,
         ..LIMITS
@@ -218,7 +218,7 @@ fn past_the_limit_of_a_family_an_overflow_series_takes_what_comes() {
 }
 
 #[test]
-fn past_the_limit_in_all_there_is_no_new_family() {
+fn no_family_is_created_past_the_total_limit() {
     for (overflow, folded) in [(Overflow::Fold, true), (Overflow::Drop, false)] {
         let mut registry = Registry::new(Limits {
             series_max: 2,
@@ -279,7 +279,7 @@ fn a_flood_of_unique_names_and_labels_takes_bounded_memory() {
 }
 
 #[test]
-fn a_series_goes_when_nobody_has_touched_it_for_its_time() {
+fn an_idle_series_expires_after_its_time_to_live() {
     let mut registry = Registry::new(LIMITS);
     let ttl = Duration::from_millis(9_500);
     let short = Spec {
@@ -321,7 +321,7 @@ fn a_series_goes_when_nobody_has_touched_it_for_its_time() {
 }
 
 #[test]
-fn the_time_to_live_that_was_asked_for_last_holds() {
+fn the_latest_time_to_live_applies() {
     let mut registry = Registry::new(LIMITS);
     let with = |ttl| Spec {
         ttl: Duration::from_secs(ttl),
@@ -368,7 +368,7 @@ fn a_time_to_live_that_changes_all_the_time_takes_no_memory() {
 }
 
 #[test]
-fn what_would_stay_for_ever_is_not_taken() {
+fn counters_and_sums_stay_finite() {
     let summary = summary_options();
     let histogram = histogram_options(1.1);
     let mut registry = Registry::new(LIMITS);

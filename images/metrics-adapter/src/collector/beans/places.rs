@@ -8,8 +8,9 @@ use std::collections::HashMap;
 /// Attributes that are looked at one by one before a map is made: some may be missing.
 const AHEAD_MAX: usize = 8;
 
-/// The JVM normally returns attributes in the requested order, each once. This does not rely on it.
-pub(super) struct Places<'a> {
+/// Finds the position of an attribute in a request. The JVM normally returns attributes in the
+/// requested order, each once, but this lookup does not rely on that.
+pub(super) struct AttributeIndex<'a> {
     wanted: &'a [String],
     /// Behind the last one found.
     from: usize,
@@ -17,9 +18,9 @@ pub(super) struct Places<'a> {
     map: Option<HashMap<&'a str, usize>>,
 }
 
-// === impl Places ===
+// === impl AttributeIndex ===
 
-impl<'a> Places<'a> {
+impl<'a> AttributeIndex<'a> {
     pub(super) fn new(wanted: &'a [String]) -> Self {
         Self {
             wanted,

@@ -27,7 +27,7 @@ pub(in crate::ingest) struct Effect {
 /// Different effects, each at a position that stays the same while a line has it.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
-    list: Vec<Counted>,
+    list: Vec<CountedEffect>,
     /// Positions of effects that no line has.
     free: Vec<u32>,
     /// Positions by effect.
@@ -36,7 +36,7 @@ pub(super) struct Effects {
 }
 
 #[derive(Debug)]
-struct Counted {
+struct CountedEffect {
     effect: Effect,
     /// Number of lines with this effect.
     lines: u32,
@@ -59,7 +59,7 @@ impl Effects {
             return index;
         }
 
-        let counted = Counted { effect, lines: 1 };
+        let counted = CountedEffect { effect, lines: 1 };
         let index = match self.free.pop() {
             Some(index) => {
                 self.list[index as usize] = counted;

@@ -54,7 +54,7 @@ fn remove(cache: &mut Cache, name: &str, rest: &str) {
 }
 
 #[test]
-fn tells_apart_where_the_colon_stood() {
+fn the_position_of_the_colon_is_part_of_the_key() {
     let mut cache = Cache::new(10);
     insert(&mut cache, "a|", "g", 1);
     assert_eq!(get(&mut cache, "a", "|g"), None);
@@ -82,7 +82,7 @@ fn an_entry_is_replaced_and_removed() {
 }
 
 #[test]
-fn a_flood_of_names_leaves_those_that_come_back() {
+fn a_flood_of_names_does_not_evict_recurring_names() {
     let mut cache = Cache::new(100);
     for index in 0..20 {
         insert(&mut cache, &format!("steady.{index}"), "|c", index);
@@ -139,7 +139,7 @@ fn no_entries_means_no_cache() {
 proptest! {
     /// Every cache hit agrees with an unbounded map, and the cache stays within its limits.
     #[test]
-    fn never_answers_wrongly(steps in prop::collection::vec((0..4_u8, 0..30_u32), 1..400)) {
+    fn the_cache_never_returns_a_wrong_entry(steps in prop::collection::vec((0..4_u8, 0..30_u32), 1..400)) {
         let mut cache = Cache::new(12);
         let mut truth = HashMap::new();
         for (at, (step, name)) in (0_u32..).zip(steps) {

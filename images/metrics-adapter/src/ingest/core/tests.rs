@@ -143,7 +143,7 @@ fn a_new_mapping_reaches_series_that_are_there() {
 }
 
 #[test]
-fn rules_that_disagree_do_not_begin_a_series_anew_for_ever() {
+fn conflicting_rules_do_not_reset_a_series_repeatedly() {
     let text = "mappings:\n\
         - {match: a, name: x, observer_type: histogram, histogram_options: {buckets: [1]}}\n\
         - {match: b, name: x, observer_type: histogram, histogram_options: {buckets: [2]}}\n";
@@ -200,7 +200,7 @@ fn everything_is_counted_alike_by_cache_and_parser() {
 }
 
 #[test]
-fn remembered_lines_are_found() {
+fn repeated_lines_hit_the_cache() {
     let (mut core, mut registry) = core(10);
     for _ in 0..5 {
         core.datagram(&mut registry, b"a:1|c\na:1.5|c|#k:v\nb:1|g", 1);
@@ -213,7 +213,7 @@ fn remembered_lines_are_found() {
 }
 
 #[test]
-fn a_series_that_has_gone_starts_anew() {
+fn an_expired_series_restarts_from_zero() {
     let (mut core, mut registry) = core(10);
     for (now, expected) in [(1, "1"), (2, "2"), (3, "3")] {
         core.line(&mut registry, b"brief.x:1|c", now);
@@ -228,7 +228,7 @@ fn a_series_that_has_gone_starts_anew() {
 }
 
 #[test]
-fn the_time_to_live_does_not_depend_on_what_is_remembered() {
+fn the_time_to_live_does_not_depend_on_the_cache() {
     let text = "mappings:\n- {match: 'short.*', name: same, ttl: 2s}\n\
                 - {match: 'long.*', name: same, ttl: 100s}\n- {match: 'ever.*', name: same}\n";
     let mapping = Arc::new(Mapping::parse("map.yml".as_ref(), text).unwrap());
@@ -258,7 +258,7 @@ fn the_time_to_live_does_not_depend_on_what_is_remembered() {
 }
 
 #[test]
-fn room_that_was_made_is_used() {
+fn an_overflowed_line_gets_its_own_series_after_others_expire() {
     // The overflow series takes a place of its own.
     let limits = Limits {
         family_series_max: 2,
@@ -280,7 +280,7 @@ fn room_that_was_made_is_used() {
 }
 
 #[test]
-fn what_finds_no_room_is_counted() {
+fn events_over_the_series_limit_are_counted() {
     let limits = Limits {
         family_series_max: 1,
         overflow: Overflow::Drop,
@@ -313,7 +313,7 @@ fn names_of_conflicts_are_bounded() {
 }
 
 #[test]
-fn a_flood_of_names_fills_no_memory() {
+fn a_flood_of_names_takes_bounded_memory() {
     let limits = Limits {
         family_series_max: 100,
         series_max: 1000,
@@ -384,7 +384,7 @@ fn line() -> impl Strategy<Value = String> {
 proptest! {
     /// However much is remembered, the same comes out, and the same is counted.
     #[test]
-    fn memory_changes_nothing(lines in prop::collection::vec((line(), 0..3_u32), 1..60)) {
+    fn the_cache_size_does_not_change_the_result(lines in prop::collection::vec((line(), 0..3_u32), 1..60)) {
         let mut taken = Vec::new();
         for cache_size in [0, 3, 1000] {
             let (mut core, mut registry) = core(cache_size);
@@ -402,7 +402,7 @@ proptest! {
     }
 
     #[test]
-    fn takes_any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let (mut core, mut registry) = core(10);
         core.datagram(&mut registry, &bytes, 1);
         core.datagram(&mut registry, &bytes, 1);
@@ -410,7 +410,7 @@ proptest! {
 }
 
 #[test]
-fn graphite_lines_become_gauges_that_are_forgotten() {
+fn graphite_lines_become_gauges_that_expire() {
     let mapping = "
 mappings:
   - {match: 'servers.*.*', name: servers_$2, labels: {server: $1}, scale: 2}

@@ -3,7 +3,7 @@ use std::sync::mpsc;
 use super::FairMutex;
 
 #[test]
-fn who_waits_comes_before_who_just_had_it() {
+fn a_waiting_thread_gets_the_lock_before_its_last_holder() {
     let fair = FairMutex::new("test", Vec::new());
     let (started, waiting) = mpsc::channel();
     std::thread::scope(|scope| {

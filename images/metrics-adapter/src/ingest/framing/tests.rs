@@ -47,7 +47,7 @@ fn the_longest_line_is_taken_and_one_byte_more_is_not() {
 
 proptest! {
     #[test]
-    fn where_reads_end_does_not_matter(
+    fn lines_do_not_depend_on_read_boundaries(
         text in "[a-c\n]{0,200}",
         cuts in prop::collection::vec(0..200_usize, 0..10),
     ) {

@@ -4,9 +4,11 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mio::net::{TcpStream, UdpSocket, UnixDatagram};
 use mio::{Interest, Registry, Token};
+use retry_policy::{Backoff, RetryPolicy};
 
 use super::Counts;
 use super::address::{Address, Answer, Resolver};
@@ -19,8 +21,11 @@ mod tests;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 /// Reads at a time from a target, which has nothing to say.
 const READS_MAX: usize = 4;
-/// Ticks from one attempt to the next, at most; it starts at one and doubles.
-const RETRY_TICKS_MAX: u32 = 8;
+/// Pauses between attempts to reach the target. They are counted in ticks, of which there is one a second.
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_secs(1),
+    pause_max: Duration::from_secs(8),
+};
 
 /// One target.
 #[derive(Debug)]
@@ -30,9 +35,8 @@ pub(super) struct Link {
     counts: Arc<Counts>,
     state: State,
     /// Ticks before the next attempt.
-    wait_ticks: u32,
-    /// The same after the next failure.
-    next_wait_ticks: u32,
+    wait_ticks: u64,
+    backoff: Backoff,
     /// The address to try, of those the name has.
     attempt: usize,
     /// No process listens on this UDP port. The host name may have another address by now.
@@ -73,7 +77,7 @@ impl Link {
             counts,
             state: State::Down,
             wait_ticks: 0,
-            next_wait_ticks: 1,
+            backoff: RETRY.backoff(),
             attempt: 0,
             refused: false,
             unread: false,
@@ -127,7 +131,7 @@ impl Link {
             Ok(bytes) => {
                 self.counts.lines.add(lines);
                 self.counts.sent(bytes);
-                self.next_wait_ticks = 1;
+                self.backoff.reset();
             }
             Err(error) => {
                 self.counts.dropped_lines.add(lines);
@@ -261,7 +265,7 @@ impl Link {
             match tcp.write(self.waiting.bytes.as_slices().0) {
                 Ok(written) => {
                     self.waiting.written(written);
-                    self.next_wait_ticks = 1;
+                    self.backoff.reset();
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
@@ -306,8 +310,7 @@ impl Link {
         self.unread = false;
         self.counts.dropped_lines.add(self.waiting.drop_cut_line());
         self.attempt = self.attempt.wrapping_add(1);
-        self.wait_ticks = self.next_wait_ticks - 1;
-        self.next_wait_ticks = (self.next_wait_ticks * 2).min(RETRY_TICKS_MAX);
+        self.wait_ticks = self.backoff.next_pause().as_secs() - 1;
     }
 }
 

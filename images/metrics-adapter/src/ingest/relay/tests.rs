@@ -37,7 +37,7 @@ fn targets_are_named_by_scheme() {
 }
 
 #[test]
-fn packets_are_as_full_as_they_may_be() {
+fn packets_are_filled_up_to_their_size_limit() {
     let mut packer = Packer::new(10);
     let mut packets = Vec::new();
     for line in ["1234", "123", "1", "123456789", "12", "12"] {

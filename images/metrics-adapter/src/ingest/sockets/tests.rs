@@ -5,7 +5,7 @@ use std::os::unix::net::UnixDatagram;
 use super::super::counters::Protocol;
 use socket2::Type;
 
-use super::{Connections, Datagrams, bind_first, drops_of, read_kernel_drops, unwrapped};
+use super::{Connections, Datagrams, bind_first, drops_of, extend_counter, read_kernel_drops};
 
 /// A socket table as the kernel writes it, with the header line and rows of other sockets.
 const TABLE: &str =
@@ -48,12 +48,12 @@ fn a_counter_that_wraps_goes_on() {
         (round + 3, u32::MAX, round - 1),
     ];
     for (known, low, expected) in cases {
-        assert_eq!(unwrapped(known, low), expected, "{known} {low}");
+        assert_eq!(extend_counter(known, low), expected, "{known} {low}");
     }
 }
 
 #[test]
-fn every_datagram_that_finds_no_room_is_counted() {
+fn every_datagram_that_the_kernel_drops_is_counted() {
     let listener = Datagrams::udp("127.0.0.1:0", Protocol::Statsd, 4096).unwrap();
     let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address: SocketAddr = listener.counts.address.parse().unwrap();
@@ -77,7 +77,7 @@ fn every_datagram_that_finds_no_room_is_counted() {
 }
 
 #[test]
-fn without_a_host_both_families_arrive() {
+fn without_a_host_datagrams_over_ipv4_are_received() {
     let listener = Datagrams::udp(":0", Protocol::Statsd, 0).unwrap();
     let address: SocketAddr = listener.counts.address.parse().unwrap();
     let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -91,7 +91,7 @@ fn without_a_host_both_families_arrive() {
 }
 
 #[test]
-fn of_many_addresses_the_first_of_ipv4_that_can_be_had_is_bound() {
+fn the_first_available_ipv4_address_is_bound() {
     // The last address is reserved for documentation, so no interface has it.
     let [six, four, foreign] =
         ["[::1]:0", "127.0.0.1:0", "192.0.2.1:0"].map(|text| text.parse::<SocketAddr>().unwrap());
@@ -113,7 +113,7 @@ fn of_many_addresses_the_first_of_ipv4_that_can_be_had_is_bound() {
 }
 
 #[test]
-fn what_cannot_be_had_is_said_with_its_name() {
+fn a_failure_to_listen_names_the_address_or_its_mistake() {
     let taken = Connections::tcp("127.0.0.1:0", Protocol::Statsd).unwrap();
     let address = &taken.counts.address;
     let cases = [

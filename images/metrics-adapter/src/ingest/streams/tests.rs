@@ -7,15 +7,15 @@ use super::super::Ingest;
 use super::super::tests::{config, samples};
 use super::*;
 
-/// Streams without a reader, so that time is what a test says.
-struct Bench {
+/// Streams without a reader thread, so that the test controls the time.
+struct Fixture {
     poll: Poll,
     streams: Streams,
     relay: Relay,
     ingest: Arc<Ingest>,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let poll = Poll::new().unwrap();
         let waker = Arc::new(Waker::new(poll.registry(), Token(0)).unwrap());
@@ -61,8 +61,8 @@ impl Bench {
 }
 
 #[test]
-fn who_has_been_idle_longest_goes_for_another() {
-    let mut bench = Bench::new();
+fn the_longest_idle_connection_is_closed_for_a_new_one() {
+    let mut bench = Fixture::new();
     let mut peers: Vec<Peer> = (0..CONNECTIONS_MAX).map(|_| bench.connect()).collect();
     peers[3].write_all(b"first:1|c\nhalf:1|c|@0.2").unwrap();
     bench.streams.queue_all();
@@ -87,8 +87,8 @@ fn who_has_been_idle_longest_goes_for_another() {
 }
 
 #[test]
-fn who_has_begun_to_speak_stays() {
-    let mut bench = Bench::new();
+fn a_connection_with_unread_data_is_not_closed_as_idle() {
+    let mut bench = Fixture::new();
     let mut peers: Vec<Peer> = (0..CONNECTIONS_MAX).map(|_| bench.connect()).collect();
     bench.wait(IDLE_TICKS);
     for peer in &mut peers {

@@ -27,7 +27,7 @@ fn lines_are_cut_at_their_ends() {
 }
 
 #[test]
-fn the_locks_are_given_up_again_and_again_in_a_flood() {
+fn the_locks_are_released_regularly_in_a_flood() {
     let ingest = Ingest::bind(config()).unwrap();
     let lines = b"x:1|c\n".repeat(100_000);
     let beats = Cell::new(0);
@@ -46,7 +46,7 @@ fn the_locks_are_given_up_again_and_again_in_a_flood() {
 }
 
 #[test]
-fn the_beat_goes_on_within_a_batch() {
+fn the_heartbeat_continues_within_a_batch() {
     let ingest = Ingest::bind(IngestConfig {
         udp: loopback(),
         ..config()
@@ -94,7 +94,7 @@ fn a_busy_connection_loses_nothing_at_the_end() {
 }
 
 #[test]
-fn half_a_line_at_our_end_is_no_line() {
+fn an_incomplete_line_is_discarded_at_shutdown() {
     let ingest = Ingest::bind(IngestConfig {
         tcp: loopback(),
         ..config()

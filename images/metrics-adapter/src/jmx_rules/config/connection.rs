@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use ::jmx::url::Address;
 use management::settings::Field;
-use management::settings::yaml::Value;
+use management::settings::values::{Deferred, Texts};
 use management::{ConfigError, Environment, Secret};
+
+use super::keys::{KeyStoreKeys, SslValue};
 
 /// `ssl`: TLS towards the JVM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,8 +40,13 @@ pub struct StoreFile {
 // === reading ===
 
 /// `hostPort` or `jmxUrl`.
-pub(super) fn address(top: &Field<'_>) -> Result<Option<Address>, ConfigError> {
-    match (top.get("hostPort"), top.get("jmxUrl")) {
+pub(super) fn address(
+    host_port: Option<Deferred<String>>,
+    url: Option<Deferred<String>>,
+    top: &Field<'_>,
+) -> Result<Option<Address>, ConfigError> {
+    let host_port = host_port.map(|value| value.field(top));
+    match (host_port, url.map(|value| value.field(top))) {
         (Some(_), Some(at)) => Err(at.error("found hostPort as well: expected only one of them")),
         (Some(at), None) => at
             .parse(|text| Address::from_host_port(text.trim()))
@@ -52,23 +59,26 @@ pub(super) fn address(top: &Field<'_>) -> Result<Option<Address>, ConfigError> {
 }
 
 /// `ssl`: a boolean or a map.
-pub(super) fn tls(top: &Field<'_>, env: &dyn Environment) -> Result<JmxTls, ConfigError> {
-    let Some(at) = top.get("ssl") else {
-        return Ok(JmxTls::default());
-    };
+pub(super) fn tls(
+    ssl: Option<SslValue>,
+    at: &Field<'_>,
+    env: &dyn Environment,
+) -> Result<JmxTls, ConfigError> {
     let mut tls = JmxTls::default();
-    if matches!(at.node().value, Value::Map(_)) {
-        tls.enabled = at.read("enabled", Field::boolean)?.unwrap_or(false);
-        tls.key_store = store(&at, "keyStore", env)?;
-        tls.trust_store = store(&at, "trustStore", env)?;
-        tls.protocols = words(&at, "protocols")?;
-        tls.ciphers = words(&at, "ciphers")?;
-    } else {
-        tls.enabled = at
-            .boolean()
-            .map_err(|_| at.wrong("true, false or a mapping"))?;
-        tls.key_store = property_store("keyStore", env);
-        tls.trust_store = property_store("trustStore", env);
+    match ssl {
+        None => return Ok(tls),
+        Some(SslValue::Mapping(keys)) => {
+            tls.enabled = keys.enabled;
+            tls.key_store = store(keys.key_store, at, "keyStore", env)?;
+            tls.trust_store = store(keys.trust_store, at, "trustStore", env)?;
+            tls.protocols = words(&keys.protocols);
+            tls.ciphers = words(&keys.ciphers);
+        }
+        Some(SslValue::Text(enabled)) => {
+            tls.enabled = enabled.0;
+            tls.key_store = property_store("keyStore", env);
+            tls.trust_store = property_store("trustStore", env);
+        }
     }
     let plain = env.get("RMI_REGISTRY_SSL_DISABLED");
     tls.registry = tls.enabled && !plain.is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -77,23 +87,22 @@ pub(super) fn tls(top: &Field<'_>, env: &dyn Environment) -> Result<JmxTls, Conf
 
 /// A `keyStore` or `trustStore`; where the file has none, that of the JVM which we stand for.
 pub(super) fn store(
-    at: &Field<'_>,
+    keys: Option<KeyStoreKeys>,
+    parent: &Field<'_>,
     name: &str,
     env: &dyn Environment,
 ) -> Result<Option<StoreFile>, ConfigError> {
-    let Some(at) = at.read(name, Field::map)? else {
+    let Some(keys) = keys else {
         return Ok(property_store(name, env));
     };
-    let path = at
-        .read("filename", Field::text)?
-        .filter(|path| !path.trim().is_empty());
+    let at = parent.at(name);
+    let path = keys.filename.filter(|path| !path.trim().is_empty());
     let path =
         path.ok_or_else(|| at.error("filename is missing: expected the path of the key store"))?;
-    let kind = at.read("type", Field::text)?;
-    let password = secret(&at, "password", env)?;
+    let password = secret(keys.password, &at, env)?;
     Ok(Some(StoreFile {
         path: path.into(),
-        kind,
+        kind: keys.r#type,
         password,
     }))
 }
@@ -118,36 +127,38 @@ fn property_store(name: &str, env: &dyn Environment) -> Option<StoreFile> {
     })
 }
 
-/// A list of words, or a text with commas. Empty if the key is missing.
-pub(super) fn words(at: &Field<'_>, name: &str) -> Result<Vec<String>, ConfigError> {
-    let texts = at.read(name, Field::texts)?.unwrap_or_default();
-    let words = texts.iter().flat_map(|text| text.split(',')).map(str::trim);
-    Ok(words
+/// The words of a list, or of a text with commas.
+pub(super) fn words(texts: &Texts) -> Vec<String> {
+    let words = texts
+        .0
+        .iter()
+        .flat_map(|text| text.split(','))
+        .map(str::trim);
+    words
         .filter(|word| !word.is_empty())
         .map(str::to_owned)
-        .collect())
+        .collect()
 }
 
-/// A text that may be `${VARIABLE}` as a whole, and a secret at that.
+/// The key `password` of the mapping `parent`. Its text may be `${VARIABLE}`.
 pub(super) fn secret(
-    at: &Field<'_>,
-    name: &str,
+    text: Option<String>,
+    parent: &Field<'_>,
     env: &dyn Environment,
 ) -> Result<Option<Secret>, ConfigError> {
-    Ok(resolved(at, name, env)?.map(Secret::from))
+    Ok(resolved(text, &parent.at("password"), env)?.map(Secret::from))
 }
 
 /// A text that may be `${VARIABLE}` as a whole. `${}` is itself; a variable that is unset or blank
 /// is an error; its value is trimmed.
 pub(super) fn resolved(
+    text: Option<String>,
     at: &Field<'_>,
-    name: &str,
     env: &dyn Environment,
 ) -> Result<Option<String>, ConfigError> {
-    let Some(at) = at.get(name) else {
+    let Some(text) = text else {
         return Ok(None);
     };
-    let text = at.text()?;
     let variable = text
         .trim()
         .strip_prefix("${")

@@ -5,15 +5,13 @@ use std::time::Duration;
 use management::settings::Field;
 use management::{ConfigError, Environment, Secret};
 
-use super::MAX;
 use super::connection::{StoreFile, resolved, secret, store, words};
+use super::keys::http::{
+    HashKeys, HttpServerKeys, PasswordKeys, Pbkdf2Keys, ServerSslKeys, ThreadsKeys, UserKeys,
+};
 
 /// Most threads that may be asked for.
-const THREADS_MAX: u32 = 256;
-/// Most iterations that may be asked for: more would let every wrong password cost minutes.
-const ITERATIONS_MAX: u32 = 100_000_000;
-/// Longest derived key in bits.
-const KEY_BITS_MAX: u32 = 65_536;
+const THREADS_MAX: usize = 256;
 
 /// The HTTP server as the file asks for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,73 +122,76 @@ impl Default for HttpServerConfig {
 
 /// Reads `httpServer`.
 pub(super) fn http(
-    top: &Field<'_>,
+    keys: HttpServerKeys,
+    at: &Field<'_>,
     env: &dyn Environment,
 ) -> Result<HttpServerConfig, ConfigError> {
     let mut config = HttpServerConfig::default();
-    let Some(at) = top.read("httpServer", Field::map)? else {
-        return Ok(config);
-    };
-    if let Some(metrics) = at.read("metrics", Field::map)? {
-        config.metrics_path = required(&metrics, "path")?;
+    if let Some(metrics) = keys.metrics {
+        config.metrics_path = required(metrics.path, &at.at("metrics"), "path")?;
     }
-    if let Some(threads) = at.read("threads", Field::map)? {
-        config.threads = self::threads(&threads)?;
+    if let Some(threads) = keys.threads {
+        config.threads = self::threads(threads, &at.at("threads"))?;
     }
-    let seconds = at.read("maximumRequestSeconds", |it| it.number(1..=MAX))?;
-    config.request_max = seconds.map(|seconds| Duration::from_secs(seconds.into()));
-    if let Some(ssl) = at.read("ssl", Field::map)? {
-        config.tls = Some(tls(&ssl, env)?);
+    if let Some(seconds) = keys.maximum_request_seconds {
+        config.request_max = Some(Duration::from_secs(seconds.to_u64()));
     }
-    if let Some(authentication) = at.read("authentication", Field::map)? {
+    if let Some(ssl) = keys.ssl {
+        config.tls = Some(tls(ssl, &at.at("ssl"), env)?);
+    }
+    if let Some(keys) = keys.authentication {
+        let authentication = at.at("authentication");
         if let Some(plugin) = authentication.get("plugin") {
             let what = "a Java plugin cannot run here: use `authentication.basic` instead";
             return Err(plugin.error(what));
         }
-        let basic = authentication.read("basic", Field::map)?;
-        let basic = basic.ok_or_else(|| authentication.wrong("a mapping with the key `basic`"))?;
-        config.basic = Some(self::basic(&basic, env)?);
+        let basic = keys
+            .basic
+            .ok_or_else(|| authentication.wrong("a mapping with the key `basic`"))?;
+        config.basic = Some(self::basic(&basic.field(&authentication), env)?);
     }
     Ok(config)
 }
 
-fn threads(at: &Field<'_>) -> Result<HttpThreads, ConfigError> {
-    let whole = |name, min, max| {
-        let value = at.read(name, |it| it.number(min..=max))?;
-        value.ok_or_else(|| at.error(format!("{name} is missing: expected a whole number")))
-    };
-    let minimum = whole("minimum", 1, MAX)?;
-    let maximum = whole("maximum", minimum, THREADS_MAX.max(minimum))?;
+fn threads(keys: ThreadsKeys, at: &Field<'_>) -> Result<HttpThreads, ConfigError> {
+    let missing = |name| at.error(format!("{name} is missing: expected a whole number"));
+    let minimum = keys.minimum.ok_or_else(|| missing("minimum"))?;
+    let maximum = keys.maximum.ok_or_else(|| missing("maximum"))?.field(at);
+    let maximum = maximum.number(minimum.0..=THREADS_MAX.max(minimum.0))?;
     if maximum > THREADS_MAX {
         return Err(at.error(format!(
             "maximum is {maximum}: expected at most {THREADS_MAX} threads"
         )));
     }
-    let keep_alive = Duration::from_secs(whole("keepAliveTime", 1, MAX)?.into());
+    let keep_alive = keys
+        .keep_alive_time
+        .ok_or_else(|| missing("keepAliveTime"))?;
     Ok(HttpThreads {
-        minimum,
-        maximum,
-        keep_alive,
+        minimum: minimum.to_u32(),
+        maximum: maximum as u32,
+        keep_alive: Duration::from_secs(keep_alive.to_u64()),
     })
 }
 
-fn tls(at: &Field<'_>, env: &dyn Environment) -> Result<HttpTls, ConfigError> {
-    let key_store = store(at, "keyStore", env)?.ok_or_else(|| {
+fn tls(keys: ServerSslKeys, at: &Field<'_>, env: &dyn Environment) -> Result<HttpTls, ConfigError> {
+    let key_store = store(keys.key_store, at, "keyStore", env)?.ok_or_else(|| {
         at.error("keyStore is missing: expected a mapping with filename and password")
     })?;
-    let alias = match at.read("certificate", Field::map)? {
-        Some(certificate) => required(&certificate, "alias")?,
+    let alias = match keys.certificate {
+        Some(certificate) => required(certificate.alias, &at.at("certificate"), "alias")?,
         None => {
             return Err(at.error(
                 "certificate.alias is missing: expected the name of a key in the key store",
             ));
         }
     };
-    let mutual = at.read("mutualTLS", Field::boolean)?.unwrap_or(false);
+    let mutual = keys.mutual_tls;
     // A trust store that is not needed is not read.
     let trust_store = if mutual {
-        store(at, "trustStore", env)?
+        let trust_store = keys.trust_store.map(|value| value.read(at)).transpose()?;
+        store(trust_store, at, "trustStore", env)?
     } else {
+        at.forget("trustStore");
         None
     };
     if mutual && trust_store.is_none() {
@@ -198,8 +199,8 @@ fn tls(at: &Field<'_>, env: &dyn Environment) -> Result<HttpTls, ConfigError> {
             "trustStore is missing: mutualTLS needs it to check the certificates of clients",
         ));
     }
-    let protocols = words(at, "protocols")?;
-    let ciphers = words(at, "ciphers")?;
+    let protocols = words(&keys.protocols);
+    let ciphers = words(&keys.ciphers);
     Ok(HttpTls {
         key_store,
         alias,
@@ -211,14 +212,16 @@ fn tls(at: &Field<'_>, env: &dyn Environment) -> Result<HttpTls, ConfigError> {
 }
 
 fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<BasicAuthentication, ConfigError> {
-    required(at, "username")?;
-    let username = resolved(at, "username", env)?.unwrap_or_default();
-    let algorithm = at
-        .read("algorithm", Field::text)?
-        .unwrap_or_else(|| "plaintext".to_owned());
+    let UserKeys {
+        username,
+        algorithm,
+    } = at.deserialize()?;
+    let username = required(username, at, "username")?;
+    let username = resolved(Some(username), &at.at("username"), env)?.unwrap_or_default();
     if algorithm.eq_ignore_ascii_case("plaintext") {
-        required(at, "password")?;
-        let password = secret(at, "password", env)?.unwrap_or_default();
+        let PasswordKeys { password } = at.deserialize()?;
+        let password = required(password, at, "password")?;
+        let password = secret(Some(password), at, env)?.unwrap_or_default();
         return Ok(BasicAuthentication {
             username,
             check: PasswordCheck::Plain(password),
@@ -232,18 +235,19 @@ fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<BasicAuthentication, C
         "PBKDF2WithHmacSHA256" => (true, HashFunction::Sha256, 600_000),
         "PBKDF2WithHmacSHA512" => (true, HashFunction::Sha512, 210_000),
         _ => {
-            let at = at.member("algorithm").unwrap_or_else(|| at.clone());
+            let at = at.at("algorithm");
             return Err(at.wrong("plaintext, SHA-1, SHA-256, SHA-512 or PBKDF2WithHmacSHA…"));
         }
     };
-    let text = required(at, "passwordHash")?;
+    let keys: HashKeys = at.deserialize()?;
+    let text = required(keys.password_hash, at, "passwordHash")?;
     let expected = hex(&text).ok_or_else(|| {
         let found = text.len();
         at.error(format!(
             "passwordHash: found {found} bytes, expected an even number of hexadecimal digits"
         ))
     })?;
-    let salt = required(at, "salt")?;
+    let salt = required(keys.salt, at, "salt")?;
     if !derived {
         let check = PasswordCheck::Digest {
             hash,
@@ -252,13 +256,10 @@ fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<BasicAuthentication, C
         };
         return Ok(BasicAuthentication { username, check });
     }
-    let iterations = at
-        .read("iterations", |it| it.number(1..=ITERATIONS_MAX))?
-        .unwrap_or(rounds);
+    let keys: Pbkdf2Keys = at.deserialize()?;
+    let iterations = keys.iterations.map_or(rounds, |count| count.to_u32());
     // The unit of keyLength changed from bytes to bits; both are in use.
-    let length = at
-        .read("keyLength", |it| it.number(1..=KEY_BITS_MAX))?
-        .unwrap_or(128) as usize;
+    let length = keys.key_length.0;
     if length != expected.len() && length != expected.len() * 8 {
         let bits = expected.len() * 8;
         return Err(at.error(format!(
@@ -274,10 +275,9 @@ fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<BasicAuthentication, C
     Ok(BasicAuthentication { username, check })
 }
 
-fn required(at: &Field<'_>, name: &str) -> Result<String, ConfigError> {
-    let text = at
-        .read(name, Field::text)?
-        .filter(|text| !text.trim().is_empty());
+/// Returns the text of the key `name`, which must not be missing or blank.
+fn required(text: Option<String>, at: &Field<'_>, name: &str) -> Result<String, ConfigError> {
+    let text = text.filter(|text| !text.trim().is_empty());
     text.ok_or_else(|| at.error(format!("{name} is missing")))
 }
 

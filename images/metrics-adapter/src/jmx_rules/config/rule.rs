@@ -2,7 +2,10 @@
 
 use management::ConfigError;
 use management::settings::Field;
+use management::settings::values::Entries;
 use management::settings::yaml::Value;
+
+use super::keys::{CustomizerKeys, ExtraMetricKeys, RuleKeys};
 
 /// Most rules of a file.
 const RULES_MAX: usize = 10_000;
@@ -77,11 +80,8 @@ pub enum ExtraValue {
     Text(String),
 }
 
-/// Reads `rules`; a file without the key has one rule that fits everything.
-pub(super) fn rules(top: &Field<'_>) -> Result<Vec<RuleConfig>, ConfigError> {
-    let Some(at) = top.member("rules") else {
-        return Ok(vec![RuleConfig::default()]);
-    };
+/// Reads `rules`.
+pub(super) fn rules(at: &Field<'_>) -> Result<Vec<RuleConfig>, ConfigError> {
     let items = at.items()?;
     if items.len() > RULES_MAX {
         return Err(at.error(format!(
@@ -93,12 +93,9 @@ pub(super) fn rules(top: &Field<'_>) -> Result<Vec<RuleConfig>, ConfigError> {
 }
 
 fn rule(at: &Field<'_>) -> Result<RuleConfig, ConfigError> {
-    let at = at.map()?;
-    let pattern = at.member("pattern");
-    let labels = at.read("labels", sorted)?;
-    let number = |it: &Field<'_>| it.value("a number", crate::jmx_rules::number::java_double);
-    let factor = at.read("valueFactor", number)?.unwrap_or(1.0);
-    let kind = match at.read("type", Field::text)?.as_deref() {
+    let keys: RuleKeys = at.deserialize()?;
+    let has_labels = keys.labels.is_some();
+    let kind = match keys.r#type.as_deref() {
         None | Some("UNTYPED" | "UNKNOWN") => RuleKind::Unknown,
         Some("GAUGE") => RuleKind::Gauge,
         Some("COUNTER") => RuleKind::Counter,
@@ -106,24 +103,18 @@ fn rule(at: &Field<'_>) -> Result<RuleConfig, ConfigError> {
     };
     let rule = RuleConfig {
         line: at.node().line,
-        pattern_line: pattern
-            .as_ref()
-            .map_or(at.node().line, |pattern| pattern.node().line),
-        pattern: at.read("pattern", Field::text)?,
-        name: at.read("name", Field::text)?,
-        value: at
-            .read("value", Field::text)?
-            .filter(|value| !value.is_empty()),
-        value_factor: factor,
-        help: at.read("help", Field::text)?,
-        labels: labels.clone().unwrap_or_default(),
+        pattern_line: at.at("pattern").node().line,
+        pattern: keys.pattern,
+        name: keys.name,
+        value: keys.value.filter(|value| !value.is_empty()),
+        value_factor: keys.value_factor.map_or(1.0, |factor| factor.0),
+        help: keys.help,
+        labels: sorted(keys.labels.unwrap_or_default()),
         kind,
-        cache: at.read("cache", Field::boolean)?.unwrap_or(false),
-        attr_name_snake_case: at
-            .read("attrNameSnakeCase", Field::boolean)?
-            .unwrap_or(false),
+        cache: keys.cache,
+        attr_name_snake_case: keys.attr_name_snake_case,
     };
-    if rule.name.is_none() && (labels.is_some() || rule.help.is_some()) {
+    if rule.name.is_none() && (has_labels || rule.help.is_some()) {
         return Err(
             at.error("found labels or help without a name: add `name`, the name of the metric")
         );
@@ -137,62 +128,58 @@ fn rule(at: &Field<'_>) -> Result<RuleConfig, ConfigError> {
     Ok(rule)
 }
 
-fn sorted(at: &Field<'_>) -> Result<Vec<(String, String)>, ConfigError> {
+fn sorted(entries: Entries<Option<String>>) -> Vec<(String, String)> {
     let mut out = Vec::new();
-    for (name, value) in at.entries()? {
-        if !value.node().is_null() {
-            out.push((name.text.clone(), value.text()?));
-        }
+    for (name, value) in entries.0 {
+        out.extend(value.map(|value| (name, value)));
     }
     // Java sorts by UTF-16 units; names of labels are ASCII where it matters.
     out.sort();
-    Ok(out)
+    out
 }
 
 /// Reads `metricCustomizers`.
-pub(super) fn customizers(top: &Field<'_>) -> Result<Vec<MetricCustomizer>, ConfigError> {
-    let Some(at) = top.member("metricCustomizers") else {
-        return Ok(Vec::new());
-    };
+pub(super) fn customizers(at: &Field<'_>) -> Result<Vec<MetricCustomizer>, ConfigError> {
     at.items()?.iter().map(customizer).collect()
 }
 
 fn customizer(at: &Field<'_>) -> Result<MetricCustomizer, ConfigError> {
-    let filter = at.read("mbeanFilter", Field::map)?;
-    let filter = filter.ok_or_else(|| {
+    let keys: CustomizerKeys = at.deserialize()?;
+    let filter = keys.mbean_filter.ok_or_else(|| {
         at.error("mbeanFilter is missing: expected a mapping that chooses the beans")
     })?;
-    let domain = filter.read("domain", Field::text)?;
-    let domain = domain.ok_or_else(|| {
-        filter.error("domain is missing: expected the domain of the beans, such as `java.lang`")
+    let domain = filter.domain.ok_or_else(|| {
+        at.at("mbeanFilter")
+            .error("domain is missing: expected the domain of the beans, such as `java.lang`")
     })?;
-    let properties = filter.read("properties", sorted)?;
-    let labels = at.get("attributesAsLabels");
-    let extras = at.get("extraMetrics");
-    if labels.is_none() && extras.is_none() {
+    if keys.attributes_as_labels.is_none() && keys.extra_metrics.is_none() {
         let message =
             "found neither attributesAsLabels nor extraMetrics: expected at least one of them";
         return Err(at.error(message));
     }
-    let texts = |it: Field<'_>| it.items()?.iter().map(Field::text).collect();
-    let attributes_as_labels = labels.map_or(Ok(Vec::new()), texts)?;
-    let metrics = |it: Field<'_>| it.items()?.iter().map(extra_metric).collect();
-    let extra_metrics = extras.map_or(Ok(Vec::new()), metrics)?;
-    let properties = properties.unwrap_or_default();
+    let extra_metrics = match keys.extra_metrics {
+        Some(list) => list.field(at).items()?,
+        None => Vec::new(),
+    };
     Ok(MetricCustomizer {
         domain,
-        properties,
-        attributes_as_labels,
-        extra_metrics,
+        properties: sorted(filter.properties),
+        attributes_as_labels: keys.attributes_as_labels.unwrap_or_default(),
+        extra_metrics: extra_metrics
+            .iter()
+            .map(extra_metric)
+            .collect::<Result<_, _>>()?,
     })
 }
 
 fn extra_metric(at: &Field<'_>) -> Result<ExtraMetric, ConfigError> {
-    let name = at
-        .read("name", Field::text)?
+    let keys: ExtraMetricKeys = at.deserialize()?;
+    let name = keys
+        .name
         .ok_or_else(|| at.error("name is missing: expected the name of the extra metric"))?;
-    let value = at
-        .get("value")
+    let value = keys
+        .value
+        .map(|value| value.field(at))
         .ok_or_else(|| at.error("value is missing: expected the value of the extra metric"))?;
     let value = match &value.node().value {
         Value::Scalar { text, plain: true } => match text.as_str() {
@@ -210,7 +197,7 @@ fn extra_metric(at: &Field<'_>) -> Result<ExtraMetric, ConfigError> {
     Ok(ExtraMetric {
         name,
         value,
-        description: at.read("description", Field::text)?,
+        description: keys.description,
     })
 }
 

@@ -27,7 +27,7 @@ fn an_empty_file_is_one_rule_for_everything() {
 }
 
 #[test]
-fn every_key_has_its_place() {
+fn every_key_is_read() {
     let text = r#"
 hostPort: "[::1]:7199"
 username: ${JMX_PW}
@@ -112,7 +112,7 @@ jvmMetrics: true
 }
 
 #[test]
-fn what_has_no_effect_is_a_warning() {
+fn keys_without_effect_give_a_warning() {
     const NO_EFFECT: &str = "has no effect, because the key is misspelled or not supported";
 
     let warnings = good("x: 1\nopenTelemetry: {endpoint: 'http://c:4317'}").warnings;
@@ -192,7 +192,7 @@ fn addresses() {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_line_and_key() {
+fn errors_name_the_line_and_the_key() {
     let cases = [
         ("a: [", None, "not valid YAML"),
         ("- 1\n", None, "expected a mapping"),

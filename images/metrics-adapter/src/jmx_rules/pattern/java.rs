@@ -28,7 +28,7 @@ pub(super) const DOT: &str = r"[^\n\r\x{85}\x{2028}\x{2029}]";
 /// For whom a pattern is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// An automaton; what it cannot do is [`Refused::Backtracking`].
+    /// An automaton; what it cannot do is [`RewriteError::Backtracking`].
     Plain,
     /// A backtracking engine.
     Backtracking,
@@ -49,7 +49,7 @@ pub(super) struct Rewritten {
 
 /// Why a pattern was not translated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Refused {
+pub(super) enum RewriteError {
     /// The pattern needs an engine with backtracking: it has a lookaround, a back-reference or a possessive quantifier.
     Backtracking,
     /// The pattern is invalid, or has an unsupported feature.
@@ -86,7 +86,7 @@ struct Writer<'a> {
 }
 
 /// Rewrites a pattern.
-pub(super) fn rewrite(pattern: &str, mode: Mode) -> Result<Rewritten, Refused> {
+pub(super) fn rewrite(pattern: &str, mode: Mode) -> Result<Rewritten, RewriteError> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return syntax(format!(
             "the pattern is longer than {PATTERN_BYTES_MAX} bytes"
@@ -115,8 +115,8 @@ pub(super) fn rewrite(pattern: &str, mode: Mode) -> Result<Rewritten, Refused> {
     Ok(writer.out)
 }
 
-fn syntax<T>(what: impl Into<String>) -> Result<T, Refused> {
-    Err(Refused::Syntax(what.into()))
+fn syntax<T>(what: impl Into<String>) -> Result<T, RewriteError> {
+    Err(RewriteError::Syntax(what.into()))
 }
 
 // === impl Writer ===
@@ -134,7 +134,7 @@ impl Writer<'_> {
         rest.is_some()
     }
 
-    fn run(&mut self) -> Result<(), Refused> {
+    fn run(&mut self) -> Result<(), RewriteError> {
         // Where the piece that a quantifier would repeat begins.
         let mut piece: Option<usize> = None;
         while let Some(c) = self.rest.next() {
@@ -200,7 +200,7 @@ impl Writer<'_> {
     }
 
     /// Writes a quantifier; true when it made `.*` or `.*?`.
-    fn quantifier(&mut self, c: char, from: usize) -> Result<bool, Refused> {
+    fn quantifier(&mut self, c: char, from: usize) -> Result<bool, RewriteError> {
         let dots = c == '*' && self.out.text.get(from..) == Some(DOT);
         match c {
             '{' => self.repetition()?,
@@ -210,7 +210,7 @@ impl Writer<'_> {
             self.out.text.push('?');
         } else if self.take("+") {
             match self.mode {
-                Mode::Plain => return Err(Refused::Backtracking),
+                Mode::Plain => return Err(RewriteError::Backtracking),
                 Mode::Backtracking => {
                     self.out.text.insert_str(from, "(?>");
                     self.out.text.push(')');
@@ -222,7 +222,7 @@ impl Writer<'_> {
         Ok(dots)
     }
 
-    fn repetition(&mut self) -> Result<(), Refused> {
+    fn repetition(&mut self) -> Result<(), RewriteError> {
         let text = self.rest.as_str();
         let Some((inner, rest)) = text.split_once('}') else {
             return syntax(
@@ -259,7 +259,7 @@ impl Writer<'_> {
     }
 
     /// Begins a group. Returns `None` for a group that only sets flags.
-    fn group(&mut self) -> Result<Option<usize>, Refused> {
+    fn group(&mut self) -> Result<Option<usize>, RewriteError> {
         if self.open.len() >= DEPTH_MAX {
             return syntax(format!("groups are nested more than {DEPTH_MAX} deep"));
         }
@@ -291,9 +291,9 @@ impl Writer<'_> {
         Ok(None)
     }
 
-    fn atomic(&mut self) -> Result<(), Refused> {
+    fn atomic(&mut self) -> Result<(), RewriteError> {
         match self.mode {
-            Mode::Plain => return Err(Refused::Backtracking),
+            Mode::Plain => return Err(RewriteError::Backtracking),
             Mode::Backtracking => self.out.text.push_str("(?>"),
             Mode::Loose => self.out.text.push_str("(?:"),
         }
@@ -301,18 +301,18 @@ impl Writer<'_> {
     }
 
     /// True when what is within is to be left out.
-    fn look_around(&mut self) -> Result<bool, Refused> {
+    fn look_around(&mut self) -> Result<bool, RewriteError> {
         let long = usize::from(self.rest.as_str().starts_with('<')) + 1;
         let look: String = self.rest.by_ref().take(long).collect();
         let _ = write!(self.out.text, "(?{look}");
         match self.mode {
-            Mode::Plain => Err(Refused::Backtracking),
+            Mode::Plain => Err(RewriteError::Backtracking),
             Mode::Backtracking => Ok(false),
             Mode::Loose => Ok(true),
         }
     }
 
-    fn named(&mut self) -> Result<(), Refused> {
+    fn named(&mut self) -> Result<(), RewriteError> {
         let Some(name) = self.name() else {
             return syntax(
                 "invalid name of a group: expected `(?<name>`, with a letter first, then \
@@ -338,7 +338,7 @@ impl Writer<'_> {
     }
 
     /// `(?flags)` or `(?flags:`.
-    fn flag_group(&mut self, before: Flags) -> Result<Option<usize>, Refused> {
+    fn flag_group(&mut self, before: Flags) -> Result<Option<usize>, RewriteError> {
         let mut on = true;
         let mut passed = String::new();
         let mut passed_off = String::new();
@@ -383,7 +383,7 @@ impl Writer<'_> {
         }
     }
 
-    fn close(&mut self) -> Result<usize, Refused> {
+    fn close(&mut self) -> Result<usize, RewriteError> {
         let Some(group) = self.open.pop() else {
             return syntax("`)` has no `(` before it; write `\\)` for the character itself");
         };

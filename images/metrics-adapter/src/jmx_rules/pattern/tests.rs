@@ -17,7 +17,7 @@ fn groups(pattern: &str, text: &str) -> Option<Vec<String>> {
 }
 
 #[test]
-fn the_last_place_wins() {
+fn the_last_match_in_the_text_wins() {
     // `jmx_exporter` uses the last match in the text, while a plain search would find the first.
     assert_eq!(groups(r"(\w)=", "a=1, b=2"), Some(vec!["b".to_owned()]));
     assert_eq!(
@@ -32,7 +32,7 @@ fn the_last_place_wins() {
 }
 
 #[test]
-fn no_line_may_end() {
+fn only_explicit_patterns_match_across_line_breaks() {
     for end in ["\n", "\r", "\u{85}", "\u{2028}", "\u{2029}"] {
         let text = format!("a: x{end}y");
         assert_eq!(groups("a", &text), None, "{end:?}");
@@ -91,7 +91,7 @@ fn syntax_of_java() {
 }
 
 #[test]
-fn what_automata_cannot_do() {
+fn lookarounds_and_back_references_are_supported() {
     let cases = [
         (r"a(?!b)(\w)", "ac", Some("c")),
         (r"a(?!b)(\w)", "ab", None),
@@ -115,7 +115,7 @@ fn what_automata_cannot_do() {
 }
 
 #[test]
-fn what_is_refused_says_why() {
+fn an_invalid_pattern_is_refused_with_the_reason() {
     let cases = [
         ("*a", "has nothing to repeat"),
         ("a**", "nothing to repeat"),
@@ -148,7 +148,7 @@ fn what_is_refused_says_why() {
 }
 
 #[test]
-fn a_trailing_dot_star_is_no_part_of_a_search() {
+fn a_trailing_dot_star_is_left_out_of_the_search() {
     let loose = |pattern| rewrite(pattern, Mode::Loose).unwrap().text;
     assert_eq!(loose("a.*"), "a");
     assert_eq!(loose("a.*?"), "a");
@@ -163,7 +163,7 @@ fn a_trailing_dot_star_is_no_part_of_a_search() {
 }
 
 #[test]
-fn a_match_that_takes_too_long_is_none_and_counted() {
+fn a_match_past_the_step_limit_fails_and_is_counted() {
     let pattern = Pattern::compile(r"(?=x)(x+x+)+y").unwrap();
     let hits = StepLimitHits::default();
     assert!(!pattern.is_match(&"x".repeat(60), &hits));

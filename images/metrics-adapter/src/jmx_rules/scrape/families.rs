@@ -13,7 +13,7 @@ use crate::jmx_rules::flatten::{BeanText, Scalar};
 
 /// A series that a rule produces: everything about a sample except the attribute's value.
 #[derive(Debug)]
-pub(super) struct Emit {
+pub(super) struct SeriesTemplate {
     pub(super) name: Arc<str>,
     pub(super) labels: Labels,
     pub(super) kind: RuleKind,
@@ -36,13 +36,13 @@ pub(super) enum Help {
 
 #[derive(Debug)]
 pub(super) struct Sample {
-    pub(super) emit: Arc<Emit>,
+    pub(super) emit: Arc<SeriesTemplate>,
     pub(super) value: f64,
 }
 
-// === impl Emit ===
+// === impl SeriesTemplate ===
 
-impl Emit {
+impl SeriesTemplate {
     /// Computes the value of a sample. Returns `None` for a text attribute if the rule has no `value`.
     pub(super) fn value(&self, scalar: Scalar<'_>) -> Option<f64> {
         match (self.fixed, scalar) {

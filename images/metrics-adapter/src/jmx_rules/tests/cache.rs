@@ -1,22 +1,22 @@
-//! What is kept between scrapes changes nothing but the work.
+//! Tests that the cache between scrapes saves work and never changes the result.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// Families of one scrape by rules that know nothing yet.
-fn afresh(config: &JmxConfig, beans: &[Given]) -> Vec<Family> {
+/// Scrapes once with an empty cache.
+fn scrape_uncached(config: &JmxConfig, beans: &[TestBean]) -> Vec<Family> {
     scrape(&mut Rules::new(config), beans)
 }
 
-fn evaluations(rules: &mut Rules, beans: &[Given]) -> u64 {
+fn evaluations(rules: &mut Rules, beans: &[TestBean]) -> u64 {
     let before = rules.counters().evaluations;
     let _ = scrape(rules, beans);
     rules.counters().evaluations - before
 }
 
 #[test]
-fn what_ignores_the_value_is_evaluated_once() {
+fn a_rule_that_ignores_the_value_is_evaluated_once() {
     let cases = [
         (r"{pattern: 'd<type=(\w+)><>(\w+)', name: '$1_$2'}", 0),
         (r"{pattern: 'd<type=(\w+)><>(\w+):', name: '$1_$2'}", 0),
@@ -50,7 +50,7 @@ fn what_ignores_the_value_is_evaluated_once() {
 }
 
 #[test]
-fn an_earlier_rule_that_may_fit_another_value_is_asked_again() {
+fn an_earlier_rule_that_may_match_another_value_is_evaluated_again() {
     let text = "rules: [{pattern: 'A: 2', name: two}, {pattern: '<>A', name: other}]";
     let mut rules = Rules::new(&config(text));
     for (value, name) in [(1, "other"), (2, "two"), (3, "other"), (2, "two")] {
@@ -60,7 +60,7 @@ fn an_earlier_rule_that_may_fit_another_value_is_asked_again() {
 }
 
 #[test]
-fn what_shows_the_whole_match_string_shows_the_value() {
+fn a_rule_that_uses_the_whole_match_depends_on_the_value() {
     let cases = [
         ("{pattern: '><', name: 'x_$0'}", 1),
         ("{pattern: '><', name: x, labels: {l: '$0'}}", 1),
@@ -77,7 +77,7 @@ fn what_shows_the_whole_match_string_shows_the_value() {
             let before = rules.counters().evaluations;
             assert_eq!(
                 self::scrape(&mut rules, &beans),
-                afresh(&config, &beans),
+                scrape_uncached(&config, &beans),
                 "{rule}"
             );
             let evaluations = rules.counters().evaluations - before;
@@ -91,7 +91,7 @@ fn what_shows_the_whole_match_string_shows_the_value() {
 }
 
 #[test]
-fn a_value_that_may_end_where_it_begins_is_looked_at() {
+fn a_pattern_that_can_match_an_empty_value_depends_on_the_value() {
     let text = "rules: [{pattern: 'A: [a-z]*$', name: word}, {pattern: '<>A', name: other}]";
     let mut rules = Rules::new(&config(text));
     for (value, name) in [
@@ -105,7 +105,7 @@ fn a_value_that_may_end_where_it_begins_is_looked_at() {
 }
 
 #[test]
-fn a_place_may_change_what_it_holds() {
+fn an_attribute_may_change_its_type() {
     let text =
         r"rules: [{pattern: 'A: (up|down)', name: state, value: 1}, {pattern: '<>A', name: a}]";
     let mut rules = Rules::new(&config(text));
@@ -126,9 +126,9 @@ fn a_place_may_change_what_it_holds() {
 }
 
 #[test]
-fn what_has_gone_is_forgotten() {
+fn vanished_beans_and_attributes_leave_the_cache() {
     let mut rules = Rules::new(&JmxConfig::default());
-    let many: Vec<Given> = vec![
+    let many: Vec<TestBean> = vec![
         ("d:type=A", vec![("X", long(1)), ("Y", long(2))]),
         ("d:type=B", vec![("X", long(1))]),
     ];
@@ -264,7 +264,7 @@ fn value() -> impl Strategy<Value = Value> {
     ]
 }
 
-fn beans() -> impl Strategy<Value = Vec<Given>> {
+fn beans() -> impl Strategy<Value = Vec<TestBean>> {
     const NAMES: [&str; 4] = [
         "d:type=T",
         "d:type=A,n=1",
@@ -301,11 +301,11 @@ fn comparable(families: &[Family]) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(testing::rng::amount(100, 400)))]
 
     /// Whatever rules have learnt, a scrape gives what rules give that know nothing.
     #[test]
-    fn what_is_kept_changes_nothing(
+    fn the_cache_does_not_change_the_result(
         rules in proptest::collection::vec(rule(), 0..5),
         scrapes in proptest::collection::vec(beans(), 1..5),
         naming in prop_oneof![Just("jmx_1.x"), Just("jmx_0.20")],
@@ -317,13 +317,13 @@ proptest! {
         let Ok(config) = JmxConfig::parse("rules.yml".as_ref(), &file, &none) else { return Ok(()) };
         let mut known = Rules::new(&config);
         for beans in &scrapes {
-            let expected = comparable(&afresh(&config, beans));
+            let expected = comparable(&scrape_uncached(&config, beans));
             let found = comparable(&scrape(&mut known, beans));
             prop_assert_eq!(found, expected, "{}", file);
         }
         // Once more with all that is known.
         for beans in &scrapes {
-            let expected = comparable(&afresh(&config, beans));
+            let expected = comparable(&scrape_uncached(&config, beans));
             let found = comparable(&scrape(&mut known, beans));
             prop_assert_eq!(found, expected, "{}", file);
         }

@@ -1,6 +1,6 @@
 use super::*;
 
-fn memory() -> Given {
+fn memory() -> TestBean {
     let usage = composite(&[
         ("committed", long(3)),
         ("init", long(1)),
@@ -49,7 +49,7 @@ fn platform_beans_become_the_metrics_of_the_agent() {
 }
 
 #[test]
-fn rules_see_of_them_what_the_file_lets_through() {
+fn rules_see_only_the_platform_beans_that_the_file_selects() {
     let names = |config: &str| {
         let all = twice(&format!("jvmMetrics: true\n{config}"), &[memory()]);
         all.iter().filter(|line| line.contains("java_lang")).count()
@@ -64,7 +64,7 @@ fn rules_see_of_them_what_the_file_lets_through() {
 }
 
 #[test]
-fn a_family_of_a_rule_stays() {
+fn a_family_of_a_rule_wins_over_a_jvm_metric_of_that_name() {
     let text = "
 jvmMetrics: true
 rules: [{pattern: 'java.lang<type=Memory><Heap.*>used', name: jvm_memory_used_bytes}]";
@@ -77,7 +77,7 @@ rules: [{pattern: 'java.lang<type=Memory><Heap.*>used', name: jvm_memory_used_by
 }
 
 #[test]
-fn they_are_read_whatever_else_is_asked_for() {
+fn platform_beans_are_read_whatever_the_file_includes() {
     let selection = Selection::new(&config("jvmMetrics: true\nincludeObjectNames: ['a:*']"));
     let queries = selection.queries();
     let queries: Vec<&str> = queries.iter().flatten().map(ObjectName::as_str).collect();

@@ -1,4 +1,4 @@
-//! What the other side sends costs no more than it may.
+//! Tests the limits on the memory and the work that the answers of a JVM can cause.
 
 use super::super::budget::Pool;
 use super::*;
@@ -50,8 +50,8 @@ fn samples(families: &[Family]) -> u64 {
 
 #[test]
 fn labels_of_a_scrape_are_counted_in_bytes() {
-    const MAX: usize = 1024 * 1024;
-    let (name, value) = bloated(2000, 1000);
+    const MAX: usize = 256 * 1024;
+    let (name, value) = bloated(2000, 250);
     let texts = [
         // Families of one sample each, a family of many, and one whose labels are all alike.
         "",
@@ -83,7 +83,7 @@ fn labels_of_a_scrape_are_counted_in_bytes() {
 }
 
 #[test]
-fn what_is_remembered_is_counted_in_bytes() {
+fn the_cache_is_limited_in_bytes() {
     const HELD: usize = 100_000;
     let row = |key: usize| {
         vec![
@@ -104,12 +104,12 @@ fn what_is_remembered_is_counted_in_bytes() {
         let paths: usize = rules.beans.values().map(Bean::known_bytes).sum();
         assert!((HELD / 4..HELD).contains(&paths), "{paths}");
     }
-    // No sample would have come of what is not remembered.
+    // The values that were not cached would not have produced a sample.
     assert_eq!(rules.counters().refused_samples, 0);
 }
 
 #[test]
-fn what_rules_are_tried_on_is_counted_in_bytes() {
+fn match_strings_are_limited_in_bytes() {
     let (name, value) = bloated(10_000, 100);
     let mut rules = limited("rules: [{pattern: '<A>(.*)', name: $1}]", ANY, 500_000, ANY);
     for scrapes in 1..4 {
@@ -210,7 +210,7 @@ fn beans_and_rows_with_too_many_properties_are_left_out() {
 }
 
 #[test]
-fn of_labels_with_one_name_the_first_stays() {
+fn duplicate_label_names_keep_one_value() {
     let text = r"
 metricCustomizers: [{mbeanFilter: {domain: d}, attributesAsLabels: [B]}]
 rules: [{pattern: '<>A', name: x, labels: {B: rule, 'c-d': first, 'c.d': second}}]";

@@ -1,10 +1,10 @@
-use super::super::names::{safe, safe_label, snake_case, without_reserved};
+use super::super::names::{safe, safe_label, snake_case, without_reserved_suffixes};
 use super::super::number::java_double;
 use super::super::pattern::{Pattern, StepLimitHits};
 use super::super::template::Template;
 
 #[test]
-fn names_become_safe() {
+fn invalid_characters_in_names_are_replaced() {
     let cases = [
         ("", ""),
         ("kafka_server", "kafka_server"),
@@ -28,7 +28,7 @@ fn names_become_safe() {
 }
 
 #[test]
-fn names_become_snakes() {
+fn names_are_converted_to_snake_case() {
     let cases = [
         ("", ""),
         ("Count", "count"),
@@ -49,7 +49,7 @@ fn names_become_snakes() {
 }
 
 #[test]
-fn reserved_ends_are_taken_off() {
+fn reserved_suffixes_are_removed() {
     let cases = [
         ("requests_total", "requests"),
         ("requests_total_total", "requests"),
@@ -64,12 +64,12 @@ fn reserved_ends_are_taken_off() {
         ("_info_total", "info"),
     ];
     for (given, expected) in cases {
-        assert_eq!(without_reserved(given), expected, "{given}");
+        assert_eq!(without_reserved_suffixes(given), expected, "{given}");
     }
 }
 
 #[test]
-fn numbers_of_java() {
+fn numbers_are_parsed_as_in_java() {
     for (given, expected) in [
         ("1", 1.0),
         (" 1.5 ", 1.5),

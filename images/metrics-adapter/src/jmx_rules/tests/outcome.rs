@@ -184,7 +184,7 @@ fn match_strings() {
 }
 
 #[test]
-fn the_first_rule_that_fits_ends_it() {
+fn the_first_matching_rule_wins() {
     let text = r"
 rules:
 - {pattern: 'd<type=(\w+)><>Secret', name: ''}
@@ -221,7 +221,7 @@ rules:
 }
 
 #[test]
-fn help_says_where_it_is_from() {
+fn help_names_the_bean_and_the_attribute() {
     let mut rules = Rules::new(&JmxConfig::default());
     let name = ObjectName::parse("d:type=T,name=N").unwrap();
     let described = AttributeInfo {
@@ -298,7 +298,7 @@ fn members_have_the_description_of_their_type() {
 }
 
 #[test]
-fn names_and_kinds_on_their_way_out() {
+fn the_naming_decides_the_exposed_names_and_types() {
     let rules = |naming: &str| {
         format!(
             "
@@ -339,7 +339,7 @@ rules:
 }
 
 #[test]
-fn what_has_the_same_labels_is_told_apart() {
+fn samples_with_equal_labels_get_an_objectname_label() {
     let text = r"rules: [{pattern: 'd<type=(\w+), n=\d><>(\w+)', name: x, labels: {t: $1}}]";
     let beans = [
         ("d:type=A,n=1", vec![("V", long(1))]),
@@ -460,7 +460,7 @@ rules:
 }
 
 #[test]
-fn a_pattern_that_does_not_compile_is_said_with_its_line() {
+fn an_invalid_pattern_is_reported_with_its_line() {
     let none: &[(&str, &str)] = &[];
     let error = JmxConfig::parse(
         "rules.yml".as_ref(),

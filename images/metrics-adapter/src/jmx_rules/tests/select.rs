@@ -67,7 +67,7 @@ excludeObjectNameAttributes: {'a:n=1,type=T': [Two]}";
 }
 
 #[test]
-fn attributes_that_cost_and_give_nothing() {
+fn attributes_that_cannot_give_a_sample_are_not_read() {
     let selection = Selection::new(&config(""));
     assert!(!reads(
         &selection,
@@ -90,7 +90,7 @@ fn attributes_that_cost_and_give_nothing() {
 }
 
 #[test]
-fn what_is_of_no_use_is_not_read_again() {
+fn attributes_with_unusable_values_are_not_read_again() {
     let name = ObjectName::parse("a:type=T").unwrap();
     let values = [
         (info("Odd"), Value::Other("x.Y".to_owned())),

@@ -50,12 +50,12 @@ fn include_hash(name: &str) -> &'static str {
 }
 
 #[tokio::test]
-async fn without_users_everybody_may_look() {
+async fn without_users_no_password_is_needed() {
     assert_eq!(Auth::new(Vec::new()).verify(None).await, Verdict::Admitted);
 }
 
 #[tokio::test]
-async fn what_is_no_basic_authorization_is_refused() {
+async fn a_malformed_authorization_header_is_refused() {
     let auth = Auth::new(vec![user(Hash::Plain(Secret::from("x".to_owned())))]);
     let colonless = format!("Basic {}", STANDARD.encode("prom"));
     for wrong in [

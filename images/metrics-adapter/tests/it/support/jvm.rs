@@ -7,14 +7,11 @@
 //! jvm.command("gc");
 //! ```
 
-use std::collections::hash_map::DefaultHasher;
-use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::sync::Mutex;
 
 use testing::wait::{until, until_some};
-use testing::{Child, Signal, strict};
+use testing::{Child, Signal, java, skip};
 
 const SOURCES: [&str; 2] = ["Beans.java", "Client.java"];
 /// Small and quick to start; what they do not change is what the JVM says on the wire.
@@ -57,7 +54,8 @@ impl Jdk {
         Self::all(test).into_iter().next()
     }
 
-    /// One of each version.
+    /// The preferred JDK, and in `cargo xtask soak` one of each version. The bytes of other versions are recorded in
+    /// `tests/transcripts`.
     pub(crate) fn all(test: &str) -> Vec<Self> {
         let mut found: Vec<Self> = Vec::new();
         for home in homes() {
@@ -67,10 +65,9 @@ impl Jdk {
                 found.push(jdk);
             }
         }
+        found.truncate(testing::rng::amount(1, usize::MAX));
         if found.is_empty() {
-            let text = format!("{test}: needs a JDK (Debian: openjdk-17-jdk-headless)");
-            assert!(!strict(), "{text}");
-            eprintln!("skipped: {text}");
+            skip::because(format!("{test} needs a JDK; run `cargo xtask setup`"));
         }
         found
     }
@@ -102,7 +99,11 @@ impl Jdk {
 
     /// Runs one of its programs to its end, which must be good.
     pub(crate) fn run(&self, name: &str, args: &[&str]) -> Output {
-        let output = self.tool(name).args(args).output().unwrap();
+        let mut tool = self.tool(name);
+        // Tools other than `java` pass flags on to their JVM only with this prefix.
+        let prefix = if name == "java" { "" } else { "-J" };
+        tool.args(java::QUICK_START.map(|flag| format!("{prefix}{flag}")));
+        let output = tool.args(args).output().unwrap();
         let text = String::from_utf8_lossy(&output.stderr);
         let out = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{name} {args:?}: {out}{text}");
@@ -111,34 +112,10 @@ impl Jdk {
 
     /// The folder of the compiled sources of `tests/java`; compiled once for each of their versions.
     pub(crate) fn classes(&self) -> PathBuf {
-        static COMPILING: Mutex<()> = Mutex::new(());
-        let _one = COMPILING
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java");
-        let mut hasher = DefaultHasher::new();
-        for name in SOURCES {
-            std::fs::read(sources.join(name)).unwrap().hash(&mut hasher);
-        }
-        let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        let classes = temporary.join(format!("java-{}-{:016x}", self.major, hasher.finish()));
-        if !classes.is_dir() {
-            let fresh = tempfile::tempdir_in(temporary).unwrap();
-            let mut javac = self.tool("javac");
-            javac
-                .arg("-d")
-                .arg(fresh.path())
-                .args(SOURCES.map(|name| sources.join(name)));
-            let output = javac.output().unwrap();
-            assert!(
-                output.status.success(),
-                "{}",
-                String::from_utf8_lossy(&output.stderr)
-            );
-            // Fails if another process was faster, with the same result.
-            let _ = std::fs::rename(fresh.path(), &classes);
-        }
-        classes
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java");
+        let sources = SOURCES.map(|name| folder.join(name));
+        let javac = Command::new(self.home.join("bin/javac"));
+        java::classes(javac, &sources, Path::new(env!("CARGO_TARGET_TMPDIR")))
     }
 }
 
@@ -174,7 +151,7 @@ impl<'a> Launch<'a> {
         }
     }
 
-    /// With no flag at all, as somebody starts it who never heard of JMX.
+    /// Launches the JVM without any flag for JMX.
     pub(crate) fn without_flags(jdk: &'a Jdk) -> Self {
         Self {
             jdk,

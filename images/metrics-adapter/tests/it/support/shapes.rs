@@ -1,9 +1,9 @@
-//! What the beans of `tests/java/Beans.java` are to us.
+//! The values that a session must read from the beans of `tests/java/Beans.java`.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use jmx::session::{Session, Wanted};
+use jmx::session::{BeanRequest, Session};
 use jmx::{Number, ObjectName, Value};
 use testing::wait::LONGEST;
 
@@ -21,7 +21,7 @@ pub(crate) fn read_but(session: &mut Session, bean: &str, but: &[&str]) -> BTree
     let infos = session.infos(&names, soon()).unwrap().remove(0).unwrap();
     let readable = infos.into_iter().filter(|it| it.readable).map(|it| it.name);
     let attributes: Vec<String> = readable.filter(|it| !but.contains(&it.as_str())).collect();
-    let wanted = [Wanted {
+    let wanted = [BeanRequest {
         name: &names[0],
         attributes: &attributes,
     }];
@@ -44,7 +44,7 @@ pub(crate) fn read(session: &mut Session, bean: &str) -> BTreeMap<String, Value>
 pub(crate) fn read_one(session: &mut Session, bean: &str, attribute: &str) -> Option<Value> {
     let name = name(bean);
     let attributes = [attribute.to_owned()];
-    let wanted = [Wanted {
+    let wanted = [BeanRequest {
         name: &name,
         attributes: &attributes,
     }];

@@ -21,7 +21,8 @@ const MAGIC: &[u8] = b"JRMP transcript 1\n";
 /// Longest transcript; they are to stay small.
 const FILE_BYTES_MAX: usize = 256 << 10;
 
-/// Something that was seen. Connections are numbered as they were opened.
+/// An event of a recorded conversation. Connections are numbered in the order in which they were
+/// opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Event {
     /// A connection to this listener: 0 the registry's, 1 that of objects elsewhere.
@@ -104,8 +105,8 @@ impl Transcript {
         u8::try_from(opened - 1).unwrap()
     }
 
-    /// What one side says in pieces is one event.
-    fn said(&mut self, by_client: bool, connection: u8, said: &[u8]) {
+    /// Records bytes. Consecutive bytes from the same side are merged into one event.
+    fn record_bytes(&mut self, by_client: bool, connection: u8, said: &[u8]) {
         match self.events.last_mut() {
             Some(Event::Client {
                 connection: last,
@@ -161,7 +162,7 @@ fn set_port(bytes: &mut [u8], place: usize, port: u16) {
 
 // === replay ===
 
-/// Says what a JVM said, if it hears what the JVM heard.
+/// A server that replays the answers of a JVM, if the client sends the recorded requests.
 pub(crate) struct Replay {
     port: u16,
     done: std::thread::JoinHandle<()>,
@@ -245,7 +246,7 @@ fn play(
     }
 }
 
-/// Waits for a client, not for ever.
+/// Waits for a client, with a time limit.
 fn accept(listener: &TcpListener, index: usize) -> TcpStream {
     listener.set_nonblocking(true).unwrap();
     let mut accepted = None;
@@ -268,7 +269,7 @@ pub(crate) struct BothTls {
     pub(crate) client: Arc<ClientConfig>,
 }
 
-/// A proxy before a JVM that writes down what is said.
+/// A proxy in front of a JVM that records the traffic.
 pub(crate) struct Recorder {
     port: u16,
     stop: oneshot::Sender<()>,
@@ -279,7 +280,7 @@ pub(crate) struct Recorder {
 /// What all connections of a recorder share.
 struct Shared {
     transcript: Arc<Mutex<Transcript>>,
-    /// Of the JVM: the registry's, and the one that stubs lead to.
+    /// Ports of the JVM: that of the registry, and the one that stubs refer to.
     theirs: Mutex<[u16; 2]>,
     ours: [u16; 2],
     tls: Option<BothTls>,
@@ -321,7 +322,7 @@ impl Recorder {
         self.port
     }
 
-    /// What was said, after the client is done.
+    /// Returns the transcript, after the client has finished.
     pub(crate) fn finish(self) -> Transcript {
         self.stop.send(()).unwrap();
         self.thread.join().unwrap();
@@ -350,7 +351,7 @@ async fn record(
         let number = lock(&shared.transcript).open(listener);
         connections.spawn(connect(tcp, listener, number, Arc::clone(&shared)));
     }
-    // What was said on connections that are closed already is passed on.
+    // Forwards the remaining bytes of connections that are closed already.
     while connections.join_next().await.is_some() {}
 }
 
@@ -385,7 +386,7 @@ async fn pass(
         tokio::select! {
             read = client.read(&mut asked) => {
                 let Ok(count @ 1..) = read else { return };
-                lock(&shared.transcript).said(true, number, &asked[..count]);
+                lock(&shared.transcript).record_bytes(true, number, &asked[..count]);
                 let _ = server.write_all(&asked[..count]).await;
                 let _ = server.flush().await;
             }
@@ -413,5 +414,5 @@ fn redirect(bytes: &mut [u8], number: u8, shared: &Shared) {
         set_port(&mut kept, place, listener);
         set_port(bytes, place, shared.ours[usize::from(listener)]);
     }
-    lock(&shared.transcript).said(false, number, &kept);
+    lock(&shared.transcript).record_bytes(false, number, &kept);
 }

@@ -1,6 +1,4 @@
-use std::time::{Duration, Instant};
-
-use super::Places;
+use super::AttributeIndex;
 
 fn wanted(count: usize) -> Vec<String> {
     (0..count)
@@ -9,9 +7,9 @@ fn wanted(count: usize) -> Vec<String> {
 }
 
 #[test]
-fn in_any_order_and_once() {
+fn attributes_are_found_in_any_order_and_only_once() {
     let wanted = wanted(30);
-    let mut places = Places::new(&wanted);
+    let mut places = AttributeIndex::new(&wanted);
     for (name, place) in [
         (0, Some(0)),
         (2, Some(2)),
@@ -25,21 +23,19 @@ fn in_any_order_and_once() {
     ] {
         assert_eq!(places.find(&format!("Attribute{name}")), place, "{name}");
     }
-    assert_eq!(Places::new(&[]).find("X"), None);
+    assert_eq!(AttributeIndex::new(&[]).find("X"), None);
 }
 
 #[test]
-fn a_large_answer_the_wrong_way_round_is_no_work() {
-    // Ten thousand million comparisons, were they all made.
-    let wanted = wanted(100_000);
-    let mut places = Places::new(&wanted);
-    let start = Instant::now();
-    for (at, name) in wanted.iter().enumerate().rev() {
+fn an_answer_in_reverse_order_is_looked_up_in_a_map() {
+    let wanted = wanted(1000);
+    let mut places = AttributeIndex::new(&wanted);
+    assert_eq!(places.find(&wanted[0]), Some(0));
+    assert!(places.map.is_none(), "the usual order needs no map");
+
+    // Without the map, the number of comparisons would grow with the square of the attributes.
+    for (at, name) in wanted.iter().enumerate().skip(1).rev() {
         assert_eq!(places.find(name), Some(at));
+        assert!(places.map.is_some());
     }
-    assert!(
-        start.elapsed() < Duration::from_secs(10),
-        "{:?}",
-        start.elapsed()
-    );
 }

@@ -5,7 +5,7 @@ use mio::{Poll, Waker};
 use super::*;
 
 #[test]
-fn what_a_target_says_is_read_a_little_at_a_time() {
+fn data_from_a_target_is_read_in_limited_portions() {
     let poll = Poll::new().unwrap();
     let waker = Arc::new(Waker::new(poll.registry(), Token(0)).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{DEPTH_MAX, Refused, Writer, push_literal, syntax};
+use super::{DEPTH_MAX, RewriteError, Writer, push_literal, syntax};
 
 /// Content of the brackets for `\h`.
 const HORIZONTAL: &str = r"\x{20}\t\x{A0}\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
@@ -37,7 +37,7 @@ enum Item {
 
 impl Writer<'_> {
     /// Writes a class; its opening bracket has been taken.
-    pub(super) fn class(&mut self, depth: usize) -> Result<(), Refused> {
+    pub(super) fn class(&mut self, depth: usize) -> Result<(), RewriteError> {
         if depth > DEPTH_MAX {
             return syntax(format!(
                 "character classes are nested more than {DEPTH_MAX} deep"
@@ -77,7 +77,7 @@ impl Writer<'_> {
     }
 
     /// Writes a character, or the range that it begins.
-    fn range(&mut self, first: char) -> Result<(), Refused> {
+    fn range(&mut self, first: char) -> Result<(), RewriteError> {
         let mut ahead = self.rest.clone();
         let dash = ahead.next() == Some('-');
         let range = dash && ahead.next().is_some_and(|c| c != ']' && c != '[');
@@ -104,7 +104,7 @@ impl Writer<'_> {
         }
     }
 
-    fn item(&mut self, c: char) -> Result<Item, Refused> {
+    fn item(&mut self, c: char) -> Result<Item, RewriteError> {
         if c != '\\' {
             return Ok(Item::Character(c));
         }
@@ -118,7 +118,7 @@ impl Writer<'_> {
     }
 
     /// The content of the brackets for an escape sequence that stands for a character class.
-    pub(super) fn class_escape(&mut self, c: char) -> Result<Option<String>, Refused> {
+    pub(super) fn class_escape(&mut self, c: char) -> Result<Option<String>, RewriteError> {
         let (class, negated) = match c {
             'd' | 'D' => ("0-9", c == 'D'),
             'w' | 'W' => ("0-9A-Za-z_", c == 'W'),
@@ -135,7 +135,7 @@ impl Writer<'_> {
         }))
     }
 
-    fn property(&mut self, negated: bool) -> Result<String, Refused> {
+    fn property(&mut self, negated: bool) -> Result<String, RewriteError> {
         let name = match self.rest.next() {
             Some('{') => {
                 let text = self.rest.as_str();

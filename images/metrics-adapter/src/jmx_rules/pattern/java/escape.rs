@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
-use super::{Mode, Refused, Writer, syntax};
+use super::{Mode, RewriteError, Writer, syntax};
 
 // === impl Writer ===
 
 impl Writer<'_> {
     /// Writes what a backslash begins; the backslash has been taken.
-    pub(super) fn escape(&mut self) -> Result<(), Refused> {
+    pub(super) fn escape(&mut self) -> Result<(), RewriteError> {
         let Some(c) = self.rest.next() else {
             return syntax("`\\` at the end has nothing to escape");
         };
@@ -73,9 +73,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn back_reference(&mut self, text: &str) -> Result<(), Refused> {
+    fn back_reference(&mut self, text: &str) -> Result<(), RewriteError> {
         match self.mode {
-            Mode::Plain => return Err(Refused::Backtracking),
+            Mode::Plain => return Err(RewriteError::Backtracking),
             Mode::Backtracking => self.out.text.push_str(text),
             Mode::Loose => self.out.text.push_str("(?:(?s:.)*)"),
         }
@@ -83,7 +83,7 @@ impl Writer<'_> {
     }
 
     /// A character written as an escape: the letter is taken, what follows is not.
-    pub(super) fn character_escape(&mut self, c: char) -> Result<char, Refused> {
+    pub(super) fn character_escape(&mut self, c: char) -> Result<char, RewriteError> {
         let code = match c {
             't' => 9,
             'n' => 10,
@@ -116,7 +116,7 @@ impl Writer<'_> {
         )
     }
 
-    fn exactly(&mut self, digits: usize) -> Result<u32, Refused> {
+    fn exactly(&mut self, digits: usize) -> Result<u32, RewriteError> {
         let before = self.rest.as_str().len();
         let number = self.number(16, digits, "\\x` or `\\u")?;
         if before - self.rest.as_str().len() == digits {
@@ -125,7 +125,7 @@ impl Writer<'_> {
         syntax("`\\x` needs 2 hexadecimal digits after it, and `\\u` needs 4")
     }
 
-    fn number(&mut self, radix: u32, most: usize, what: &str) -> Result<u32, Refused> {
+    fn number(&mut self, radix: u32, most: usize, what: &str) -> Result<u32, RewriteError> {
         let mut number = 0u32;
         let mut count = 0;
         while count < most

@@ -1,0 +1,132 @@
+//! The keys of `httpServer` in a rules file.
+
+use management::settings::schema;
+use management::settings::values::{Deferred, Number, Texts, Union};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{KeyStoreKeys, MAX};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct HttpServerKeys {
+    /// Where the metrics are served.
+    pub(crate) metrics: Option<MetricsKeys>,
+    /// Limit of requests at the same time.
+    pub(crate) threads: Option<ThreadsKeys>,
+    /// Longest time for a request, in seconds.
+    pub(crate) maximum_request_seconds: Option<Number<1, MAX>>,
+    /// TLS of the page.
+    pub(crate) ssl: Option<ServerSslKeys>,
+    /// The user who may read the page.
+    pub(crate) authentication: Option<AuthenticationKeys>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct MetricsKeys {
+    /// Path of the page, such as `/metrics`.
+    #[schemars(required)]
+    pub(crate) path: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ThreadsKeys {
+    /// Threads that `jmx_exporter` keeps when idle.
+    #[schemars(required)]
+    pub(crate) minimum: Option<Number<1, MAX>>,
+    /// Most requests at the same time, from `minimum` to 256.
+    #[schemars(required)]
+    pub(crate) maximum: Option<Deferred<Number<1, 256>>>,
+    /// Seconds for which `jmx_exporter` keeps a further idle thread.
+    #[schemars(required)]
+    pub(crate) keep_alive_time: Option<Number<1, MAX>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ServerSslKeys {
+    /// Certificate and key of the page.
+    pub(crate) key_store: Option<KeyStoreKeys>,
+    /// The entry of the key store that is used.
+    #[schemars(required)]
+    pub(crate) certificate: Option<CertificateKeys>,
+    /// Whether clients must show a certificate.
+    #[serde(default, rename = "mutualTLS")]
+    pub(crate) mutual_tls: bool,
+    /// Authorities that sign the certificates of clients, for `mutualTLS`.
+    pub(crate) trust_store: Option<Deferred<KeyStoreKeys>>,
+    /// Allowed versions by their Java names, such as `TLSv1.3`.
+    #[serde(default)]
+    pub(crate) protocols: Texts,
+    /// Allowed cipher suites by their Java names.
+    #[serde(default)]
+    pub(crate) ciphers: Texts,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CertificateKeys {
+    /// Name of a key in the key store.
+    #[schemars(required)]
+    pub(crate) alias: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct AuthenticationKeys {
+    /// A user with a password, or with a hash of it.
+    #[schemars(required)]
+    pub(crate) basic: Option<Deferred<AnyUser>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct UserKeys {
+    /// Name of the user, or `${VARIABLE}`.
+    #[schemars(required)]
+    pub(crate) username: Option<String>,
+    /// `plaintext`, `SHA-1`, `SHA-256`, `SHA-512`, `PBKDF2WithHmacSHA1`, `PBKDF2WithHmacSHA256` or
+    /// `PBKDF2WithHmacSHA512`.
+    #[serde(default = "plaintext")]
+    pub(crate) algorithm: String,
+}
+
+/// For the algorithm `plaintext`.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct PasswordKeys {
+    /// The password, or `${VARIABLE}`.
+    pub(crate) password: Option<String>,
+}
+
+/// For all other algorithms.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct HashKeys {
+    /// Hash of the password, in hexadecimal digits.
+    pub(crate) password_hash: Option<String>,
+    /// Salt of the hash.
+    pub(crate) salt: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Pbkdf2Keys {
+    /// Iterations of PBKDF2. The default depends on the algorithm.
+    // With more iterations, every wrong password would cost minutes.
+    pub(crate) iterations: Option<Number<1, 100_000_000>>,
+    /// Length of the hash, in bits or in bytes.
+    #[serde(default = "KeyLength::of::<128>")]
+    pub(crate) key_length: KeyLength,
+}
+
+type KeyLength = Number<1, 65_536>;
+
+/// Stands for `basic` with any algorithm in the schema.
+pub(crate) enum AnyUser {}
+
+schema!(AnyUser, |generator| {
+    let user = Union::of::<UserKeys>(generator).and::<PasswordKeys>();
+    user.and::<HashKeys>().and::<Pbkdf2Keys>().schema()
+});
+
+fn plaintext() -> String {
+    "plaintext".to_owned()
+}

@@ -1,0 +1,7 @@
+//! Saved states that released versions have left behind.
+
+testing::released!(
+    env!("CARGO_BIN_EXE_metrics-adapter");
+    downloaded_state_in_7fc959d: "7fc959d/downloaded-state",
+    saved_state_in_7fc959d: "7fc959d/saved-state",
+);
