@@ -1,6 +1,8 @@
 //! Starts and stops the process: opens the journal and the store, starts the threads, and adds health checks.
 
 mod pauses;
+mod recover;
+mod status;
 pub(crate) mod tailer;
 mod uploads;
 mod watch;
@@ -15,17 +17,18 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use management::{Builder, Critical, Handle, Loaded, ReloadOn, Subcommand, docs};
 use serde_json::json;
+use tailing::disk::Disk;
+use tailing::journal::{Journal, JournalState, Medium, NullMedium};
+use tailing::recovery::KnownFiles;
+use tailing::tail::Tail;
 use tracing::{info, warn};
 
 use crate::commands;
 use crate::config::{self, Args, Config};
-use crate::disk::Disk;
 use crate::disk::local::Local;
-use crate::journal::{Folder, Journal, Medium, Memory, Nowhere};
-use crate::store::Failure;
+use crate::journal::{Folder, NamedLock};
 use crate::store::remote::Remote;
-use crate::tail::Tail;
-use crate::{IMAGE, metrics, recovery, spare};
+use crate::{IMAGE, metrics, spare};
 pub(crate) use tailer::{Snapshot, Tailer};
 use work::Work;
 
@@ -60,7 +63,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
         Subcommand::Check(_) => ("check", None),
         Subcommand::Run => ("run", None),
     };
-    let config = Config::load(loaded.shared.config.as_deref())?;
+    let config = Config::of(&loaded)?;
     match (name, matches) {
         ("drain", Some(matches)) => run(&loaded, config, Some(matches.get_flag("json"))),
         ("run", _) => run(&loaded, config, None),
@@ -75,14 +78,16 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     let mut shared = loaded.shared.clone();
     // This process gets no requests, so no load balancer has to notice its end.
     shared.pre_drain.get_or_insert(Duration::ZERO);
+    shared.warnings.extend(config.warnings.iter().cloned());
     let mut builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
     if drain.is_some() {
         // The configured ports may belong to the running log-sidecar, whose exit this command waits for.
-        builder = builder.any_port_if_taken();
+        builder = builder.beside_running_process();
     }
 
     let handle = builder.start()?;
     handle.set_charts(&metrics::CHARTS);
+    handle.set_trouble_charts(&metrics::TROUBLE_CHARTS);
     handle.without_saved_state(NO_SAVED_STATE);
     let runtime = handle.start_runtime("io", None)?;
     info!(
@@ -91,22 +96,25 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     );
     let work = Arc::new(Work::default());
     let logs = config.logs.clone();
-    // Opening the store can be slow, so it has its own thread. A process that is asked to stop meanwhile still
-    // saves its logs first.
+    // Waiting for the journal's lock and asking the store can be slow, so both have their own thread. A process that
+    // is asked to stop meanwhile still saves its logs first.
     let thread_work = Arc::clone(&work);
     let thread_handle = handle.clone();
     thread::Builder::new()
         .name("open".to_owned())
         .spawn(move || {
-            let result = open(config, runtime.clone()).and_then(|tailer| {
+            let result = open(config, runtime.clone()).and_then(|(tailer, known)| {
                 let tailer = Arc::new(tailer);
                 observe(&thread_handle, &tailer, &runtime);
                 tailer.start(&thread_handle)?;
-                thread_work.set_tailer(tailer);
-                Ok(())
+                thread_work.set_tailer(Arc::clone(&tailer));
+                Ok((tailer, known))
             });
             match result {
-                Ok(()) => thread_handle.set_ready(true),
+                Ok((tailer, known)) => {
+                    thread_handle.set_ready(true);
+                    tailer.recover(&known);
+                }
                 Err(error) => thread_handle.fail(format!("{error:#}")),
             }
         })?;
@@ -126,6 +134,9 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
             .map(|found| found.stat.size)
             .sum(),
     };
+    if let Some(tailer) = work.tailer() {
+        handle.report_loss(tailer.describe_loss(unsaved_bytes).as_deref());
+    }
     let code = if reason.code() == 0 && unsaved_bytes > 0 {
         UNSAVED
     } else {
@@ -138,66 +149,50 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     Ok(code.into())
 }
 
-/// Opens the journal and the store, and recovers from the store the logs that the journal does not know.
-fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<Tailer> {
+/// Opens the journal and the store. No request is sent, so that files are opened at once even if the store is away.
+fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, KnownFiles)> {
     let store = Remote::new(&config.store, runtime)?;
-    let (medium, mut memory): (Box<dyn Medium>, _) = match opened(&config) {
-        Ok((folder, memory)) => (Box::new(folder), memory),
+    let (medium, mut recorded): (Box<dyn Medium>, _) = match opened(&config) {
+        Ok((folder, recorded)) => (Box::new(folder), recorded),
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error.into()),
         Err(error) => {
             let state = config.state.display();
             warn!(%state, %error, "the journal cannot be written; after each start, the store is asked what was saved");
-            (Box::new(Nowhere), Memory::default())
+            (Box::new(NullMedium), JournalState::default())
         }
     };
-    if memory.torn > 0 {
+    if recorded.damaged_lines > 0 {
         warn!(
-            lines = memory.torn,
+            lines = recorded.damaged_lines,
             "ignoring damaged lines of the journal; the store is asked for what they said"
         );
     }
 
-    let disk = Local::new(config.logs.clone());
-    let recovery_result = store.wait(recovery::recover(&store, &disk, &config, &memory));
-    let is_recovered = recovery_result.is_ok();
-    let is_silent = matches!(recovery_result, Err(Failure::Silent { .. }));
-    match recovery_result {
-        Ok(recovered) => memory.take(recovered),
-        Err(error) => {
-            warn!(%error, "the store does not say what was saved before; nothing is uploaded until it does")
-        }
-    }
-
+    let known = KnownFiles::new(&recorded);
+    let disk = Local::new(config.logs.clone()).with_writers();
     let url = config.store.id();
     // Objects in this store do not continue generations that are in another one.
-    let has_new_store = memory.is_of_another(&url);
-    memory.stores.retain(|known_url, _| *known_url == url);
-    if let Some(fencing) = memory.stores.get(&url) {
+    let has_new_store = recorded.is_of_another(&url);
+    recorded.stores.retain(|known_url, _| *known_url == url);
+    if let Some(fencing) = recorded.stores.get(&url) {
         store.set_fencing(*fencing);
-    } else if !is_silent {
-        // After a timeout the test is postponed, because a second timeout would delay the logs as long again.
-        match store.wait(store.fencing()) {
-            Ok(fencing) => drop(memory.stores.insert(url, fencing)),
-            Err(error) => {
-                warn!(%error, "testing the store failed; it is tested again before the first upload");
-            }
-        }
     }
 
-    let journal = Arc::new(Journal::new(medium, memory.entries()));
+    let write_lock = Box::new(NamedLock::default());
+    let journal = Arc::new(Journal::with_lock(medium, write_lock, recorded.entries()));
     let policy = config.policy;
-    Tailer::new(config, store, journal, is_recovered, |journal, now| {
-        let mut tail = Tail::new(disk, policy, journal, memory, now);
+    let tailer = Tailer::new(config, store, journal, |journal, now| {
+        let mut tail = Tail::new(disk, policy, journal, recorded, now);
         if has_new_store {
             tail.begin_anew(now);
         }
         tail
-    })
-    .context("starting")
+    });
+    Ok((tailer.context("starting")?, known))
 }
 
 /// Opens the state folder. Waits while another process has locked it, as when a sidecar is replaced.
-fn opened(config: &Config) -> io::Result<(Folder, Memory)> {
+fn opened(config: &Config) -> io::Result<(Folder, JournalState)> {
     let mut has_warned = false;
     loop {
         if let Some(opened) = Folder::open(&config.state)? {
@@ -215,8 +210,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     let _entered = runtime.enter();
     let tailer_to_reload = Arc::clone(tailer);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
-        let file = loaded.shared.config.as_deref();
-        std::future::ready(tailer_to_reload.reload(file))
+        std::future::ready(tailer_to_reload.reload(&loaded))
     });
     let metrics_tailer = Arc::clone(tailer);
     handle.set_metrics(move |families| {
@@ -225,11 +219,23 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
         metrics::read(&metrics_tailer.counters, &snapshot, redaction, families);
     });
     handle.set_network(tailer.store.counters());
+    let described_tailer = Arc::clone(tailer);
+    handle.add_facts(move |facts| status::describe(&described_tailer, facts));
 
     let second = Duration::from_secs(1);
     let check_tailer = Arc::clone(tailer);
     handle.check("saving", Critical::Yes, second, second, move || {
         std::future::ready(keeps_up(&check_tailer.snapshot.lock(), &check_tailer))
+    });
+    // `saving` tolerates a store that fails for `max-lag`. This check shows the failure at once.
+    let store_tailer = Arc::clone(tailer);
+    handle.check("store", Critical::No, second, second, move || {
+        let error = store_tailer
+            .snapshot
+            .lock()
+            .store_failure()
+            .map(str::to_owned);
+        std::future::ready(error.map_or(Ok(()), Err))
     });
     let journal = Arc::clone(&tailer.journal);
     handle.check("journal", Critical::No, second, second, move || {

@@ -21,15 +21,16 @@ use management::Progress;
 use management::duration::millis;
 use object_storage::Counters;
 use serde_json::json;
+use tailing::archive::{self, REQUESTS, Saved};
+use tailing::generation::seal_key;
+use tailing::journal::JournalState;
+use tailing::store::Failure;
 
-use crate::archive::{self, REQUESTS, Saved};
+use crate::clock::wall_ms;
 use crate::config::Config;
-use crate::generation::seal_key;
-use crate::journal::{Folder, Memory};
-use crate::store::Failure;
+use crate::journal::Folder;
 use crate::store::remote::Remote;
-use crate::tail::wall_ms;
-pub use status::check;
+pub(crate) use status::check;
 
 /// Exit code if something is missing, damaged or cannot be read.
 const FINDING: u8 = 1;
@@ -52,10 +53,8 @@ struct Asked<'a> {
 ///
 /// # Errors
 /// Something else failed, such as writing a file.
-pub fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+pub(crate) fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode> {
+    let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
     if name == "status" {
         return ended(runtime.block_on(status::status(matches, config)));
     }
@@ -133,7 +132,7 @@ impl Asked<'_> {
     }
 
     /// Reads the journal, limited to the stream that `--stream` names.
-    fn known(&self) -> io::Result<Memory> {
+    fn known(&self) -> io::Result<JournalState> {
         known(self.config, self.stream())
     }
 
@@ -224,13 +223,13 @@ impl Asked<'_> {
 }
 
 /// Reads the journal, limited to a stream if one is given.
-fn known(config: &Config, stream: Option<&str>) -> io::Result<Memory> {
-    let mut memory = Folder::read(&config.state)?;
+fn known(config: &Config, stream: Option<&str>) -> io::Result<JournalState> {
+    let mut recorded = Folder::read(&config.state)?;
     let is_asked_for = |name: &str| stream.is_none_or(|stream| stream == name);
-    memory
+    recorded
         .generations
         .retain(|_, generation| is_asked_for(&generation.stream));
-    Ok(memory)
+    Ok(recorded)
 }
 
 /// The folder that is the store, if it does not exist.

@@ -2,60 +2,65 @@
 
 mod args;
 mod file;
+#[cfg(test)]
+mod generated;
+mod keys;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use management::settings::ProcessEnvironment;
-use management::{ConfigError, Environment, Invocation, LoadError};
+use management::{ConfigError, Environment, Invocation, LoadError, Loaded};
+use redaction::Redaction;
+use tailing::generation::Compression;
+use tailing::tail::Policy;
 
 use crate::IMAGE;
-use crate::generation::Compression;
 use crate::pattern::{Captures, Pattern};
-use crate::redaction::Redaction;
-use crate::tail::Policy;
-pub use args::{Args, command};
-pub use file::read_settings;
-pub use object_storage::StoreConfig;
+pub(crate) use args::{Args, command};
+pub(crate) use file::read_settings;
+pub(crate) use object_storage::StoreConfig;
 
 /// The configuration of the process.
 #[derive(Debug)]
-pub struct Config {
+pub(crate) struct Config {
     /// Patterns of the files that are saved.
-    pub logs: Vec<Logs>,
+    pub(crate) logs: Vec<Logs>,
     /// Folder of the journal.
-    pub state: PathBuf,
+    pub(crate) state: PathBuf,
     /// The store to which objects are uploaded.
-    pub store: StoreConfig,
+    pub(crate) store: StoreConfig,
     /// When lines are uploaded, and when saved files are deleted.
-    pub policy: Policy,
+    pub(crate) policy: Policy,
     /// How objects are compressed.
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// Rules that replace secrets before the upload.
-    pub redaction: Arc<Redaction>,
+    pub(crate) redaction: Arc<Redaction>,
     /// Limits that keep the application fast.
-    pub spare: Spare,
+    pub(crate) spare: Spare,
+    /// Messages about values that are accepted, but probably do not mean what their author expects.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Limits for the use of the machine, so that log-sidecar does not slow the application down.
-#[derive(Clone, Copy, Debug)]
-pub struct Spare {
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Spare {
     /// Maximum number of bytes that are read in a second. `None` stands for no limit.
-    pub rate: Option<u64>,
+    pub(crate) rate: Option<u64>,
     /// The limits are lifted while an upload is overdue by more than this.
-    pub max_lag: Duration,
+    pub(crate) max_lag: Duration,
     /// Number of uploads at the same time.
-    pub uploads: usize,
+    pub(crate) uploads: usize,
 }
 
 /// Files that are saved in the same way.
 #[derive(Clone, Debug)]
-pub struct Logs {
+pub(crate) struct Logs {
     /// Pattern of the files' paths.
-    pub path: Pattern,
+    pub(crate) path: Pattern,
     /// Whether links may lead out of the pattern's folder.
-    pub follow_links: bool,
+    pub(crate) follow_links: bool,
     /// Name of the stream, with names in braces such as `{app}`.
     stream: Arc<str>,
     place: Arc<str>,
@@ -66,19 +71,19 @@ pub struct Logs {
 impl Logs {
     /// The stream of a file.
     #[must_use]
-    pub fn stream(&self, captures: &Captures) -> Arc<str> {
+    pub(crate) fn stream(&self, captures: &Captures) -> Arc<str> {
         filled(&self.stream, captures)
     }
 
     /// The stream of all these files; `None` if it depends on their paths.
     #[must_use]
-    pub fn only_stream(&self) -> Option<&str> {
+    pub(crate) fn only_stream(&self) -> Option<&str> {
         Some(&*self.stream).filter(|stream| !stream.contains('{'))
     }
 
     /// Folder of the stream in the store, with names in braces such as `{date}`.
     #[must_use]
-    pub fn place(&self, captures: &Captures) -> Arc<str> {
+    pub(crate) fn place(&self, captures: &Captures) -> Arc<str> {
         filled(&self.place, captures)
     }
 }
@@ -108,8 +113,20 @@ impl Config {
     ///
     /// # Errors
     /// A value is wrong. The error names the first one and its line.
-    pub fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
+    pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         file::load(path, &ProcessEnvironment)
+    }
+
+    /// Reads the file, and lets the flags replace its keys.
+    ///
+    /// # Errors
+    /// See [`Config::load`].
+    pub(crate) fn of(loaded: &Loaded<Args>) -> Result<Self, ConfigError> {
+        let mut config = Self::load(loaded.shared.config.as_deref())?;
+        if let Some(state) = &loaded.args.state_dir {
+            config.state.clone_from(state);
+        }
+        Ok(config)
     }
 }
 
@@ -117,7 +134,7 @@ impl Config {
 ///
 /// # Errors
 /// A value is wrong, or the user has asked for the help text.
-pub fn load() -> Result<Invocation<Args>, LoadError> {
+pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
     let argv = std::env::args_os();
     management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
 }
@@ -133,5 +150,5 @@ fn place_of_process(name: &str, env: &dyn Environment) -> Option<String> {
     let value = variables
         .iter()
         .find_map(|name| env.get(name).filter(|value| !value.is_empty()));
-    value.map(|value| crate::generation::escaped(value.as_bytes()))
+    value.map(|value| tailing::generation::escaped(value.as_bytes()))
 }

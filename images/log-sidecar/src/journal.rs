@@ -1,302 +1,29 @@
-//! The journal: a file that records which content is saved.
-//!
-//! Each line has the whole state of one generation and a checksum. If a generation has several lines, the last one
-//! counts. If a crash has damaged a line, the store is asked for the state of that generation. If the whole journal
-//! is lost, [`crate::recovery`] restores it from the store.
+//! Keeps the journal in a file of the state folder. [`tailing::journal`] defines its lines.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use flate2::Crc;
 use management::{LoggedReasons, NamedMutex, lock};
 use rustix::fs::{FallocateFlags, fallocate};
-use serde::{Deserialize, Serialize};
+use tailing::journal::{FORMAT, JournalState, Medium, RESERVED_BYTES, UploadLines, WriteLock};
 
-use crate::generation::{Cause, Generation};
-use crate::store::Fencing;
-
-/// Space that is reserved on the disk, so that lines can be added when logs have filled the disk.
-const RESERVED_BYTES: u64 = 1024 * 1024;
-
-/// Format of the lines that this version writes. A journal in a newer format is refused, because this version would
-/// overlook some of its content. The first format had no number.
-const FORMAT: u32 = 2;
-
-/// One line of the journal.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Entry {
-    /// Number of the format of all lines.
-    Format(u32),
-    /// The state of a generation.
-    Generation(Box<Generation>),
-    /// The folder of a generation that is not needed any longer.
-    Forgotten(String),
-    /// Bytes that were lost until this entry was written.
-    Lost {
-        /// The cause of the loss.
-        cause: Cause,
-        /// Number of bytes that were lost for this cause since the first start.
-        bytes: u64,
-    },
-    /// Whether a store refuses a second object of the same name.
-    Store {
-        /// URL of the store.
-        url: String,
-        /// Result of the store's test for conditional writes.
-        fencing: Fencing,
-    },
-}
-
-/// The content of a journal.
-#[derive(Debug, Default)]
-pub struct Memory {
-    /// Generations by their folders in the store.
-    pub generations: BTreeMap<String, Generation>,
-    /// Lost bytes by cause.
-    pub lost: BTreeMap<Cause, u64>,
-    /// Whether stores refuse a second object of the same name, by their URLs.
-    pub stores: BTreeMap<String, Fencing>,
-    /// Number of the last generation in each stream, unless `generations` has it.
-    pub sequences: BTreeMap<String, u32>,
-    /// Number of damaged lines.
-    pub torn: usize,
-    /// Format of the lines; 0 for the first format.
-    pub format: u32,
-}
-
-/// The storage to which journal lines are written. The simulation has its own implementation.
-pub trait Medium: Send + Sync {
-    /// Adds lines at the end.
-    ///
-    /// # Errors
-    /// The disk reports an error.
-    fn append(&self, lines: &[u8]) -> io::Result<()>;
-
-    /// Returns when all lines are safe from a crash.
-    ///
-    /// # Errors
-    /// The disk reports an error.
-    fn sync(&self) -> io::Result<()>;
-
-    /// Replaces all lines at once. There may be too many to keep them in memory.
-    ///
-    /// # Errors
-    /// The disk reports an error. The old lines are kept.
-    fn replace(&self, lines: &mut dyn Iterator<Item = Vec<u8>>) -> io::Result<()>;
-}
-
-/// The journal of a running process.
-pub struct Journal {
-    medium: Box<dyn Medium>,
-    /// Size in bytes after the last [`Journal::compact`].
-    compact_size: AtomicU64,
-    /// Current size in bytes.
-    size: AtomicU64,
-    /// Lines of generations that are being uploaded, by their folders. [`Journal::compact`] adds them, because its
-    /// caller may not know of these uploads yet.
-    sent: NamedMutex<BTreeMap<String, Vec<u8>>>,
-    /// The error of the last write, if it failed.
-    last_error: Mutex<Option<String>>,
-    /// Why writes have failed since the last successful one.
-    failures: Mutex<LoggedReasons>,
-}
+/// Name of the journal file in the state folder.
+const JOURNAL: &str = "journal";
 
 /// The state folder on the disk, which holds the journal file and its lock.
-pub struct Folder {
+pub(crate) struct Folder {
     path: PathBuf,
     file: Mutex<Arc<File>>,
+    /// Why writes have failed since the last successful one.
+    failures: Mutex<LoggedReasons>,
     /// Keeps other processes out of the folder until this value is dropped.
     _lock: File,
 }
 
-/// Keeps no lines. Used if the journal cannot be written; the store is then asked at each start.
-pub struct Nowhere;
-
-// === impl Memory ===
-
-impl Memory {
-    /// Parses lines, and leaves out damaged ones.
-    #[must_use]
-    pub fn parse(lines: &[u8]) -> Self {
-        let mut memory = Self::default();
-        lines
-            .split(|byte| *byte == b'\n')
-            .for_each(|line| memory.add(line));
-        memory
-    }
-
-    fn add(&mut self, line: &[u8]) {
-        match parse(line) {
-            None if line.is_empty() => {}
-            None => self.torn += 1,
-            Some(Entry::Format(format)) => self.format = self.format.max(format),
-            Some(Entry::Generation(generation)) => {
-                drop(self.generations.insert(generation.folder(), *generation))
-            }
-            Some(Entry::Forgotten(folder)) => drop(self.generations.remove(&folder)),
-            Some(Entry::Lost { cause, bytes }) => drop(self.lost.insert(cause, bytes)),
-            Some(Entry::Store { url, fencing }) => drop(self.stores.insert(url, fencing)),
-        }
-    }
-
-    /// Whether the journal belongs to another store than the one with this URL.
-    #[must_use]
-    pub fn is_of_another(&self, url: &str) -> bool {
-        !self.stores.is_empty() && !self.stores.contains_key(url)
-    }
-
-    /// Adds the generations that were recovered from the store. Generations that the journal knows stay as they
-    /// are.
-    pub fn take(&mut self, other: Self) {
-        for (folder, generation) in other.generations {
-            self.generations.entry(folder).or_insert(generation);
-        }
-        self.sequences.extend(other.sequences);
-    }
-
-    /// The entries from which an equal value can be parsed.
-    pub fn entries(&self) -> impl Iterator<Item = Entry> {
-        entries(self.generations.values(), &self.stores, &self.lost)
-    }
-}
-
-/// The entries of a journal with this content.
-pub fn entries<'m>(
-    generations: impl Iterator<Item = &'m Generation>,
-    stores: &'m BTreeMap<String, Fencing>,
-    lost: &'m BTreeMap<Cause, u64>,
-) -> impl Iterator<Item = Entry> {
-    let generations = generations.map(|generation| Entry::Generation(Box::new(generation.clone())));
-    let stores = stores.iter().map(|(url, fencing)| Entry::Store {
-        url: url.clone(),
-        fencing: *fencing,
-    });
-    let lost = lost.iter().map(|(cause, bytes)| Entry::Lost {
-        cause: *cause,
-        bytes: *bytes,
-    });
-
-    std::iter::once(Entry::Format(FORMAT))
-        .chain(generations)
-        .chain(stores)
-        .chain(lost)
-}
-
-fn parse(line: &[u8]) -> Option<Entry> {
-    let (sum, text) = line.split_at_checked(9)?;
-    let sum = u32::from_str_radix(std::str::from_utf8(sum).ok()?.strip_suffix(' ')?, 16).ok()?;
-    (sum == checksum(text))
-        .then(|| serde_json::from_slice(text).ok())
-        .flatten()
-}
-
-fn line(entry: &Entry) -> Vec<u8> {
-    // Converting this type to JSON cannot fail.
-    let text = serde_json::to_vec(entry).unwrap_or_default();
-    let mut line = format!("{:08x} ", checksum(&text)).into_bytes();
-    line.extend(text);
-    line.push(b'\n');
-    line
-}
-
-fn checksum(text: &[u8]) -> u32 {
-    let mut crc = Crc::new();
-    crc.update(text);
-    crc.sum()
-}
-
-// === impl Journal ===
-
-impl Journal {
-    /// Starts a journal with these entries, which replace all older lines.
-    #[must_use]
-    pub fn new(medium: Box<dyn Medium>, entries: impl Iterator<Item = Entry>) -> Self {
-        let journal = Self {
-            medium,
-            compact_size: AtomicU64::default(),
-            size: AtomicU64::default(),
-            sent: NamedMutex::new("journal", BTreeMap::new()),
-            last_error: Mutex::default(),
-            failures: Mutex::default(),
-        };
-        journal.compact(entries);
-        journal
-    }
-
-    /// Adds an entry. If the disk reports an error, the process continues, because the store has the same information.
-    pub fn write(&self, entry: &Entry) {
-        self.note(self.append(entry));
-    }
-
-    fn append(&self, entry: &Entry) -> io::Result<()> {
-        let mut line = line(entry);
-        // The last line may be incomplete. A line break keeps this one apart from it.
-        if self.last_error().is_some() {
-            line.insert(0, b'\n');
-        }
-        // The lock is held until the line is written. Otherwise `compact` could drop the line.
-        let mut upload_lines = self.sent.lock();
-        if let Entry::Generation(generation) = entry {
-            match generation.intent {
-                Some(_) => upload_lines.insert(generation.folder(), line.clone()),
-                None => upload_lines.remove(&generation.folder()),
-            };
-        }
-        self.size.fetch_add(line.len() as u64, Ordering::Relaxed);
-        self.medium.append(&line)
-    }
-
-    /// Adds an entry and syncs the journal, so that the entry survives a power failure.
-    pub fn write_safely(&self, entry: &Entry) {
-        self.note(self.append(entry).and_then(|()| self.medium.sync()));
-    }
-
-    /// Whether most lines are outdated, so that the journal should be written anew.
-    #[must_use]
-    pub fn is_long(&self) -> bool {
-        let compact_size = self.compact_size.load(Ordering::Relaxed);
-        self.size.load(Ordering::Relaxed) > 4 * compact_size + RESERVED_BYTES / 2
-    }
-
-    /// Replaces all lines by these entries.
-    pub fn compact(&self, entries: impl Iterator<Item = Entry>) {
-        let upload_lines = self.sent.lock();
-        let lines = entries
-            .map(|entry| line(&entry))
-            .chain(upload_lines.values().cloned());
-        let mut size = 0;
-        let mut lines = lines.inspect(|line| size += line.len() as u64);
-        self.note(self.medium.replace(&mut lines));
-        self.compact_size.store(size, Ordering::Relaxed);
-        self.size.store(size, Ordering::Relaxed);
-    }
-
-    /// The error of the last write, if it failed.
-    #[must_use]
-    pub fn last_error(&self) -> Option<String> {
-        lock(&self.last_error).clone()
-    }
-
-    /// Keeps the result of a write, and logs a new error.
-    fn note(&self, result: io::Result<()>) {
-        let error = result.err().map(|error| error.to_string());
-        let mut failures = lock(&self.failures);
-        match &error {
-            None => failures.clear(),
-            Some(error) if failures.is_new(error) => tracing::error!(
-                error,
-                "writing the journal failed; after the next start, the store is asked what was saved"
-            ),
-            Some(_) => {}
-        }
-        *lock(&self.last_error) = error;
-    }
-}
+/// The lock of the journal, as it appears in `ctl locks` and in the metrics.
+pub(crate) struct NamedLock(NamedMutex<UploadLines>);
 
 // === impl Folder ===
 
@@ -306,7 +33,7 @@ impl Folder {
     ///
     /// # Errors
     /// The folder cannot be written to, or a newer version has written the journal.
-    pub fn open(path: &Path) -> io::Result<Option<(Self, Memory)>> {
+    pub(crate) fn open(path: &Path) -> io::Result<Option<(Self, JournalState)>> {
         fs::create_dir_all(path)?;
         let lock = File::options()
             .create(true)
@@ -319,7 +46,7 @@ impl Folder {
             Ok(()) => {}
         }
 
-        let memory = Self::read(path)?;
+        let recorded = Self::read(path)?;
         let file = File::options()
             .create(true)
             .append(true)
@@ -329,9 +56,10 @@ impl Folder {
             Self {
                 path: path.to_owned(),
                 file,
+                failures: Mutex::default(),
                 _lock: lock,
             },
-            memory,
+            recorded,
         )))
     }
 
@@ -339,29 +67,27 @@ impl Folder {
     ///
     /// # Errors
     /// The journal cannot be read, or a newer version has written it. A missing journal counts as empty.
-    pub fn read(path: &Path) -> io::Result<Memory> {
-        let mut memory = Memory::default();
+    pub(crate) fn read(path: &Path) -> io::Result<JournalState> {
+        let mut recorded = JournalState::default();
         let file = match File::open(path.join(JOURNAL)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(memory),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(recorded),
             file => file?,
         };
         for line in BufReader::new(file).split(b'\n') {
-            memory.add(&line?);
+            recorded.add(&line?);
         }
-        if memory.format > FORMAT {
+        if recorded.format > FORMAT {
             let reason = format!(
                 "a newer log-sidecar has written the journal in {} (format {}; this version reads up to {FORMAT}). \
                  Start that version again, or set another folder with `state`",
                 path.display(),
-                memory.format
+                recorded.format
             );
             return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
         }
-        Ok(memory)
+        Ok(recorded)
     }
 }
-
-const JOURNAL: &str = "journal";
 
 impl Medium for Folder {
     fn append(&self, lines: &[u8]) -> io::Result<()> {
@@ -391,19 +117,31 @@ impl Medium for Folder {
         *lock(&self.file) = Arc::new(File::options().append(true).open(self.path.join(JOURNAL))?);
         Ok(())
     }
+
+    fn report(&self, error: Option<&str>) {
+        let mut failures = lock(&self.failures);
+        match error {
+            None => failures.clear(),
+            Some(error) if failures.is_new(error) => tracing::error!(
+                error,
+                "writing the journal failed; after the next start, the store is asked what was saved"
+            ),
+            Some(_) => {}
+        }
+    }
 }
 
-impl Medium for Nowhere {
-    fn append(&self, _: &[u8]) -> io::Result<()> {
-        Ok(())
-    }
+// === impl NamedLock ===
 
-    fn sync(&self) -> io::Result<()> {
-        Ok(())
+impl Default for NamedLock {
+    fn default() -> Self {
+        Self(NamedMutex::new("journal", UploadLines::new()))
     }
+}
 
-    fn replace(&self, _: &mut dyn Iterator<Item = Vec<u8>>) -> io::Result<()> {
-        Ok(())
+impl WriteLock for NamedLock {
+    fn acquire(&self) -> MutexGuard<'_, UploadLines> {
+        self.0.lock()
     }
 }
 

@@ -1,18 +1,21 @@
 //! The image's own metrics.
 
 use management::{Chart, Families, Metric};
+use redaction::Redaction;
 
 use crate::app::tailer::{Counters, Snapshot};
-use crate::redaction::Redaction;
 
 /// The charts on the page for people.
-pub(crate) const CHARTS: [Chart; 5] = [
+pub(crate) const CHARTS: [Chart; 4] = [
     Chart::new("Bytes saved", "log_sidecar_saved_bytes_total"),
     Chart::new("Not saved yet", "log_sidecar_unsaved_bytes"),
     Chart::new("Seconds overdue", "log_sidecar_overdue_seconds"),
-    Chart::new("Bytes lost", "log_sidecar_lost_bytes_total"),
     Chart::new("Watched files", "log_sidecar_files"),
 ];
+
+/// The charts that are red while lines are lost.
+pub(crate) const TROUBLE_CHARTS: [Chart; 1] =
+    [Chart::new("Bytes lost", "log_sidecar_lost_bytes_total")];
 
 /// Writes the metrics of log-sidecar.
 pub(crate) fn read(
@@ -46,6 +49,8 @@ pub(crate) fn read(
     );
     let help = "Bytes of deleted log files that still take space on the disk until they are saved";
     families.gauge("log_sidecar_pinned_bytes", help, lag.pinned_bytes);
+    let help = "Bytes of deleted log files that are saved, and stay open because a program may still write to them";
+    families.gauge("log_sidecar_held_bytes", help, lag.held_bytes);
     let help =
         "Log files and folders that cannot be read; /readyz names one of them and the reason";
     families.gauge("log_sidecar_unread_files", help, snapshot.unread.len());

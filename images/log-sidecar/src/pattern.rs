@@ -15,16 +15,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 use regex::bytes::Regex;
+use tailing::generation::escaped;
 
-use crate::generation::escaped;
-pub use exclude::Exclude;
+pub(crate) use exclude::Exclude;
 
 /// Characters with a special meaning in patterns.
 const SIGNS: [char; 8] = ['*', '?', '[', ']', '{', '}', ',', '\\'];
 
 /// A pattern of paths.
 #[derive(Clone, Debug)]
-pub struct Pattern {
+pub(crate) struct Pattern {
     text: String,
     /// The folder that contains all matching files.
     base: PathBuf,
@@ -42,10 +42,10 @@ enum Part {
 }
 
 /// The texts that the names in braces have matched, as parts of a key.
-pub type Captures = BTreeMap<String, String>;
+pub(crate) type Captures = BTreeMap<String, String>;
 
 /// A file or folder that a search has found.
-pub enum Entry<'a> {
+pub(crate) enum Entry<'a> {
     /// A file that matches.
     File(PathBuf, &'a Captures),
     /// A folder in which matching files may appear.
@@ -63,7 +63,7 @@ impl Pattern {
     ///
     /// # Errors
     /// The text is not a pattern. The error says what was expected.
-    pub fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, String> {
         let path = Path::new(text);
         if !path.is_absolute() || text.ends_with('/') {
             return Err("an absolute path of files, such as /logs/*.log".to_owned());
@@ -108,24 +108,24 @@ impl Pattern {
 
     /// The same pattern without some of the files that it matches.
     #[must_use]
-    pub fn without(self, exclude: Exclude) -> Self {
+    pub(crate) fn without(self, exclude: Exclude) -> Self {
         Self { exclude, ..self }
     }
 
     /// The folder that contains all matching files.
     #[must_use]
-    pub fn base(&self) -> &Path {
+    pub(crate) fn base(&self) -> &Path {
         &self.base
     }
 
     /// Whether the pattern includes all folders below its base.
     #[must_use]
-    pub fn is_deep(&self) -> bool {
+    pub(crate) fn is_deep(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Deep))
     }
 
     /// The names in braces.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         let names = self.parts.iter().filter_map(|part| match part {
             Part::Deep => None,
             Part::Name(pattern, _) => Some(pattern.capture_names().flatten()),
@@ -134,7 +134,7 @@ impl Pattern {
     }
 
     /// Searches for files and folders that match.
-    pub fn walk(&self, found: &mut dyn FnMut(Entry<'_>)) {
+    pub(crate) fn walk(&self, found: &mut dyn FnMut(Entry<'_>)) {
         self.walk_folder(&self.base, &self.parts, &mut Captures::new(), found);
     }
 

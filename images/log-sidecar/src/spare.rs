@@ -26,7 +26,7 @@ const ASKED_EVERY: Duration = Duration::from_millis(500);
 
 /// Limits how many bytes are read in a second.
 #[derive(Debug, Default)]
-pub struct Pace {
+pub(crate) struct Pace {
     rate: Option<u64>,
     /// Time at which the next bytes can be read.
     free: Mutex<Option<Instant>>,
@@ -34,12 +34,16 @@ pub struct Pace {
 
 /// Gives the calling thread idle priority. This cannot be undone without privileges, so such threads are replaced when
 /// uploads are urgent.
-pub fn be_idle() {
+pub(crate) fn be_idle() {
+    // Tests share their control group with each other, so such a thread would hardly run at all.
+    if management::for_tests::is_set("NORMAL_PRIORITY") {
+        return;
+    }
     let policy = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Idle);
     let result = set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy);
     if let Err(error) = result {
         tracing::debug!(
-            ?error,
+            %error,
             "this thread could not get idle priority; it may slow the application down"
         );
     }
@@ -47,7 +51,7 @@ pub fn be_idle() {
 
 /// A sentence that says whether the application has priority over this process.
 #[must_use]
-pub fn standing() -> String {
+pub(crate) fn standing() -> String {
     let weight = |(path, least): (&'static str, u64)| {
         let text = fs::read_to_string(path).ok()?;
         let weight: u64 = text.trim().parse().ok()?;
@@ -70,7 +74,7 @@ pub fn standing() -> String {
 impl Pace {
     /// Allows `rate` bytes per second; `None` means no limit.
     #[must_use]
-    pub fn new(rate: Option<u64>) -> Self {
+    pub(crate) fn new(rate: Option<u64>) -> Self {
         Self {
             rate,
             ..Self::default()
@@ -79,7 +83,7 @@ impl Pace {
 
     /// Waits until `bytes` more bytes may be read, or until `is_over` says that the backlog has lifted the
     /// limit.
-    pub fn wait(&self, bytes: usize, is_over: impl Fn() -> bool) {
+    pub(crate) fn wait(&self, bytes: usize, is_over: impl Fn() -> bool) {
         let Some(rate) = self.rate else { return };
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
         let now = Instant::now();

@@ -2,10 +2,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use log_sidecar::journal::Memory;
+use tailing::journal::JournalState;
 
 fuzz_target!(|input: &[u8]| {
-    let memory = Memory::parse(input);
+    let recorded = JournalState::parse(input);
     // What was understood is written again, and says the same.
-    assert!(memory.entries().count() >= memory.generations.len());
+    assert!(recorded.entries().count() >= recorded.generations.len());
 });

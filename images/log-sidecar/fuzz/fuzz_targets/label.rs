@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use log_sidecar::generation::Compression;
-use log_sidecar::object::Label;
+use tailing::generation::Compression;
+use tailing::object::Label;
 
 fuzz_target!(|input: &[u8]| {
     if let Some(label) = Label::parse(input) {

@@ -3,26 +3,26 @@
 //! One thread looks at files (`watch`), and others upload (`uploads`).
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
 use management::duration::millis;
-use management::{Drain, Handle, LoggedReasons, NamedMutex, Reloaded};
+use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
+use tailing::generation::Cause;
+use tailing::journal::Journal;
+use tailing::tail::{Lag, Now, Policy, Tail};
 
 use super::pauses::Pauses;
-use crate::config::Config;
+use crate::clock::wall_ms;
+use crate::config::{Args, Config};
 use crate::disk::local::Local;
-use crate::generation::Cause;
-use crate::journal::Journal;
 use crate::spare::Pace;
 use crate::store::remote::Remote;
-use crate::tail::{Lag, Now, Policy, Tail, wall_ms};
 
 /// After a request to stop, the process ends when no log has grown for this long.
 const QUIET_MS: u64 = 1000;
@@ -40,7 +40,7 @@ pub(crate) struct Tailer {
     pub(super) upload_failures: Mutex<LoggedReasons>,
     pub(crate) counters: Counters,
     /// Whether the logs that the journal does not know have been recovered from the store.
-    pub(super) is_recovered: Mutex<bool>,
+    is_recovered: AtomicBool,
     pub(super) pace: Pace,
     started: Instant,
     /// Wakes the thread that looks at files.
@@ -78,8 +78,21 @@ pub(crate) struct Snapshot {
     pub(crate) saved_again: u64,
     /// Why uploads fail.
     pub(crate) store_error: Option<String>,
+    /// Why the test of the store failed at the start, until an upload has succeeded.
+    pub(crate) store_test_error: Option<String>,
     /// Whether the first scan has run. Before that, the other fields are meaningless.
     pub(crate) has_searched: bool,
+}
+
+// === impl Snapshot ===
+
+impl Snapshot {
+    /// Why the last upload has failed or, before the first one, the test of the store.
+    pub(crate) fn store_failure(&self) -> Option<&str> {
+        self.store_error
+            .as_deref()
+            .or(self.store_test_error.as_deref())
+    }
 }
 
 // === impl Tailer ===
@@ -89,7 +102,6 @@ impl Tailer {
         config: Config,
         store: Remote,
         journal: Arc<Journal>,
-        is_recovered: bool,
         tail: impl FnOnce(Arc<Journal>, Now) -> Tail<Local>,
     ) -> std::io::Result<Self> {
         let started = Instant::now();
@@ -104,7 +116,7 @@ impl Tailer {
             snapshot: NamedMutex::new("statistics", Snapshot::default()),
             upload_failures: Mutex::default(),
             counters: Counters::default(),
-            is_recovered: Mutex::new(is_recovered),
+            is_recovered: AtomicBool::new(false),
             started,
             wake: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?,
             draining_ms: AtomicU64::new(0),
@@ -137,9 +149,17 @@ impl Tailer {
         self.draining_ms.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether no new upload may begin. Files are watched and held open during a pause too.
-    pub(super) fn is_paused(&self) -> bool {
-        self.snapshot.lock().pauses.is_paused()
+    /// Whether a new upload may begin. Files are watched and held open in any case: during a pause, and before the
+    /// store has said what was saved.
+    pub(super) fn may_upload(&self) -> bool {
+        self.is_recovered.load(Ordering::Relaxed) && !self.snapshot.lock().pauses.is_paused()
+    }
+
+    /// Notes that the store has said what was saved before the start.
+    pub(super) fn allow_uploads(&self) {
+        self.is_recovered.store(true, Ordering::Relaxed);
+        // The thread that looks at files wakes the upload threads if lines are due.
+        self.wake();
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Tail<Local>> {
@@ -167,17 +187,17 @@ impl Tailer {
     }
 
     /// Reads the configuration again, and uses its files and times from now on.
-    pub(super) fn reload(&self, file: Option<&Path>) -> Result<Reloaded, String> {
-        let new = Config::load(file).map_err(|error| error.to_string())?;
+    pub(super) fn reload(&self, loaded: &Loaded<Args>) -> Result<Reloaded, String> {
+        let new = Config::of(loaded).map_err(|error| error.to_string())?;
         let old = &self.config;
         let has_new_redaction = old.redaction.fingerprint() != new.redaction.fingerprint();
         let fixed_settings = [
-            ("cut.raw", differ(&old.policy.raw, &new.policy.raw)),
-            ("store", differ(&old.store, &new.store)),
-            ("state", differ(&old.state, &new.state)),
-            ("compression", differ(&old.compression, &new.compression)),
+            ("cut.raw", old.policy.raw != new.policy.raw),
+            ("store", old.store != new.store),
+            ("state", old.state != new.state),
+            ("compression", old.compression != new.compression),
             ("redact", has_new_redaction),
-            ("spare", differ(&old.spare, &new.spare)),
+            ("spare", old.spare != new.spare),
         ];
         let needs_restart = fixed_settings
             .into_iter()
@@ -191,7 +211,8 @@ impl Tailer {
             ..new.policy
         };
         let mut tail = self.lock();
-        tail.take_up(Local::new(new.logs), policy);
+        let disk = tail.disk().with_patterns(new.logs);
+        tail.reconfigure(disk, policy);
         // Only a search shows which files are excluded. Their new lines must not be saved after this reload.
         tail.scan(self.now());
         drop(tail);
@@ -224,6 +245,24 @@ impl Tailer {
         }
         unsaved_bytes
     }
+
+    /// The termination message for so many unsaved bytes, with the reason if one is known.
+    pub(super) fn describe_loss(&self, unsaved_bytes: u64) -> Option<String> {
+        let snapshot = self.snapshot.lock();
+        let mut losses = Vec::new();
+        if unsaved_bytes > 0 {
+            let store = self.config.store.url();
+            let cause = snapshot.store_error.as_deref();
+            let cause = cause.unwrap_or("the process ended before the store confirmed them");
+            losses.push(format!(
+                "{unsaved_bytes} bytes of logs are not saved in {store}: {cause}"
+            ));
+        }
+        if let Some((path, reason)) = snapshot.unread.first_key_value() {
+            losses.push(format!("{} cannot be read: {reason}", path.display()));
+        }
+        (!losses.is_empty()).then(|| losses.join("; "))
+    }
 }
 
 impl Drain for Tailer {
@@ -247,6 +286,7 @@ impl Drain for Tailer {
 
     fn stop_accepting(&self) {
         self.draining_ms.store(self.now().ms, Ordering::Relaxed);
+        self.store.set_draining(true);
         self.wake();
     }
 
@@ -260,6 +300,11 @@ impl Drain for Tailer {
         self.wake();
     }
 
+    fn loss(&self) -> Option<String> {
+        let unsaved_bytes = self.snapshot.lock().lag.unsaved_bytes;
+        self.describe_loss(unsaved_bytes)
+    }
+
     fn close(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
         self.changed.notify_all();
@@ -268,13 +313,10 @@ impl Drain for Tailer {
 
     fn undrain(&self) -> Result<(), String> {
         self.draining_ms.store(0, Ordering::Relaxed);
+        self.store.set_draining(false);
         self.wake();
         Ok(())
     }
-}
-
-fn differ(old: &impl Debug, new: &impl Debug) -> bool {
-    format!("{old:?}") != format!("{new:?}")
 }
 
 fn now(started: Instant) -> Now {

@@ -6,19 +6,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use management::lock;
+use tailing::object::Packer;
+use tailing::save::{Outcome, Saver};
+use tailing::store::Failure;
+use tailing::store::pause::Pause;
 use tracing::{info, warn};
 
 use super::tailer::Tailer;
-use crate::disk::local::Local;
-use crate::journal::Memory;
-use crate::object::Packer;
-use crate::recovery;
-use crate::save::{Outcome, Saver};
 use crate::spare;
-use crate::store::Failure;
-
-/// Longest delay before a failed request is retried.
-const RETRY_MAX: Duration = Duration::from_secs(30);
 
 impl Tailer {
     /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
@@ -77,14 +72,13 @@ impl Tailer {
             packer: Packer::new(&self.config.redaction, self.config.policy.raw, &pace),
             wait: &wait,
         };
-        self.recover();
 
         let mut tail = self.lock();
         while !self.is_ending() && is_current() {
-            let job = if self.is_paused() {
-                None
-            } else {
+            let job = if self.may_upload() {
                 tail.next(self.now())
+            } else {
+                None
             };
             let Some(job) = job else {
                 let wait_result = self.changed.wait(tail);
@@ -106,68 +100,40 @@ impl Tailer {
                 self.store_has_answered();
             }
             tail = self.lock();
+            // A store that did not answer at the start is tested before the first upload.
+            if let Some(fencing) = self.store.tested_fencing() {
+                tail.note_store(self.config.store.id(), fencing);
+            }
             tail.finished(job.slot, outcome, self.now());
             self.take_snapshot(&tail);
         }
     }
 
-    /// Recovers from the store the logs that the journal does not know, if the store did not answer at startup.
-    /// Nothing is uploaded before that, because a copy would be mistaken for a new log.
-    fn recover(&self) {
-        let mut is_recovered = lock(&self.is_recovered);
-        let disk = Local::new(self.config.logs.clone());
-        let known = Memory::default();
-        for attempt in 0.. {
-            if *is_recovered || self.is_ending() {
-                return;
-            }
-            let request = recovery::recover(&self.store, &disk, &self.config, &known);
-            match self.store.wait(request) {
-                Ok(recovered) => {
-                    self.lock().learn(recovered, self.now());
-                    self.store_has_answered();
-                    self.wake();
-                    *is_recovered = true;
-                }
-                Err(failure) => drop(self.wait_for_store(attempt, &failure)),
-            }
-        }
-    }
-
     /// Logs the end of an outage.
-    fn store_has_answered(&self) {
+    pub(super) fn store_has_answered(&self) {
         lock(&self.upload_failures).clear();
-        if self.snapshot.lock().store_error.take().is_some() {
+        let mut snapshot = self.snapshot.lock();
+        snapshot.store_test_error = None;
+        if snapshot.store_error.take().is_some() {
             info!("uploads to the store work again");
         }
     }
 
-    /// Waits before a retry, with exponential backoff. Returns `false` when the process ends.
-    fn wait_for_store(&self, attempt: u32, failure: &Failure) -> bool {
-        let pause = match failure {
-            Failure::Away {
-                after: Some(after), ..
-            } => *after,
-            _ => Duration::from_millis(100) * 2_u32.pow(attempt.min(9)),
-        };
-        // Jitter keeps sidecars from retrying at the same moment. The last digits of the clock are random
-        // enough.
-        let jitter = f64::from(self.now().wall_ms as u32 % 100) / 200.0;
-        let deadline = Instant::now() + pause.min(RETRY_MAX).mul_f64(0.75 + jitter);
-
+    /// Waits before a retry. Returns `false` when the process ends.
+    pub(super) fn wait_for_store(&self, attempt: u32, failure: &Failure) -> bool {
         let reason = failure.to_string();
         self.snapshot.lock().store_error = Some(reason.clone());
         if lock(&self.upload_failures).is_new(&reason) {
             warn!(reason = %failure, "uploading to the store failed; trying again. No line is lost while its log file exists");
         }
 
-        let mut tail = self.lock();
+        let pause = Pause::after(attempt, failure, self.now().wall_ms);
+        let started = Instant::now();
         while !self.is_ending() {
-            let Some(remaining) = deadline.checked_duration_since(Instant::now()) else {
-                return true;
-            };
-            let wait_result = self.changed.wait_timeout(tail, remaining);
-            tail = wait_result.unwrap_or_else(PoisonError::into_inner).0;
+            match pause.next_step(started.elapsed(), self.is_draining()) {
+                Some(step) => thread::park_timeout(step),
+                None => return true,
+            }
         }
         false
     }

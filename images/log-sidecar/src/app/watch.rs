@@ -1,5 +1,6 @@
 //! The thread that looks at log files, and searches for new ones.
 
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,11 +8,11 @@ use std::time::{Duration, Instant};
 use management::Heartbeat;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use tailing::tail::Tail;
 use tracing::{info, warn};
 
 use super::tailer::Tailer;
 use crate::disk::local::Local;
-use crate::tail::Tail;
 
 /// Time between two looks at files that change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -27,11 +28,13 @@ impl Tailer {
     /// Looks at files until the process ends.
     pub(super) fn watch(self: &Arc<Self>, heartbeat: &Heartbeat) {
         let events = open_inotify();
+        let mut watches = BTreeSet::new();
         let mut last_search: Option<Instant> = None;
         let mut has_event = true;
         let mut next_look_ms = 0;
         while !self.is_ending() {
             heartbeat.beat();
+            self.lock().disk().read_events();
             let is_search_due =
                 last_search.is_none_or(|searched_at| searched_at.elapsed() >= SEARCH_EVERY);
             if !has_event && !is_search_due && self.now().ms < next_look_ms {
@@ -63,11 +66,15 @@ impl Tailer {
                     info!(files, unread = tail.unread().len(), "following logs");
                 }
                 if let Some(events) = &events {
-                    watch_folders(events, &tail);
+                    let earlier = std::mem::replace(&mut watches, watch_folders(events, &tail));
+                    if !watches.is_subset(&earlier) {
+                        // A file that was created between the search and the start of a watch causes no event.
+                        self.wake();
+                    }
                 }
             }
             self.take_snapshot(&tail);
-            if !self.is_paused() && tail.is_due(self.now()) {
+            if self.may_upload() && tail.is_due(self.now()) {
                 self.changed.notify_all();
             }
             drop(tail);
@@ -115,12 +122,14 @@ fn open_inotify() -> Option<OwnedFd> {
     }
 }
 
-fn watch_folders(events: &OwnedFd, tail: &Tail<Local>) {
+/// Watches the folders in which files may appear. Returns the watches, of which a folder always gets the same.
+fn watch_folders(events: &OwnedFd, tail: &Tail<Local>) -> BTreeSet<i32> {
     let changes = WatchFlags::CREATE | WatchFlags::MOVE | WatchFlags::DELETE;
-    for folder in tail.disk().folders() {
-        // File systems without inotify are searched regularly.
-        let _ = inotify::add_watch(events, folder, changes);
-    }
+    let folders = tail.disk().folders().into_iter();
+    // File systems without inotify are searched regularly.
+    folders
+        .filter_map(|folder| inotify::add_watch(events, folder, changes).ok())
+        .collect()
 }
 
 /// Whether one of the sources becomes readable within this time.

@@ -1,10 +1,14 @@
-//! Passes pauses, drains and the shutdown on to the [`Tailer`], which exists only when the store has been opened.
+//! Passes pauses, drains and the shutdown on to the [`Tailer`], which exists only when the journal has been opened.
 
 use std::sync::{Arc, Mutex};
 
 use management::{Drain, Load, lock};
 
 use super::Tailer;
+
+/// The termination message of a process that has no [`Tailer`].
+const NOT_OPENED: &str =
+    "no logs were saved: the process ended before it had opened its journal and its store";
 
 /// Holds the [`Tailer`] once it exists, and remembers a stop request that arrives before then.
 #[derive(Default)]
@@ -62,6 +66,13 @@ impl Drain for Work {
     fn resume(&self) {
         if let Some(tailer) = self.tailer() {
             tailer.resume();
+        }
+    }
+
+    fn loss(&self) -> Option<String> {
+        match self.tailer() {
+            Some(tailer) => tailer.loss(),
+            None => Some(NOT_OPENED.to_owned()),
         }
     }
 

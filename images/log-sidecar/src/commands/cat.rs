@@ -11,10 +11,10 @@ use jiff::{SignedDuration, Timestamp};
 use management::ConfigError;
 use management::settings::Location;
 use regex::bytes::Regex;
+use tailing::archive::{Object, by_file};
 
 use super::read::{Part, names, tell_missing};
 use super::{Asked, say};
-use crate::archive::{Object, by_file};
 use crate::container::Output;
 use crate::times::{LineTimes, Moment, TimeFormat};
 use printer::Printer;
@@ -51,6 +51,7 @@ struct Notes {
     without_times: Vec<String>,
     without_zone: Vec<String>,
     without_output: Vec<String>,
+    with_late_lines: Vec<String>,
 }
 
 impl Asked<'_> {
@@ -199,6 +200,9 @@ impl Notes {
         if printer.lacks_zone() {
             self.without_zone.push(file.to_owned());
         }
+        if printer.has_late_lines() {
+            self.with_late_lines.push(file.to_owned());
+        }
         if printer.lacks_output() {
             self.without_output.push(file.to_owned());
         }
@@ -222,6 +226,13 @@ impl Notes {
                 "{}: timestamps without a time zone were read as {}; --zone names another one",
                 listed(&self.without_zone),
                 zone_name(&request.zone)
+            ));
+        }
+        if !self.with_late_lines.is_empty() {
+            say(&format!(
+                "{}: lines that were uploaded within the time range were left out, because their timestamps are \
+                 outside of it; `--times upload` chooses lines by the time of their upload",
+                listed(&self.with_late_lines)
             ));
         }
         if !self.without_output.is_empty() {

@@ -6,11 +6,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::Result;
 use management::rfc3339;
 use serde_json::json;
+use tailing::archive::{Object, Saved, by_file};
+use tailing::generation::unescaped;
 
 use super::Asked;
 use super::read::names;
-use crate::archive::{Object, Saved, by_file};
-use crate::generation::unescaped;
 
 /// First line of the table.
 const TITLES: [&str; 6] = ["UPLOADED", "STREAM", "FILE", "FROM", "TO", "KEY"];

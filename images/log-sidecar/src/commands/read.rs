@@ -17,11 +17,10 @@ use jiff::Timestamp;
 
 use super::{Asked, say};
 use management::Progress;
-
-use crate::archive::{Object, Saved, by_file};
-use crate::generation::{Compression, Origin, escaped, unescaped};
-use crate::object::Label;
-use crate::store::Failure;
+use tailing::archive::{Object, Saved, by_file};
+use tailing::generation::{Compression, Origin, escaped, unescaped};
+use tailing::object::Label;
+use tailing::store::{Failure, Reader as _};
 
 /// Number of objects that are downloaded ahead of their use.
 const AHEAD: usize = 2;
@@ -247,10 +246,10 @@ pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
         };
         let name = |suffix: &str| {
             let prefix = format!("{:04}-", origin.sequence);
-            let room = NAME_BYTES_MAX - ADDED_BYTES_MAX - prefix.len() - suffix.len();
+            let bytes_max = NAME_BYTES_MAX - ADDED_BYTES_MAX - prefix.len() - suffix.len();
             let name = [
                 prefix.as_bytes(),
-                &shortened(&log_name, room),
+                &shortened(&log_name, bytes_max),
                 suffix.as_bytes(),
             ]
             .concat();
@@ -270,16 +269,16 @@ pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
         .collect()
 }
 
-/// A name of a file with at most `room` bytes. A longer name is cut before its extensions, between two
+/// A name of a file with at most `bytes_max` bytes. A longer name is cut before its extensions, between two
 /// characters.
-fn shortened(name: &[u8], room: usize) -> Vec<u8> {
-    if name.len() <= room {
+fn shortened(name: &[u8], bytes_max: usize) -> Vec<u8> {
+    if name.len() <= bytes_max {
         return name.to_vec();
     }
-    let last_bytes = name.len() - EXTENSIONS_BYTES_MAX.min(room);
+    let last_bytes = name.len() - EXTENSIONS_BYTES_MAX.min(bytes_max);
     let first_dot = name[last_bytes..].iter().position(|byte| *byte == b'.');
     let extensions = first_dot.map_or(&b""[..], |dot| &name[last_bytes + dot..]);
-    let mut end = room - extensions.len();
+    let mut end = bytes_max - extensions.len();
     let is_within_character = |byte: u8| byte & 0b1100_0000 == 0b1000_0000;
     while end > 0 && is_within_character(name[end]) {
         end -= 1;
@@ -358,7 +357,7 @@ mod tests {
     #[test]
     fn long_names_keep_their_extension() {
         let long = "a".repeat(100);
-        for (name, room, expected) in [
+        for (name, bytes_max, expected) in [
             ("app.log", 7, "app.log".to_owned()),
             (
                 &format!("{long}.log"),
@@ -377,7 +376,7 @@ mod tests {
                 format!("{}.log", "é".repeat(23)),
             ),
         ] {
-            let found = shortened(name.as_bytes(), room);
+            let found = shortened(name.as_bytes(), bytes_max);
             assert_eq!(String::from_utf8(found).unwrap(), expected);
         }
     }

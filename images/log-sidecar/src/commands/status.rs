@@ -1,6 +1,7 @@
 //! `status` and `check`: compare the log files of this machine with the journal, and save nothing.
 
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +9,16 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::ArgMatches;
 use serde_json::json;
+use tailing::disk::Disk;
+use tailing::generation::Cause;
+use tailing::journal::{Journal, NullMedium};
+use tailing::tail::{Now, Tail};
 
 use super::streams::{local_streams, require_one_of};
 use super::{known, missing_folder, say};
+use crate::clock::wall_ms;
 use crate::config::Config;
-use crate::disk::Disk;
 use crate::disk::local::Local;
-use crate::generation::Cause;
-use crate::journal::{Journal, Nowhere};
-use crate::tail::{Now, Tail, wall_ms};
 
 /// Pause between two looks at compressed files, which are unpacked meanwhile.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -35,19 +37,19 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
         ));
     }
 
-    let memory = known(config, stream).with_context(|| config.state.display().to_string())?;
+    let recorded = known(config, stream).with_context(|| config.state.display().to_string())?;
     // The result comes from the process that saves logs, because testing the store needs write permission.
-    let fencing = memory
+    let fencing = recorded
         .stores
         .get(&config.store.id())
         .map_or("unknown", |fencing| fencing.as_str());
     let disk = Local::new(config.logs.clone()).only(stream);
-    let discarding_journal = Arc::new(Journal::new(Box::new(Nowhere), std::iter::empty()));
+    let discarding_journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
     let now = || Now {
         ms: wall_ms(),
         wall_ms: wall_ms(),
     };
-    let mut tail = Tail::new(disk, config.policy, discarding_journal, memory, now());
+    let mut tail = Tail::new(disk, config.policy, discarding_journal, recorded, now());
     tail.scan(now());
     // Only the second look notices new lines in a file whose log was sealed.
     tail.look(now());
@@ -105,7 +107,11 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
 /// Lists the files that would be saved, and those that cannot be read. Unreadable files do not make the
 /// configuration invalid, because their permissions may change.
 #[must_use]
-pub fn check(config: &Config) -> ExitCode {
+pub(crate) fn check(config: &Config) -> ExitCode {
+    for warning in &config.warnings {
+        say(&format!("{}: warning: {warning}", crate::IMAGE.name));
+    }
+
     let disk = Local::new(config.logs.clone());
     let (found, mut unread) = disk.find();
     for found in &found {
@@ -126,6 +132,16 @@ pub fn check(config: &Config) -> ExitCode {
         found.len(),
         config.store.url()
     );
+    let store = &config.store;
+    if store.scheme == "file"
+        && let Err(error) = management::ensure_writable(&Path::new(&store.place).join(store.root()))
+    {
+        let _ = writeln!(
+            out,
+            "not writable: {}: {error}; nothing can be saved",
+            store.url()
+        );
+    }
     for path in disk.excluded() {
         let _ = writeln!(out, "excluded: {}", path.display());
     }

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use management::ConfigError;
 use management::settings::{Location, one_of};
+use tailing::archive;
+use tailing::disk::Disk;
 
 use super::Asked;
-use crate::archive;
 use crate::config::Config;
-use crate::disk::Disk;
 use crate::disk::local::Local;
 use crate::journal::Folder;
 

@@ -10,15 +10,16 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::read::content;
 use super::{Asked, say};
 use management::Progress;
+use tailing::archive::{Object, REQUESTS, Saved, by_file};
+use tailing::digest::{Digest, Sha256};
+use tailing::disk::{File as _, Source};
+use tailing::generation::{Generation, Phase};
+use tailing::journal::JournalState;
+use tailing::object::{Label, PIECE_BYTES, Packer};
+use tailing::recovery::same_content;
+use tailing::store::Reader as _;
 
-use crate::archive::{Object, REQUESTS, Saved, by_file};
-use crate::digest::{Digest, Sha256};
 use crate::disk::local::LocalFile;
-use crate::disk::{File as _, Source};
-use crate::generation::{Generation, Phase};
-use crate::journal::Memory;
-use crate::object::{Label, PIECE_BYTES, Packer};
-use crate::recovery::same_content;
 
 /// The totals that `verify` prints.
 #[derive(Default)]
@@ -235,7 +236,7 @@ impl Asked<'_> {
 impl Findings {
     /// Reports generations that have fewer objects in the store than the journal says. Sealed generations are
     /// skipped, because they may have been deleted on purpose.
-    fn forgotten(&mut self, journal: &Memory, saved: &[Saved]) {
+    fn forgotten(&mut self, journal: &JournalState, saved: &[Saved]) {
         let is_open =
             |generation: &&Generation| generation.phase == Phase::Open && generation.objects > 0;
         let objects: BTreeMap<_, _> = saved

@@ -3,20 +3,24 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, Command};
-use management::{docs, duration};
+use management::{docs, duration, help};
 use regex::bytes::RegexBuilder;
 
 use crate::IMAGE;
 use crate::container::Output;
 use crate::times::{self, Moment, TimeFormat};
 
-/// The flags that only this image has. The struct is empty, because lists of logs are easier to write in a file.
+/// The flags that only this image has. Lists of logs are easier to write in a file.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Args {}
+pub(crate) struct Args {
+    /// Folder of the journal, in place of the key `state`. Set it if the folder of the logs is read-only
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) state_dir: Option<PathBuf>,
+}
 
 /// The command line.
 #[must_use]
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
     let json = || flag("json", "Print JSON, one object a line").action(ArgAction::SetTrue);
     let stream = || flag("stream", "Use only the logs of this stream").value_name("STREAM");
@@ -34,13 +38,16 @@ pub fn command() -> Command {
             .value_parser(clap::value_parser!(PathBuf))
     };
     let reading = |name: &'static str, about: &'static str| {
-        Command::new(name).about(about).args([json(), stream()])
+        Command::new(name)
+            .about(about)
+            .args([json(), stream()])
+            .defer(without_flags_of_process)
     };
     management::command::<Args>(&IMAGE)
         .subcommand(Command::new("run").about("Save logs until asked to stop; the default without a command"))
         .subcommand(Command::new("drain").about("Save everything that is not saved yet, then end. If a log-sidecar runs, wait for its end first").arg(json()))
         .subcommand(
-            Command::new("probe").about("Test whether the store prevents two processes from writing the same object").arg(json()),
+            Command::new("probe").about("Test whether the store prevents two processes from writing the same object").arg(json()).defer(without_flags_of_process),
         )
         .subcommand(
             reading("ls", "List the objects in the store").arg(
@@ -104,4 +111,9 @@ pub fn command() -> Command {
             ),
         )
         .subcommand(docs::subcommand())
+}
+
+/// Hides the flags that have no effect on a command that only reads or changes the store.
+fn without_flags_of_process(command: Command) -> Command {
+    help::show_only(command, &["config", "state-dir"])
 }

@@ -1,50 +1,23 @@
-//! The configuration file.
+//! Turns the keys of the configuration file into a [`Config`], and checks that they fit together.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
-use management::duration::millis;
+use management::settings::values::{Deferred, Time};
 use management::settings::yaml::{Node, Value, read_file};
-use management::settings::{Field, FileSettings, yaml_settings_beside};
+use management::settings::{Field, FileSettings, key_names, yaml_settings_beside};
 use management::{ConfigError, Environment, Location};
+use redaction::Redaction;
 use regex::Regex;
+use tailing::generation::PLACE_NAMES;
+use tailing::tail::Policy;
 
+use super::keys::{FileKeys, LogKeys, NAME, Preset, RedactValue, SpareValue};
 use super::{Config, Logs, Spare, StoreConfig, names, place_of_process};
-use crate::generation::{Compression, PLACE_NAMES};
 use crate::pattern::{Exclude, Pattern};
-use crate::redaction::Redaction;
-use crate::tail::Policy;
 
-/// Keys of the file that have no flag.
-const SECTIONS: [&str; 10] = [
-    "logs",
-    "state",
-    "store",
-    "cut",
-    "compression",
-    "redact",
-    "roll",
-    "delete-after",
-    "max-pinned",
-    "spare",
-];
-/// Common folders of logs, by the names that `preset` takes: name, path and stream.
-const PRESETS: [(&str, &str, &str); 2] = [
-    (
-        "kubernetes",
-        "/var/log/pods/{namespace}_{pod}_{uid}/{container}/*.log*",
-        "{container}",
-    ),
-    (
-        "docker",
-        "/var/lib/docker/containers/{id}/*-json.log*",
-        "{id}",
-    ),
-];
 /// Default folder of the journal, on the volume of the logs.
 const STATE: &str = ".log-sidecar";
-const MAX: u64 = 1 << 40;
 /// Dates and variables in the notations of Fluent Bit, Fluentd, Vector and shells. A percent sign with two digits
 /// is a character in a URL.
 static FOREIGN: LazyLock<Regex> = LazyLock::new(|| {
@@ -57,8 +30,8 @@ static FOREIGN: LazyLock<Regex> = LazyLock::new(|| {
 ///
 /// # Errors
 /// The file cannot be read, or is not a configuration of log-sidecar.
-pub fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
-    yaml_settings_beside(path, &SECTIONS)
+pub(crate) fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
+    yaml_settings_beside(path, key_names::<FileKeys>())
 }
 
 pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config, ConfigError> {
@@ -71,77 +44,105 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     };
     let root = Node::parse(path, &read_file(path)?)?;
     let top = Field::top(path, &root);
-    let store = top.required(
+    top.require(
         "store",
         "the place to save to, such as {url: \"s3://bucket/logs\"}",
-        |field| {
-            for key in ["url", "endpoint"] {
-                field.read(key, refuse_foreign_notation)?;
-            }
-            for key in ["tags", "metadata"] {
-                for (_, value) in field.read(key, Field::entries)?.unwrap_or_default() {
-                    refuse_foreign_notation(&value)?;
-                }
-            }
-            StoreConfig::read(&field.map()?, env)
-        },
     )?;
-    let logs = top.required("logs", "a list of logs", |field| {
-        field
-            .items()?
-            .iter()
-            .map(|item| logs(item, &store, env))
-            .collect::<Result<Vec<_>, _>>()
-    })?;
-    let Some(first) = logs.first() else {
+    top.require("logs", "a list of logs")?;
+    let keys: FileKeys = top.deserialize()?;
+
+    let mut warnings = Vec::new();
+    let store = store(&keys.store.field(&top), env, &mut warnings)?;
+    let mut all_logs = Vec::new();
+    for item in keys.logs.field(&top).items()? {
+        all_logs.push(logs(&item, &store, env, &mut warnings)?);
+    }
+    let Some(first) = all_logs.first() else {
         return Err(top.error(
             "logs: the list is empty; add an entry such as {stream: web, path: \"/logs/*.log*\"}",
         ));
     };
-    top.read("state", refuse_foreign_notation)?;
-    let state = top
-        .read("state", folder)?
-        .unwrap_or_else(|| first.path.base().join(STATE));
-    let compression = top.read("compression", |field| {
-        field.choice(&[("zstd", Compression::Zstd), ("gzip", Compression::Gzip)])
-    })?;
-    let redaction = top.read("redact", redaction)?.unwrap_or_default();
+
+    warn_of_foreign_notations(&top, &["state"], &mut warnings);
+    let state = match keys.state {
+        Some(state) => {
+            let folder = state.field(&top);
+            let expected = "a folder, such as /logs/.log-sidecar";
+            folder.value(expected, |text| (!text.is_empty()).then_some(()))?;
+            state.read(&top)?.0
+        }
+        None => first.path.base().join(STATE),
+    };
+    let redaction = redaction(keys.redact, &top)?;
+    for section in ["cut", "spare"].iter().filter_map(|name| top.get(name)) {
+        section.finish()?;
+    }
+
+    let has_date = names(&store.prefix).any(|name| PLACE_NAMES.contains(&name) && name != "file");
     let policy = Policy {
+        raw: keys.cut.raw.0,
+        age_ms: keys.cut.age.millis(),
+        idle_ms: keys.cut.idle.millis(),
+        daily: has_date || keys.roll.0 || keys.cut.roll.0,
+        delete_ms: keys.delete_after.map(Time::millis),
+        pinned_max: keys.max_pinned.map(|bytes| bytes.0),
         whole_lines: !redaction.is_none(),
-        ..policy(&top, &store)?
+    };
+    let spare = match keys.spare {
+        Some(SpareValue::Mapping(spare)) => spare,
+        _ => Default::default(),
     };
     Ok(Config {
-        logs,
+        logs: all_logs,
         state,
         store,
         policy,
-        compression: compression.unwrap_or_default(),
+        compression: keys.compression.0,
         redaction: Arc::new(redaction),
-        spare: top.read("spare", spare)?.unwrap_or_default(),
+        spare: Spare {
+            rate: spare.rate.map(|bytes| bytes.0),
+            max_lag: spare.max_lag.0,
+            uploads: spare.uploads.0,
+        },
+        warnings,
     })
 }
 
-fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<Logs, ConfigError> {
-    let item = item.map()?;
-    for key in ["path", "stream"] {
-        item.read(key, refuse_foreign_notation)?;
+fn store(
+    field: &Field<'_>,
+    env: &dyn Environment,
+    warnings: &mut Vec<String>,
+) -> Result<StoreConfig, ConfigError> {
+    warn_of_foreign_notations(field, &["url", "endpoint"], warnings);
+    for texts in ["tags", "metadata"].iter().filter_map(|key| field.get(key)) {
+        for (_, value) in texts.entries()? {
+            refuse_foreign_notation(&value)?;
+        }
     }
-    let preset = item.read("preset", |field| {
-        field.choice(&PRESETS.map(|(name, path, stream)| (name, (path, stream))))
-    })?;
-    let path = match (preset, item.read("path", |field| field.parse(files))?) {
-        (_, Some(path)) => path,
-        (Some((path, _)), None) => Pattern::new(path).map_err(|error| item.error(error))?,
+    StoreConfig::read(field, env)
+}
+
+fn logs(
+    item: &Field<'_>,
+    store: &StoreConfig,
+    env: &dyn Environment,
+    warnings: &mut Vec<String>,
+) -> Result<Logs, ConfigError> {
+    warn_of_foreign_notations(item, &["path"], warnings);
+    if let Some(stream) = item.get("stream") {
+        refuse_foreign_notation(&stream)?;
+    }
+    let keys: LogKeys = item.deserialize()?;
+    let path = match (keys.path, keys.preset) {
+        (Some(path), _) => path.0,
+        (None, Some(preset)) => Pattern::new(preset.path()).map_err(|error| item.error(error))?,
         (None, None) => {
             return Err(item.error("path: missing; expected a pattern such as /logs/*.log*"));
         }
     };
-    let stream = match (
-        preset,
-        item.read("stream", |field| field.value(NAME, name))?,
-    ) {
-        (_, Some(stream)) => stream,
-        (Some((_, stream)), None) => stream.to_owned(),
+    let stream = match (keys.stream, keys.preset) {
+        (Some(stream), _) => stream.0,
+        (None, Some(preset)) => preset.stream().to_owned(),
         (None, None) => return Err(item.error(format!("stream: expected {NAME}"))),
     };
     if store.scheme == "file" && path.is_deep() && Path::new(&store.place).starts_with(path.base())
@@ -149,12 +150,12 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
         return Err(item.error("path: the pattern also matches files of the store, which would be saved again and again"));
     }
 
-    let is_docker = item
-        .get("preset")
-        .is_some_and(|preset| preset.written() == Some("docker"));
-    let exclude = item.read("exclude", |field| exclude(field, &path, is_docker))?;
-    let path = path.without(exclude.unwrap_or_default());
-    let follow_links = item.read("follow-links", Field::boolean)?.unwrap_or(false);
+    let is_docker = keys.preset == Some(Preset::Docker);
+    let exclude = match keys.exclude {
+        Some(value) => exclude(&value.field(item), &path, is_docker)?,
+        None => Exclude::default(),
+    };
+    let path = path.without(exclude);
     item.finish()?;
     let mut place = store.prefix.clone();
     for named in names(&format!("{stream}/{place}"))
@@ -166,8 +167,12 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
             continue;
         }
         if !["namespace", "pod", "host"].contains(&named.as_str()) {
+            if is_variable(&named, &store.prefix) {
+                continue;
+            }
             return Err(item.error(format!(
-                "store: {{{named}}} has no value, because the path of these logs has no {{{named}}}"
+                "store: {{{named}}} has no value, because the path of these logs has no {{{named}}}; other names are \
+                 {{date}}, {{namespace}}, {{pod}} and {{host}}"
             )));
         }
         // Commands that only read the store may run on another machine, where this folder does not exist.
@@ -181,10 +186,27 @@ fn logs(item: &Field<'_>, store: &StoreConfig, env: &dyn Environment) -> Result<
     let place = format!("{place}/{stream}").trim_start_matches('/').into();
     Ok(Logs {
         path,
-        follow_links,
+        follow_links: keys.follow_links,
         stream: stream.into(),
         place,
     })
+}
+
+/// Whether a name in braces is always written as a variable of a shell in this text, as in `${POD_NAME}`.
+fn is_variable(name: &str, text: &str) -> bool {
+    let in_braces = format!("{{{name}}}");
+    let mut places = text.match_indices(&in_braces);
+    text.contains(&in_braces) && places.all(|(start, _)| text[..start].ends_with('$'))
+}
+
+/// Adds a warning for each of these keys that has a date or a variable in the notation of another program. Such
+/// values are not refused, because released versions have saved logs under them.
+fn warn_of_foreign_notations(parent: &Field<'_>, keys: &[&str], warnings: &mut Vec<String>) {
+    for field in keys.iter().filter_map(|key| parent.get(key)) {
+        if let Err(error) = refuse_foreign_notation(&field) {
+            warnings.push(format!("{error}; the text is used as it is written"));
+        }
+    }
 }
 
 /// Refuses dates and variables in the notations of other programs, which would otherwise be taken literally.
@@ -229,10 +251,10 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
         }
         Ok(())
     };
-    let Value::Map(_) = &field.node().value else {
+    if !field.is_mapping() {
         add_files(field)?;
         return Ok(exclude);
-    };
+    }
 
     if let Some(files) = field.get("files").or(field.get("file")) {
         add_files(&files)?;
@@ -280,108 +302,25 @@ fn texts<'f>(field: &Field<'f>) -> Result<Vec<(String, Field<'f>)>, ConfigError>
     Ok(texts)
 }
 
-fn folder(field: &Field<'_>) -> Result<PathBuf, ConfigError> {
-    let expected = "a folder, such as /logs/.log-sidecar";
-    field.value(expected, |text| (!text.is_empty()).then_some(()))?;
-    field.path()
-}
-
-fn files(path: &str) -> Result<Pattern, String> {
-    let pattern = Pattern::new(path)?;
-    if Path::new(path).is_dir() {
-        Err(format!(
-            "a pattern for the files in this folder, such as {path}/*.log*"
-        ))
-    } else {
-        Ok(pattern)
-    }
-}
-
-const NAME: &str =
-    "a name of letters, digits, '.', '_' and '-', or a name in braces from the path, such as {app}";
-
-fn name(text: &str) -> Option<String> {
-    let is_allowed =
-        |character: char| character.is_ascii_alphanumeric() || "._-{}".contains(character);
-    let is_valid = !text.is_empty() && !text.starts_with('.') && text.chars().all(is_allowed);
-    is_valid.then(|| text.to_owned())
-}
-
-fn policy(top: &Field<'_>, store: &StoreConfig) -> Result<Policy, ConfigError> {
-    let day = Duration::from_hours(24);
-    let mut policy = Policy {
-        raw: 64 << 20,
-        age_ms: 60_000,
-        idle_ms: millis(day),
-        daily: names(&store.prefix).any(|name| PLACE_NAMES.contains(&name) && name != "file"),
-        delete_ms: top.read("delete-after", Field::duration)?.map(millis),
-        pinned_max: top.read("max-pinned", |field| field.bytes(0..=MAX))?,
-        whole_lines: false,
-    };
-    let daily = |field: &Field<'_>| field.choice(&[("1d", true), ("never", false)]);
-    if let Some(cut) = top.read("cut", Field::map)? {
-        policy.raw = cut
-            .read("raw", |field| field.bytes(1024..=MAX))?
-            .unwrap_or(policy.raw);
-        policy.age_ms = cut
-            .read("age", Field::duration)?
-            .map_or(policy.age_ms, millis);
-        policy.idle_ms = cut
-            .read("idle", Field::duration)?
-            .map_or(policy.idle_ms, millis);
-        policy.daily |= cut.read("roll", daily)?.unwrap_or(false);
-        cut.finish()?;
-    }
-    policy.daily |= top.read("roll", daily)?.unwrap_or(false);
-    Ok(policy)
-}
-
-fn redaction(field: &Field<'_>) -> Result<Redaction, ConfigError> {
+fn redaction(
+    rules: Option<Deferred<Vec<RedactValue>>>,
+    top: &Field<'_>,
+) -> Result<Redaction, ConfigError> {
     let mut redaction = Redaction::default();
-    for item in field.items()? {
-        let (name, pattern) = match item.written() {
-            Some(preset) => (preset.to_owned(), None),
-            None => {
-                let name = item.required(
-                    "name",
-                    "a name for this rule; [NAME] replaces each match",
-                    Field::text,
-                )?;
-                (
-                    name,
-                    Some(item.required("pattern", "a regular expression", Field::text)?),
-                )
-            }
+    let Some(rules) = rules else {
+        return Ok(redaction);
+    };
+    for item in rules.field(top).items()? {
+        if item.is_mapping() {
+            item.require("name", "a name for this rule; [NAME] replaces each match")?;
+            item.require("pattern", "a regular expression")?;
+        }
+        let added = match item.deserialize()? {
+            RedactValue::Text(name) => redaction.add(&name.0, None),
+            RedactValue::Mapping(rule) => redaction.add(&rule.name, Some(&rule.pattern)),
         };
         item.finish()?;
-        redaction
-            .add(&name, pattern.as_deref())
-            .map_err(|expected| item.wrong(expected))?;
+        added.map_err(|expected| item.wrong(expected))?;
     }
     Ok(redaction)
-}
-
-fn spare(field: &Field<'_>) -> Result<Spare, ConfigError> {
-    let default = Spare::default();
-    let spare = Spare {
-        rate: field.read("rate", |field| field.bytes(1024..=MAX))?,
-        max_lag: field
-            .read("max-lag", Field::duration)?
-            .unwrap_or(default.max_lag),
-        uploads: field
-            .read("uploads", |field| field.number(1..=64))?
-            .unwrap_or(default.uploads),
-    };
-    field.finish()?;
-    Ok(spare)
-}
-
-impl Default for Spare {
-    fn default() -> Self {
-        Self {
-            rate: None,
-            max_lag: Duration::from_mins(5),
-            uploads: 2,
-        }
-    }
 }

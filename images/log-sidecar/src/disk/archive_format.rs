@@ -5,8 +5,9 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use tailing::generation::Compression;
+
 use super::packed::At;
-use crate::generation::Compression;
 
 /// How a file is packed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -26,14 +27,6 @@ const SIGNATURES: [(Format, &[u8]); 5] = [
     (Format::Bzip2, b"BZh"),
     (Format::Zip, b"PK\x03\x04"),
 ];
-
-/// Endings of the names of compressed files.
-const PACKED_ENDINGS: [&[u8]; 7] = [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
-
-/// Whether a name is that of a packed file.
-pub(crate) fn has_packed_ending(name: &[u8]) -> bool {
-    PACKED_ENDINGS.iter().any(|ending| name.ends_with(ending))
-}
 
 impl Format {
     /// The format of a file with these first bytes. `None` if it is not packed.
@@ -158,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_common_programs_pack_is_read() {
+    fn archives_of_common_programs_are_read() {
         for program in ["gzip", "bzip2", "xz", "zstd"] {
             let mut child = Command::new(program)
                 .arg("-c")

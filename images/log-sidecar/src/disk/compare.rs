@@ -7,9 +7,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use management::lock;
+use tailing::disk::{Beginning, Inode};
+use tailing::prefix::Prefix;
 
-use super::{Beginning, Inode};
-use crate::prefix::Prefix;
 use crate::spare;
 
 /// Results that were not requested for this long are discarded.

@@ -10,14 +10,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use management::listener::is_spare;
-use management::lock;
+use management::{LoggedReasons, lock};
 use rustix::fs::{AtFlags, CWD, OFlags, Statx, StatxFlags, StatxTimestamp, statx};
+use tailing::disk::text_end::TextEnd;
+use tailing::disk::{
+    Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
+    has_packed_ending,
+};
 
-use super::archive_format::{Format, has_packed_ending};
+use super::archive_format::Format;
 use super::compare::{Comparisons, Task};
 use super::packed::{At, Contents, Packed, may_be_incomplete};
-use super::text_end::TextEnd;
-use super::{Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, beginning_now};
+use super::raw::RawFile;
+use super::writers::{WatchedFile, WriterWatch};
 use crate::config::Logs;
 use crate::pattern::Entry;
 
@@ -29,7 +34,7 @@ const TICK_NS: u64 = 4_000_000;
 const NEIGHBOURS_MAX: usize = 10_000;
 
 /// The files of this machine that the configuration names.
-pub struct Local {
+pub(crate) struct Local {
     logs: Vec<Logs>,
     /// If set, only the files of this stream are found.
     stream: Option<String>,
@@ -39,10 +44,14 @@ pub struct Local {
     excluded: Mutex<Vec<PathBuf>>,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
+    /// Only the disk of the process that saves logs observes their writers.
+    writer_watch: Option<Arc<WriterWatch>>,
+    /// Why deleting saved logs has failed since the last successful deletion.
+    removal_failures: Arc<Mutex<LoggedReasons>>,
 }
 
 /// An open file, packed or not.
-pub struct LocalFile {
+pub(crate) struct LocalFile {
     file: Arc<fs::File>,
     /// The decompressor if the file is compressed. Set once the file is long enough to show its format.
     packed: OnceLock<Option<Box<Packed>>>,
@@ -51,6 +60,7 @@ pub struct LocalFile {
     text_end: Mutex<TextEnd>,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
+    watched: Option<WatchedFile>,
 }
 
 // === impl Local ===
@@ -58,7 +68,7 @@ pub struct LocalFile {
 impl Local {
     /// Creates a disk for these patterns. A file that matches several patterns belongs to the first one.
     #[must_use]
-    pub fn new(logs: Vec<Logs>) -> Self {
+    pub(crate) fn new(logs: Vec<Logs>) -> Self {
         Self {
             logs,
             stream: None,
@@ -66,12 +76,49 @@ impl Local {
             excluded: Mutex::default(),
             contents: Arc::default(),
             comparisons: Arc::default(),
+            writer_watch: None,
+            removal_failures: Arc::default(),
+        }
+    }
+
+    /// Observes which programs have the files open, for [`File::writers`].
+    #[must_use]
+    pub(crate) fn with_writers(self) -> Self {
+        Self {
+            writer_watch: Some(Arc::new(WriterWatch::new())),
+            ..self
+        }
+    }
+
+    /// Observes writers as in a container that sees no other process.
+    #[cfg(test)]
+    pub(crate) fn with_hidden_writers(self) -> Self {
+        Self {
+            writer_watch: Some(Arc::new(WriterWatch::without_processes())),
+            ..self
+        }
+    }
+
+    /// Creates a disk for other patterns, which keeps what this one has observed of writers.
+    #[must_use]
+    pub(crate) fn with_patterns(&self, logs: Vec<Logs>) -> Self {
+        Self {
+            writer_watch: self.writer_watch.clone(),
+            removal_failures: Arc::clone(&self.removal_failures),
+            ..Self::new(logs)
+        }
+    }
+
+    /// Reads the kernel's events about writers. The kernel drops events if they are not read every few seconds.
+    pub(crate) fn read_events(&self) {
+        if let Some(watch) = &self.writer_watch {
+            watch.read_events();
         }
     }
 
     /// Finds the files of one stream alone.
     #[must_use]
-    pub fn only(self, stream: Option<&str>) -> Self {
+    pub(crate) fn only(self, stream: Option<&str>) -> Self {
         Self {
             stream: stream.map(str::to_owned),
             ..self
@@ -80,13 +127,13 @@ impl Local {
 
     /// The folders in which files may appear.
     #[must_use]
-    pub fn folders(&self) -> Vec<PathBuf> {
+    pub(crate) fn folders(&self) -> Vec<PathBuf> {
         lock(&self.folders).clone()
     }
 
     /// Files that are left out though a pattern matches them, and folders with such files.
     #[must_use]
-    pub fn excluded(&self) -> Vec<PathBuf> {
+    pub(crate) fn excluded(&self) -> Vec<PathBuf> {
         lock(&self.excluded).clone()
     }
 
@@ -142,6 +189,9 @@ impl Disk for Local {
         }
         // Another pattern may name a file that this one leaves out.
         excluded.retain(|path| !found.contains_key(path.as_os_str()));
+        if let Some(watch) = &self.writer_watch {
+            watch.watch_folders(&folders);
+        }
         *lock(&self.folders) = folders;
         *lock(&self.excluded) = excluded;
         let asked = |stream: &str| self.stream.as_ref().is_none_or(|only| only == stream);
@@ -220,6 +270,8 @@ impl Disk for Local {
 
         self.stays_within(path, &file)?;
         let contents = Arc::clone(&self.contents);
+        let watch = self.writer_watch.as_ref();
+        let watched = watch.map(|watch| watch.watch_file(path, &file));
         Ok(LocalFile {
             file,
             packed: OnceLock::new(),
@@ -227,16 +279,36 @@ impl Disk for Local {
             text_end: Mutex::default(),
             contents,
             comparisons: Arc::clone(&self.comparisons),
+            watched,
         })
     }
 
     fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool> {
-        let is_same_file = stat(path)?.inode == inode;
-        if is_same_file {
-            fs::remove_file(path).map(|()| true)
-        } else {
-            Ok(false)
+        let result = remove_file(path, inode);
+        let mut failures = lock(&self.removal_failures);
+        match &result {
+            Ok(true) => failures.clear(),
+            Err(error) if failures.is_new(&format!("{}: {error}", path.display())) => {
+                tracing::warn!(
+                    target: "log_sidecar::tail::remove",
+                    path = %path.display(),
+                    %error,
+                    "deleting a saved log failed; trying again"
+                );
+            }
+            Ok(false) | Err(_) => {}
         }
+        result
+    }
+}
+
+/// Deletes a file, unless another file has its path by now. Returns whether it was deleted.
+fn remove_file(path: &Path, inode: Inode) -> io::Result<bool> {
+    let is_same_file = stat(path)?.inode == inode;
+    if is_same_file {
+        fs::remove_file(path).map(|()| true)
+    } else {
+        Ok(false)
     }
 }
 
@@ -267,6 +339,10 @@ fn wanted() -> StatxFlags {
     StatxFlags::BASIC_STATS | StatxFlags::BTIME
 }
 
+pub(super) fn device(raw: &Statx) -> u64 {
+    u64::from(raw.stx_dev_major) << 32 | u64::from(raw.stx_dev_minor)
+}
+
 fn stated(raw: &Statx) -> Stat {
     let nanoseconds = |time: &StatxTimestamp| {
         u64::try_from(time.tv_sec).unwrap_or_default() * 1_000_000_000 + u64::from(time.tv_nsec)
@@ -278,7 +354,7 @@ fn stated(raw: &Statx) -> Stat {
         nanoseconds(&raw.stx_ctime),
     );
     let inode = Inode {
-        device: u64::from(raw.stx_dev_major) << 32 | u64::from(raw.stx_dev_minor),
+        device: device(raw),
         number: raw.stx_ino,
         born_ns: if has_birth_time {
             nanoseconds(&raw.stx_btime)
@@ -292,11 +368,12 @@ fn stated(raw: &Statx) -> Stat {
         inode,
         size,
         modified_ns,
+        changed_ns: nanoseconds(&raw.stx_ctime),
         links: raw.stx_nlink,
         unclear: false,
         is_packed: false,
         is_touched,
-        has_room: false,
+        has_padding: false,
     }
 }
 
@@ -316,7 +393,7 @@ impl LocalFile {
     ///
     /// # Errors
     /// The file cannot be opened.
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let file = Arc::new(fs::File::open(path)?);
         Ok(Self {
             file,
@@ -325,6 +402,7 @@ impl LocalFile {
             text_end: Mutex::default(),
             contents: Arc::default(),
             comparisons: Arc::default(),
+            watched: None,
         })
     }
 
@@ -385,10 +463,10 @@ impl File for LocalFile {
         }
 
         let mut text_end = lock(&self.text_end);
-        let size = text_end.find(self.file.as_ref(), raw_stat.size, raw_stat.modified_ns)?;
+        let size = text_end.find(&RawFile(&self.file), raw_stat.size, raw_stat.modified_ns)?;
         Ok(Stat {
             size,
-            has_room: size < raw_stat.size,
+            has_padding: size < raw_stat.size,
             ..raw_stat
         })
     }
@@ -423,6 +501,18 @@ impl File for LocalFile {
                 content,
             })
         })
+    }
+
+    fn writers(&self) -> Writers {
+        match (&self.watched, self.stat()) {
+            (Some(watched), Ok(stat)) => watched.writers(&self.file, &stat),
+            _ => Writers::Unknown,
+        }
+    }
+
+    fn was_closed(&self) -> bool {
+        let watched = self.watched.as_ref();
+        watched.is_some_and(|watched| watched.counted_writers(&self.file) == Writers::Closed)
     }
 
     fn sync(&self) {

@@ -9,10 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use management::lock;
+use tailing::disk::{Inode, Stat, WINDOW_BYTES, Window};
+use tailing::object::PIECE_BYTES;
 
 use super::archive_format::Format;
-use super::{Inode, Stat, WINDOW_BYTES, Window};
-use crate::object::PIECE_BYTES;
 use crate::spare;
 
 /// A compressed file counts as complete when it has not changed for this long. When a program like gzip has

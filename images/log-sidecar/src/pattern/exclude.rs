@@ -44,7 +44,7 @@ static ROTATED: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The rules that exclude files from one entry of `logs`.
 #[derive(Clone, Debug, Default)]
-pub struct Exclude {
+pub(crate) struct Exclude {
     rules: Vec<Rule>,
     /// A cache of the containers' names if the logs are in Docker's container folders, otherwise `None`.
     docker: Option<Arc<Containers>>,
@@ -83,7 +83,7 @@ struct ContainerConfig {
 impl Exclude {
     /// Creates an empty set of rules for logs in the folders of Docker's containers.
     #[must_use]
-    pub fn of_docker() -> Self {
+    pub(crate) fn of_docker() -> Self {
         Self {
             docker: Some(Arc::default()),
             ..Self::default()
@@ -92,7 +92,7 @@ impl Exclude {
 
     /// Whether nothing is left out.
     #[must_use]
-    pub fn is_none(&self) -> bool {
+    pub(crate) fn is_none(&self) -> bool {
         self.rules.is_empty()
     }
 
@@ -100,7 +100,7 @@ impl Exclude {
     ///
     /// # Errors
     /// The pattern is invalid. The error says what was expected.
-    pub fn add_files(&mut self, text: &str, base: &Path) -> Result<(), String> {
+    pub(crate) fn add_files(&mut self, text: &str, base: &Path) -> Result<(), String> {
         let looks_like_regex = text.starts_with('^') || text.ends_with('$') || text.contains(r"\.");
         if looks_like_regex || text.is_empty() {
             return Err("a pattern as in a shell, such as *.gz or /logs/debug*.log".to_owned());
@@ -144,7 +144,7 @@ impl Exclude {
     ///
     /// # Errors
     /// The pattern is invalid. The error says what was expected.
-    pub fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), String> {
+    pub(crate) fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), String> {
         let looks_like_regex = text.contains(".*") || text.starts_with('^') || text.ends_with('$');
         let is_path = text.contains('/') && kind != "image";
         if text.is_empty() || looks_like_regex || is_path {

@@ -64,7 +64,7 @@ fn patterns_are_as_in_a_shell() {
 }
 
 #[test]
-fn signs_of_patterns_can_be_part_of_a_name() {
+fn wildcard_characters_can_be_part_of_a_name() {
     let files = [
         "x[1].log",
         "x1.log",
@@ -162,7 +162,7 @@ fn excluded_files_are_left_out() {
 }
 
 #[test]
-fn names_in_braces_say_what_they_matched() {
+fn names_in_braces_capture_parts_of_the_path() {
     let files = ["shop_web-1_ab/nginx/0.log", "other/nginx/0.log"];
     let found = found("{namespace}_{pod}_{uid}/{container}/*.log", &files);
     // In the order of their names.
@@ -170,7 +170,7 @@ fn names_in_braces_say_what_they_matched() {
 }
 
 #[test]
-fn any_bytes_are_a_name() {
+fn file_names_may_have_any_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let name = std::ffi::OsString::from_vec(b"\xff\n.log".to_vec());
     fs::write(folder.path().join(&name), "").unwrap();
@@ -182,11 +182,11 @@ fn any_bytes_are_a_name() {
         }
     });
     assert_eq!(apps, ["~ff~0a"]);
-    assert_eq!(crate::generation::unescaped("~ff~0a"), b"\xff\n");
+    assert_eq!(tailing::generation::unescaped("~ff~0a"), b"\xff\n");
 }
 
 #[test]
-fn what_is_no_pattern_is_refused() {
+fn invalid_patterns_are_refused() {
     for text in [
         "logs/*.log",
         "/logs/",

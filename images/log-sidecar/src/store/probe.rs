@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 use object_store::PutMode;
+use tailing::store::{Failure, Fencing};
 
 use super::remote::Remote;
-use super::{Failure, Fencing};
-use crate::tail::wall_ms;
+use crate::clock::wall_ms;
 
 /// Number of concurrent requests that create the same object, to test whether only one succeeds.
 const RACERS: usize = 8;
@@ -17,7 +17,7 @@ impl Remote {
     ///
     /// # Errors
     /// The store does not answer, or refuses objects.
-    pub async fn probe(&self) -> Result<Fencing, Failure> {
+    pub(crate) async fn probe(&self) -> Result<Fencing, Failure> {
         let root = self.root();
         let name = format!("{root}/.probe/{}-{}", wall_ms(), std::process::id());
         let key = name.trim_start_matches('/');

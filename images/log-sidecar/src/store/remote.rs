@@ -15,11 +15,13 @@ use management::lock;
 use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use tailing::object::{LABEL_BYTES_MAX, Label};
+use tailing::store::pause::Pause;
+use tailing::store::{Failure, Fencing, Listed, Reader, Store, Stored};
 use tokio::runtime::Handle;
 use tracing::info;
 
-use super::{Failure, Fencing, Store, Stored};
-use crate::object::{LABEL_BYTES_MAX, Label};
+use super::hurry::Hurry;
 
 /// Delays before each retry of a request. Google Cloud Storage accepts one write per second to the same object.
 const PAUSES_MS: [u64; 4] = [200, 400, 800, 1600];
@@ -30,7 +32,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// A store as configured.
-pub struct Remote {
+pub(crate) struct Remote {
     inner: Arc<dyn ObjectStore>,
     /// Runs the requests.
     runtime: Handle,
@@ -42,6 +44,7 @@ pub struct Remote {
     /// The local folder, if the store is a `file` store.
     folder: Option<Folder>,
     rights: Rights,
+    hurry: Hurry,
 }
 
 /// A folder that serves as store.
@@ -62,17 +65,6 @@ struct Rights {
     delete: &'static str,
 }
 
-/// An object in the listing of a store.
-#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Listed {
-    /// Name of the object.
-    pub key: String,
-    /// Length of the object.
-    pub bytes: u64,
-    /// Time of the upload in milliseconds since the epoch, by the clock of the store.
-    pub stored_ms: u64,
-}
-
 // === impl Remote ===
 
 impl Remote {
@@ -80,7 +72,7 @@ impl Remote {
     ///
     /// # Errors
     /// An option of the store is missing or wrong.
-    pub fn new(config: &StoreConfig, runtime: Handle) -> Result<Self> {
+    pub(crate) fn new(config: &StoreConfig, runtime: Handle) -> Result<Self> {
         let (inner, counters) = object_storage::connect(config)?;
         let folder = (config.scheme == "file").then(|| {
             let path = PathBuf::from(&config.place);
@@ -92,6 +84,7 @@ impl Remote {
             runtime,
             fencing: Mutex::default(),
             root: config.root().to_owned(),
+            hurry: Hurry::new(Arc::clone(&counters)),
             counters,
             folder,
             rights: Rights::new(config),
@@ -104,8 +97,19 @@ impl Remote {
     }
 
     /// Sets the result of an earlier test of this store, so that the test is not repeated.
-    pub fn set_fencing(&self, fencing: Fencing) {
+    pub(crate) fn set_fencing(&self, fencing: Fencing) {
         *lock(&self.fencing) = Some(fencing);
+    }
+
+    /// The result of the store's test, if the store was tested.
+    #[must_use]
+    pub(crate) fn tested_fencing(&self) -> Option<Fencing> {
+        *lock(&self.fencing)
+    }
+
+    /// Says whether a drain is in progress, during which pauses are short and unanswered requests are repeated.
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.hurry.set_draining(is_draining);
     }
 
     /// Whether the store prevents two processes from creating the same object. Tests the store, unless the
@@ -113,12 +117,11 @@ impl Remote {
     ///
     /// # Errors
     /// The store does not answer, or refuses objects.
-    pub async fn fencing(&self) -> Result<Fencing, Failure> {
-        let cached_fencing = *lock(&self.fencing);
-        if let Some(fencing) = cached_fencing {
+    pub(crate) async fn fencing(&self) -> Result<Fencing, Failure> {
+        if let Some(fencing) = self.tested_fencing() {
             return Ok(fencing);
         }
-        let fencing = self.probe().await?;
+        let fencing = self.hurry.send(&async || self.probe().await).await?;
         info!(fencing = fencing.as_str(), "tested the store");
         self.set_fencing(fencing);
         Ok(fencing)
@@ -126,64 +129,25 @@ impl Remote {
 
     /// Counters of the requests to the store and of their bytes.
     #[must_use]
-    pub fn counters(&self) -> Arc<Counters> {
+    pub(crate) fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
 
     /// Blocks until a future completes. The calling thread must not belong to an async runtime.
-    pub fn wait<T>(&self, future: impl Future<Output = T>) -> T {
+    pub(crate) fn wait<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
-    }
-
-    /// Lists all objects in a folder and the folders in it.
-    ///
-    /// # Errors
-    /// The store does not answer, or refuses.
-    pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
-        let folder = Path::parse(folder).map_err(|error| Failure::away(error.to_string()))?;
-        let list = async || {
-            let objects = self.inner.list(Some(&folder)).map_ok(|meta| Listed {
-                key: meta.location.to_string(),
-                bytes: meta.size,
-                stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
-            });
-            let objects = objects.try_collect::<Vec<_>>().await;
-            objects.map_err(|error| failure(&error, self.rights.list))
-        };
-        let mut objects = again(list).await?;
-        objects.sort();
-        Ok(objects)
-    }
-
-    /// Reads an object. Returns `None` if the key does not exist.
-    ///
-    /// # Errors
-    /// The store does not answer, or refuses.
-    pub async fn read(&self, key: &str) -> Result<Option<Bytes>, Failure> {
-        let read = async || self.inner.get(&path(key)?).await?.bytes().await;
-        again(async || found(read().await, self.rights.read)).await
-    }
-
-    /// Reads the label at the end of an object that has this length.
-    ///
-    /// # Errors
-    /// The store does not answer, or refuses.
-    pub async fn label(&self, key: &str, bytes: u64) -> Result<Option<Label>, Failure> {
-        // Stores refuse to read a part of an empty object.
-        if bytes == 0 {
-            return Ok(None);
-        }
-        let range = bytes.saturating_sub(LABEL_BYTES_MAX)..bytes;
-        let read = async || self.inner.get_range(&path(key)?, range.clone()).await;
-        let end = again(async || found(read().await, self.rights.read)).await?;
-        Ok(end.and_then(|end| Label::parse(&end)))
     }
 
     /// Writes an object with a single request. `mode` says whether the object may replace another one.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
-    pub async fn put(&self, key: &str, object: &Bytes, mode: PutMode) -> Result<(), Failure> {
+    pub(crate) async fn put(
+        &self,
+        key: &str,
+        object: &Bytes,
+        mode: PutMode,
+    ) -> Result<(), Failure> {
         // While a file system is not mounted, its folder is empty and would be filled with new objects.
         if self.folder.as_ref().is_some_and(Folder::was_replaced) {
             return Err(Failure::away(
@@ -211,25 +175,86 @@ impl Remote {
     /// # Errors
     /// The store does not answer, or refuses. [`Failure::Exists`] may mean that an earlier request of
     /// this call has created the object.
-    pub async fn put_again(&self, key: &str, object: &Bytes, mode: PutMode) -> Result<(), Failure> {
-        again(async || self.put(key, object, mode.clone()).await).await
+    pub(crate) async fn put_again(
+        &self,
+        key: &str,
+        object: &Bytes,
+        mode: PutMode,
+    ) -> Result<(), Failure> {
+        self.again(async || self.put(key, object, mode.clone()).await)
+            .await
     }
 
     /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
-    pub async fn delete(&self, key: &str) -> Result<(), Failure> {
+    pub(crate) async fn delete(&self, key: &str) -> Result<(), Failure> {
         let delete = async || self.inner.delete(&path(key)?).await;
-        let result = again(async || found(delete().await, self.rights.delete)).await;
+        let result = self
+            .again(async || found(delete().await, self.rights.delete))
+            .await;
         result.map(drop)
     }
 
     /// Returns the length of an object, or `None` if the key does not exist.
     async fn length(&self, key: &str) -> Result<Option<u64>, Failure> {
-        let head = async { self.inner.head(&path(key)?).await };
-        let meta = found(head.await, self.rights.read)?;
+        let head = async || self.inner.head(&path(key)?).await;
+        let meta = found(self.hurry.send(&head).await, self.rights.read)?;
         Ok(meta.map(|meta| meta.size))
+    }
+
+    /// Retries a request a few times while the store is busy or unreachable.
+    async fn again<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+        for pause in PAUSES_MS {
+            match self.hurry.send(&request).await {
+                Err(Failure::Away { after, .. }) => {
+                    let pause = after.unwrap_or(Duration::from_millis(pause));
+                    let longest = management::for_tests::fixed_time("STORE_PAUSE_MAX", PAUSE_MAX);
+                    self.hurry.pause(Pause::new(pause.min(longest))).await;
+                }
+                // A refusal would be repeated, and a request that timed out has waited long enough.
+                result => return result,
+            }
+        }
+        self.hurry.send(&request).await
+    }
+}
+
+impl Reader for Remote {
+    async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
+        let folder = Path::parse(folder).map_err(|error| Failure::away(error.to_string()))?;
+        let list = async || {
+            let objects = self.inner.list(Some(&folder)).map_ok(|meta| Listed {
+                key: meta.location.to_string(),
+                bytes: meta.size,
+                stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
+            });
+            let objects = objects.try_collect::<Vec<_>>().await;
+            objects.map_err(|error| failure(&error, self.rights.list))
+        };
+        let mut objects = self.again(list).await?;
+        objects.sort();
+        Ok(objects)
+    }
+
+    async fn read(&self, key: &str) -> Result<Option<Bytes>, Failure> {
+        let read = async || self.inner.get(&path(key)?).await?.bytes().await;
+        self.again(async || found(read().await, self.rights.read))
+            .await
+    }
+
+    async fn label(&self, key: &str, bytes: u64) -> Result<Option<Label>, Failure> {
+        // Stores refuse to read a part of an empty object.
+        if bytes == 0 {
+            return Ok(None);
+        }
+        let range = bytes.saturating_sub(LABEL_BYTES_MAX)..bytes;
+        let read = async || self.inner.get_range(&path(key)?, range.clone()).await;
+        let end = self
+            .again(async || found(read().await, self.rights.read))
+            .await?;
+        Ok(end.and_then(|end| Label::parse(&end)))
     }
 }
 
@@ -238,7 +263,8 @@ impl Store for Remote {
         self.wait(async {
             let fencing = self.fencing().await;
             if fencing == Ok(Fencing::Atomic) {
-                return self.put(key, object, PutMode::Create).await;
+                let create = async || self.put(key, object, PutMode::Create).await;
+                return self.hurry.send(&create).await;
             }
             // The credentials may not allow test objects, and still allow this one.
             let is_untested = matches!(fencing, Err(Failure::Refused { .. }));
@@ -249,7 +275,8 @@ impl Store for Remote {
             if self.length(key).await?.is_some() {
                 return Err(Failure::Exists);
             }
-            self.put(key, object, PutMode::Overwrite).await?;
+            let overwrite = async || self.put(key, object, PutMode::Overwrite).await;
+            self.hurry.send(&overwrite).await?;
             if is_untested {
                 self.set_fencing(Fencing::None);
             }
@@ -266,21 +293,6 @@ impl Store for Remote {
             Ok(Some(Stored { label, bytes }))
         })
     }
-}
-
-/// Retries a request a few times while the store is busy or unreachable.
-async fn again<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
-    for pause in PAUSES_MS {
-        match request().await {
-            Err(Failure::Away { after, .. }) => {
-                let pause = after.unwrap_or(Duration::from_millis(pause));
-                tokio::time::sleep(pause.min(PAUSE_MAX)).await;
-            }
-            // A refusal would be repeated, and a request that timed out has waited long enough.
-            result => return result,
-        }
-    }
-    request().await
 }
 
 fn path(key: &str) -> object_store::Result<Path> {

@@ -239,7 +239,7 @@ fn dates_that_can_be_read_in_two_ways_are_not_guessed() {
 }
 
 #[test]
-fn dates_in_messages_are_no_timestamps() {
+fn dates_in_messages_are_not_taken_for_timestamps() {
     let lines = [
         "starting",
         "restored the backup of 2020-01-01 00:00:00",
@@ -252,7 +252,7 @@ fn dates_in_messages_are_no_timestamps() {
 }
 
 #[test]
-fn an_entry_of_the_journal_has_one_time() {
+fn all_lines_of_a_journald_entry_have_its_time() {
     let lines = [
         "__CURSOR=s=0a;i=1;b=2;m=3;t=6633385d3dc00;x=4",
         "__REALTIME_TIMESTAMP=1797922800000000",
@@ -308,7 +308,7 @@ fn times_without_a_zone_are_of_the_given_one() {
 }
 
 #[test]
-fn an_hour_that_comes_twice_does_not_go_back() {
+fn times_stay_in_order_when_summer_time_ends() {
     let lines = [
         "2026-10-25 02:30:00 summer time",
         "2026-10-25 02:59:59 summer time",
@@ -366,7 +366,7 @@ fn a_missing_year_is_that_of_the_file() {
 }
 
 #[test]
-fn typed_times_are_those_of_docker_and_journalctl() {
+fn time_arguments_are_read_as_in_docker_and_journalctl() {
     let now = "2026-12-22T08:30:00+01:00[Europe/Berlin]".parse().unwrap();
     for (text, expected) in [
         ("now", "2026-12-22T07:30:00Z"),

@@ -25,7 +25,7 @@ fn lines_are_found_by_the_times_in_them() {
 }
 
 #[test]
-fn what_was_written_comes_back() {
+fn saved_lines_are_read_back_unchanged() {
     let rig = Rig::new("cut: {raw: 1KiB, age: 1s}");
     let text = lines(0..200);
     rig.write("access.log", &text);
@@ -78,7 +78,7 @@ fn what_was_written_comes_back() {
 }
 
 #[test]
-fn a_file_that_rested_comes_back_as_one() {
+fn a_file_that_grew_after_its_seal_is_restored_as_one_file() {
     let rig = Rig::new("cut: {age: 100ms, idle: 300ms}");
     rig.write("a.log", &lines(0..10));
     let child = rig.start();
@@ -156,7 +156,7 @@ fn files_of_several_hosts_have_names_of_their_own() {
 }
 
 #[test]
-fn what_is_not_saved_is_told_at_the_end() {
+fn drain_reports_unsaved_bytes_and_unreadable_files() {
     let rig = Rig::new("");
     rig.write("a.log", "a line\n");
     std::os::unix::fs::symlink(rig.config(), rig.logs().join("b.log")).unwrap();
@@ -188,7 +188,7 @@ fn what_is_not_saved_is_told_at_the_end() {
 }
 
 #[test]
-fn damage_is_found() {
+fn verify_finds_damaged_objects() {
     let rig = Rig::new("cut: {raw: 1KiB, age: 1s}");
     rig.write("a.log", &lines(0..200));
     let child = rig.start();
@@ -259,7 +259,7 @@ fn damage_is_found() {
 }
 
 #[test]
-fn objects_say_where_they_belong() {
+fn forged_objects_are_not_restored_outside_the_folder() {
     let rig = Rig::new("");
     for (name, text) in [("a.log", "first\n"), ("b.log", "second\n")] {
         rig.write(name, text);
@@ -323,7 +323,7 @@ fn another_store_gets_generations_of_its_own() {
 }
 
 #[test]
-fn a_store_that_is_gone_for_a_moment_is_not_made_anew() {
+fn a_store_folder_that_vanishes_is_not_created_again() {
     let rig = Rig::new("cut: {age: 100ms}");
     rig.write("a.log", &lines(0..10));
     let child = rig.start();
@@ -404,7 +404,7 @@ fn a_wrong_configuration_is_refused_with_its_place() {
 }
 
 #[test]
-fn secrets_stay_here() {
+fn secrets_are_not_uploaded() {
     let rig = Rig::new("redact: [card, email, {name: order, pattern: 'order=\\d+'}]");
     let secrets = "paid with 4111 1111 1111 1111 by anna@example.org, order=17\n";
     // One that lies across the end of a piece, in a line without an end for long.
@@ -437,7 +437,7 @@ fn secrets_stay_here() {
 
 /// The files of a node: what the application wrote stands in JSON strings, or is split.
 #[test]
-fn secrets_in_the_logs_of_containers_stay_here() {
+fn secrets_in_the_logs_of_containers_are_not_uploaded() {
     let rig = Rig::new("redact: [token, email]");
     let json_file = |text: &str| {
         format!("{{\"log\":\"{text}\",\"stream\":\"stdout\",\"time\":\"2026-12-22T07:00:00Z\"}}\n")
@@ -476,7 +476,7 @@ fn secrets_in_the_logs_of_containers_stay_here() {
 }
 
 #[test]
-fn half_a_secret_waits_for_the_rest() {
+fn an_incomplete_line_with_a_secret_waits_for_its_end() {
     let rig = Rig::new("redact: [card, {name: all, pattern: '^by.*$'}]\ncut: {age: 100ms}");
     rig.write("a.log", "paid with 4111 1111 11");
     let child = rig.start();

@@ -12,7 +12,7 @@ use crate::harness::{Rig, assert_same, lines};
 const KILLS: u64 = 10;
 
 #[test]
-fn killed_while_logs_are_written_and_rotated() {
+fn kills_during_writes_and_rotations_lose_no_line() {
     let rig = Rig::new("cut: {raw: 64KiB, age: 50ms}");
     rig.configure("*.log*");
     let mut rng = Rng::from_environment();
@@ -48,7 +48,7 @@ fn killed_while_logs_are_written_and_rotated() {
 }
 
 #[test]
-fn the_store_knows_what_the_journal_forgot() {
+fn a_lost_journal_is_recovered_from_the_store() {
     let rig = Rig::new("cut: {raw: 1KiB, age: 1s}");
     rig.write("a.log", &lines(0..100));
     let child = rig.start();
@@ -74,7 +74,7 @@ fn the_store_knows_what_the_journal_forgot() {
 }
 
 #[test]
-fn one_process_at_a_time() {
+fn a_second_process_waits_for_the_state_folder() {
     let rig = Rig::new("cut: {age: 1s}");
     rig.write("a.log", &lines(0..10));
     let first = rig.start();

@@ -14,6 +14,9 @@ use testing::{Child, Signal, child, free_address, wait};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_log-sidecar");
 
+/// Variable that keeps upload threads at normal priority. At idle priority they would hardly run beside other tests.
+pub(crate) const NORMAL_PRIORITY: (&str, &str) = ("TEST_NORMAL_PRIORITY", "1");
+
 /// A user of Debian who owns nothing.
 const NOBODY: u32 = 65534;
 
@@ -48,9 +51,10 @@ impl Rig {
     }
 
     /// The program runs as `nobody`, who may write to no folder but those of the store and the state.
-    /// Only `root` can have that.
+    /// Returns `None` if the test does not run as root; it is then skipped.
     pub(crate) fn of_nobody(more: &str) -> Option<Self> {
         if fs::metadata("/proc/self").unwrap().uid() != 0 {
+            testing::skip::because("only root can run a program as another user");
             return None;
         }
         let rig = Self {
@@ -107,6 +111,12 @@ impl Rig {
         };
         rig.configure("*.log");
         rig
+    }
+
+    /// Gives the program a further environment variable.
+    pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
+        self.env.push((name.to_owned(), value.to_owned()));
+        self
     }
 
     /// Which files are logs.
@@ -178,7 +188,9 @@ impl Rig {
     fn command(&self, args: &[&str]) -> Command {
         let config = self.config().display().to_string();
         let mut command = child::command(PROGRAM, &[args, &["--config", &config]].concat());
-        command.envs(self.env.iter().cloned());
+        command
+            .envs([NORMAL_PRIORITY])
+            .envs(self.env.iter().cloned());
         match self.user {
             Some(user) => {
                 let ids = [format!("--reuid={user}"), format!("--regid={user}")];

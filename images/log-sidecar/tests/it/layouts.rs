@@ -14,7 +14,7 @@ use crate::harness::{Rig, assert_same, lines};
 
 /// Debian's logrotate gives logs to a group, and other users nothing.
 #[test]
-fn what_cannot_be_read_is_named() {
+fn unreadable_files_are_reported() {
     let Some(rig) = Rig::of_nobody("cut: {age: 100ms}") else {
         return;
     };
@@ -53,9 +53,27 @@ fn what_cannot_be_read_is_named() {
     assert_eq!(rig.verify(&["--deep"]).code, 0);
 }
 
+#[test]
+fn a_store_that_cannot_be_written_is_named_before_the_first_upload() {
+    let Some(rig) = Rig::of_nobody("cut: {age: 1h}") else {
+        return;
+    };
+    fs::set_permissions(rig.path("store"), Permissions::from_mode(0o555)).unwrap();
+    let printed = String::from_utf8(rig.run(&["check"]).stdout).unwrap();
+    assert!(printed.contains("not writable: file://"), "{printed}");
+
+    let admin = free_address();
+    let _child = rig.start_with_ports(free_address(), admin);
+    wait::until("the status names the store", || {
+        let status = http::get(admin, "/mgmt/v1/status").unwrap().json();
+        status["service"]["facts"][0]["level"] == "trouble"
+            && status["ready"]["checks"]["store"]["status"] == "fail"
+    });
+}
+
 /// Without a journal the store is asked at each start.
 #[test]
-fn the_state_may_have_no_place() {
+fn lines_are_saved_once_without_a_writable_state_folder() {
     let Some(rig) = Rig::of_nobody("cut: {age: 100ms}") else {
         return;
     };
@@ -73,7 +91,7 @@ fn the_state_may_have_no_place() {
 
 /// `/var/log/pods`, whose files are behind links on some nodes, saved by name and day.
 #[test]
-fn the_files_of_the_kubelet() {
+fn logs_of_the_kubelet_are_saved_by_pod_and_day() {
     let rig = Rig::new("");
     let (pods, store) = (rig.path("pods"), rig.path("store"));
     let path = format!(
@@ -116,7 +134,7 @@ fn the_files_of_the_kubelet() {
 }
 
 #[test]
-fn the_manifests_configure_it_rightly() {
+fn the_configurations_of_the_manifests_are_valid() {
     let rig = Rig::new("");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../kubernetes/log-saver");
     let mut checked = 0;
@@ -159,9 +177,19 @@ fn a_reload_keeps_every_position() {
     assert_eq!(all, [lines(0..30).into_bytes(), b"a text\n".to_vec()]);
 }
 
+#[test]
+fn a_changed_configuration_is_noticed() {
+    let rig = Rig::new("cut: {age: 100ms}\nwatch-interval: 20ms");
+    rig.write("a.txt", "a text\n");
+    let _child = rig.start();
+
+    rig.configure("*.txt");
+    rig.until_saved(7);
+}
+
 /// At its pace, this would take three minutes.
 #[test]
-fn politeness_ends_when_lines_are_late() {
+fn the_rate_limit_is_lifted_when_uploads_are_overdue() {
     let rig = Rig::new("cut: {raw: 64KiB, age: 100ms}\nspare: {rate: 1KiB, max-lag: 100ms}");
     rig.write("a.log", &lines(0..5_000));
     let child = rig.start();

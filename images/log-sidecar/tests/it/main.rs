@@ -9,6 +9,8 @@
     reason = "a log is shown if the test fails for it"
 )]
 
+mod behaviour;
+mod config_errors;
 mod harness;
 mod layouts;
 
@@ -18,6 +20,7 @@ mod environment;
 mod lifecycle;
 mod management;
 mod offered;
+mod outages;
 mod reading;
 mod readme;
 mod refusals;

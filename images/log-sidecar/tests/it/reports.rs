@@ -13,7 +13,7 @@ const QUICK: &str = "cut: {age: 200ms}";
 
 /// fluentd#4243: a rotated file matches the pattern, and its writer has not let go of it.
 #[test]
-fn a_rotated_file_is_written_to_for_long() {
+fn late_lines_of_a_rotated_file_are_saved() {
     let rig = Rig::new(QUICK);
     rig.configure("*.log*");
     rig.write("a.log", &lines(0..10));
@@ -31,7 +31,7 @@ fn a_rotated_file_is_written_to_for_long() {
 
 /// fluentd-kubernetes-daemonset#465: a link leads to the newest of files that are rotated at once.
 #[test]
-fn three_rotations_behind_a_link() {
+fn quick_rotations_behind_a_link_lose_no_line() {
     let rig = Rig::new(QUICK);
     let (link, new) = (rig.logs().join("current.log"), rig.logs().join("new"));
     let child = rig.start();
@@ -51,7 +51,7 @@ fn three_rotations_behind_a_link() {
 
 /// logback#921: a crash while a log is packed leaves it under a name that nobody expects.
 #[test]
-fn a_log_left_half_packed() {
+fn a_log_whose_compression_was_interrupted_is_saved_once() {
     let rig = Rig::new(QUICK);
     rig.configure("*.log*");
     rig.write("app.log", &lines(0..10));
@@ -72,7 +72,7 @@ fn a_log_left_half_packed() {
 
 /// kubernetes#91765: a container in a crash loop has logs of earlier lives, packed by the kubelet.
 #[test]
-fn logs_of_a_crash_loop() {
+fn logs_of_all_restarts_of_a_container_are_saved() {
     let rig = Rig::new(QUICK);
     rig.configure("*/*.log*");
     fs::create_dir(rig.logs().join("app")).unwrap();
@@ -93,7 +93,7 @@ fn logs_of_a_crash_loop() {
 
 /// beats#17396: the application is told to end as well, and has something to say for seconds.
 #[test]
-fn last_words_after_the_request_to_stop() {
+fn lines_written_after_the_request_to_stop_are_saved() {
     let rig = Rig::new("");
     rig.write("a.log", &lines(0..10));
     let mut child = rig.start();

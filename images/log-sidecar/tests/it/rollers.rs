@@ -125,15 +125,11 @@ impl Drop for Program {
     }
 }
 
-/// Whether a file of a Debian package is there. A test without it is skipped, or fails under `CI=true`.
+/// Whether a file of a Debian package is there. If not, the test is skipped.
 fn is_installed(package: &str, file: &str) -> bool {
     let found = Path::new(file).exists();
-    assert!(
-        found || !testing::strict(),
-        "the package {package} is missing"
-    );
     if !found {
-        println!("skipped: the package {package} is missing");
+        testing::skip::because(format!("the package {package} is missing"));
     }
     found
 }

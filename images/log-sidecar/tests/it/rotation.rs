@@ -31,7 +31,7 @@ fn renamed_files_are_read_to_their_end() {
 
 /// Whatever the process sees of it.
 #[test]
-fn copied_and_emptied_at_once() {
+fn copytruncate_right_after_a_write_loses_no_line() {
     let rig = Rig::new("cut: {age: 10s}");
     rig.configure("*.log*");
     rig.write("a.log", "");
@@ -46,7 +46,7 @@ fn copied_and_emptied_at_once() {
 
 /// The end waits until it is known what is in a file.
 #[test]
-fn packed_just_before_the_end() {
+fn a_log_compressed_just_before_a_drain_is_saved() {
     let rig = Rig::new("");
     rig.configure("*.log*");
     rig.write("a.log", &lines(0..10));
@@ -68,7 +68,7 @@ fn packed_just_before_the_end() {
 }
 
 #[test]
-fn copied_and_emptied_while_nobody_looked() {
+fn copytruncate_between_two_starts_loses_no_line() {
     let rig = Rig::new("");
     rig.configure("*.log*");
     let log = rig.logs().join("a.log");
@@ -121,7 +121,7 @@ fn copies_are_not_saved_again() {
 }
 
 #[test]
-fn what_was_rotated_and_packed_meanwhile_is_found() {
+fn logs_rotated_and_compressed_between_two_starts_are_saved() {
     let rig = Rig::new(QUICK);
     rig.write("a.log", &lines(0..3));
     let mut child = rig.start();
@@ -144,7 +144,7 @@ fn what_was_rotated_and_packed_meanwhile_is_found() {
 }
 
 #[test]
-fn what_was_there_before_is_restored_in_its_order() {
+fn logs_from_before_the_first_start_are_restored_in_order() {
     let rig = Rig::new(QUICK);
     rig.configure("*.log*");
     for (age, name) in [(3, "a.log.3"), (2, "a.log.2"), (1, "a.log.1"), (0, "a.log")] {
@@ -194,7 +194,7 @@ fn a_new_log_may_begin_as_the_deleted_one_did() {
 
 /// What is in a log, and what names it has, is the application's matter.
 #[test]
-fn any_bytes_come_back() {
+fn binary_content_is_restored_unchanged() {
     let rig = Rig::new("");
     rig.configure("*.log*");
     let any: Vec<u8> = (0..=255)
@@ -232,7 +232,7 @@ fn an_emptied_file_loses_nothing_that_was_seen() {
 }
 
 #[test]
-fn what_is_lost_is_told() {
+fn lost_bytes_are_reported() {
     let rig = Rig::new("cut: {age: 1h, raw: 1GiB}");
     let text = lines(0..30_000);
     rig.write("a.log", &text);
@@ -254,7 +254,7 @@ fn what_is_lost_is_told() {
 
 /// A machine that lost its power, and with it what nobody had waited for: lines that were seen only.
 #[test]
-fn a_log_that_ends_earlier_than_it_did() {
+fn a_log_that_a_power_failure_has_shortened_is_continued() {
     let rig = Rig::new(QUICK);
     rig.write("a.log", &lines(0..100));
     let mut child = rig.start();
@@ -290,10 +290,9 @@ fn logrotate_as_debian_uses_it() {
         "redis-server",
     ];
     ways.extend(packages.iter().filter_map(|package| shipped(package)));
-    assert!(
-        ways.len() > 4 || !testing::strict(),
-        "nginx and rsyslog are installed"
-    );
+    if ways.len() <= 4 {
+        return testing::skip::because("nginx and rsyslog are not installed");
+    }
     thread::scope(|scope| {
         for way in &ways {
             scope.spawn(|| rotated_by(way));
@@ -357,7 +356,7 @@ fn times_saved(rig: &Rig, line: &str) -> usize {
 
 /// While no process looks, a file is written anew: only what lies between its ends tells.
 #[test]
-fn a_file_with_the_same_ends_is_saved_each_time() {
+fn a_rewritten_file_with_the_same_first_and_last_bytes_is_saved_again() {
     // Long ones are compared on a thread of their own.
     for padding in [0, 3_000_000] {
         let rig = Rig::new("");
@@ -402,13 +401,25 @@ fn a_file_with_the_same_ends_is_saved_each_time() {
 /// The same while a process looks, and before anything is saved.
 #[test]
 fn a_file_that_is_written_anew_loses_nothing() {
-    let rig = Rig::new("cut: {age: 2s}");
+    let rig = Rig::new("cut: {age: 1h}");
     let log = rig.logs().join("report.log");
     let child = rig.start();
+    let probes = child.address("probe");
     for night in 1..=4 {
-        fs::write(&log, report(&format!("orders of night {night}"))).unwrap();
-        // Longer than between two looks.
-        thread::park_timeout(Duration::from_millis(2500));
+        let text = report(&format!("orders of night {night}"));
+        fs::write(&log, &text).unwrap();
+        let saved = format!(
+            "log_sidecar_saved_bytes_total {}\n",
+            (night - 1) * text.len()
+        );
+        let unsaved = format!("log_sidecar_unsaved_bytes {}\n", text.len());
+        wait::until(
+            "this report is seen, and the earlier ones are saved",
+            || {
+                let metrics = http::get(probes, "/metrics").unwrap().text();
+                metrics.contains(&saved) && metrics.contains(&unsaved)
+            },
+        );
     }
     assert_eq!(rig.stop(child), 0);
     for night in 1..=4 {
@@ -442,7 +453,7 @@ fn a_file_that_is_overwritten_with_the_same_lines_is_saved_again_and_counted() {
 }
 
 #[test]
-fn only_what_is_saved_is_deleted() {
+fn only_saved_files_are_deleted() {
     let rig = Rig::new("cut: {age: 100ms, idle: 1s}\ndelete-after: 1s");
     rig.configure("report-*.log");
     let child = rig.start();
@@ -466,7 +477,7 @@ fn only_what_is_saved_is_deleted() {
 
 /// Without the journal, a file is compared with all that is in the store.
 #[test]
-fn a_lost_journal_hides_no_other_content() {
+fn a_changed_file_is_saved_again_after_the_journal_is_lost() {
     let rig = Rig::new("cut: {raw: 4KiB}");
     let log = rig.logs().join("report.log");
     let text = |night: u32| format!("orders of night {night}\n{}", lines(0..300));
@@ -522,4 +533,54 @@ fn a_log_that_has_only_the_first_letter_of_a_signature_is_saved() {
     rig.write("a.log", "P");
     assert_eq!(rig.run(&["drain"]).status.code(), Some(0));
     assert_eq!(rig.text(), "P");
+}
+
+/// logrotate renames, packs and shreds a log within milliseconds, perhaps before log-sidecar has seen the new name.
+#[test]
+fn a_log_that_is_renamed_and_shredded_between_two_looks_adds_no_random_bytes() {
+    let rig = Rig::new(QUICK);
+    rig.configure("*.log*");
+    rig.write("a.log", &lines(0..10));
+    let child = rig.start();
+    rig.until_saved(lines(0..10).len() as u64);
+
+    child.freeze();
+    let rotated = rig.logs().join("a.log.1");
+    fs::rename(rig.logs().join("a.log"), &rotated).unwrap();
+    let mut rng = testing::Rng::new(1);
+    let noise: Vec<u8> = (0..4096).map(|_| rng.draw() as u8).collect();
+    let mut file = File::options().write(true).open(&rotated).unwrap();
+    file.write_all(&noise).unwrap();
+    // Random bytes are saved if they stay for some seconds, which must not depend on the speed of this test.
+    let tomorrow = SystemTime::now() + Duration::from_hours(24);
+    file.set_modified(tomorrow).unwrap();
+    rig.write("a.log", &lines(10..20));
+    child.signal(testing::Signal::SIGCONT);
+
+    rig.until_saved(lines(0..20).len() as u64);
+    fs::remove_file(&rotated).unwrap();
+    rig.finish(child, 20);
+}
+
+/// The worker has been quiet since before the start, so only `/proc` shows that it has its log open.
+#[test]
+fn a_renamed_log_stays_while_a_visible_process_has_it_open() {
+    let rig = Rig::new("cut: {age: 100ms}\ndelete-after: 100ms");
+    rig.configure("*.log*");
+    let log = rig.logs().join("a.log");
+    let rotated = rig.logs().join("a.log.1");
+    let mut worker = File::create(&log).unwrap();
+    worker.write_all(lines(0..5).as_bytes()).unwrap();
+    let child = rig.start();
+
+    fs::rename(&log, &rotated).unwrap();
+    rig.write("a.log", &lines(10..15));
+    child.logged(
+        "keeping a saved log in spite of `delete-after`: a program may still have it open. The file is deleted when \
+         its writer is seen to close it",
+    );
+    worker.write_all(lines(5..10).as_bytes()).unwrap();
+    drop(worker);
+    wait::until("the closed log is deleted", || !rotated.exists());
+    rig.finish(child, 15);
 }

@@ -17,7 +17,7 @@ use crate::harness::{Rig, assert_same, lines};
 const AWAY_S: u64 = 2;
 
 #[test]
-fn saved_once_whatever_happens_on_the_way() {
+fn lines_are_saved_once_despite_network_faults() {
     let folder = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::start(folder.path()) else {
         return;
@@ -30,7 +30,7 @@ fn saved_once_whatever_happens_on_the_way() {
 
 /// A log goes on and is rotated while no object can be saved.
 #[test]
-fn an_outage() {
+fn rotations_during_an_outage_lose_no_line() {
     let folder = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::start(folder.path()) else {
         return;
@@ -65,7 +65,7 @@ fn an_outage() {
 
 /// Nothing tells at the start which files are copies.
 #[test]
-fn no_journal_and_no_store() {
+fn lines_are_saved_once_after_a_start_without_journal_and_store() {
     let folder = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::start(folder.path()) else {
         return;
@@ -101,7 +101,7 @@ fn no_journal_and_no_store() {
 
 /// Another server, which takes everything that is signed anyhow, behind a way that loses conditions.
 #[test]
-fn a_store_that_keeps_no_promise() {
+fn lines_are_saved_once_in_a_store_that_ignores_conditional_writes() {
     let Some(programs) = python::programs("moto[s3,server]==5.2.7") else {
         return;
     };
@@ -137,7 +137,7 @@ fn a_store_that_keeps_no_promise() {
 
 /// As when a volume was cloned, or one of two has lost its journal.
 #[test]
-fn others_may_save_the_same_files() {
+fn two_processes_with_the_same_files_save_each_line_once() {
     let rig = Rig::new("cut: {raw: 1KiB, age: 100ms}");
     rig.write("a.log", &lines(0..50));
     let first = rig.start();
@@ -176,7 +176,7 @@ fn others_may_save_the_same_files() {
 /// When a request arrives, when the store has carried it out, and when the answer is on its way; for the
 /// first object of a file, for others, and for seals.
 #[test]
-fn killed_at_each_step() {
+fn a_kill_at_any_step_of_an_upload_loses_no_line() {
     let folder = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::start(folder.path()) else {
         return;
@@ -225,7 +225,7 @@ fn killed_at_each_step() {
 
 /// Each object is refused once, for another reason.
 #[test]
-fn a_store_that_refuses() {
+fn refused_uploads_are_retried() {
     let refusals = [
         (409, "", "ConditionalRequestConflict"),
         (412, "", "PreconditionFailed"),
@@ -309,7 +309,9 @@ fn each_reason_of_failing_uploads_is_logged_once() {
     rig.write("a.log", &lines(0..10));
     let child = rig.start();
     child.logged("uploads to the store work again");
-    let log = child.log();
+    let mut log = child.log();
+    // The health check `store` logs a reason too, if it has looked in time.
+    log.retain(|line| !line.contains("health check fails"));
     for code in ["SlowDown", "AccessDenied"] {
         let count = log.iter().filter(|line| line.contains(code)).count();
         assert_eq!(count, 1, "{code} in {log:#?}");

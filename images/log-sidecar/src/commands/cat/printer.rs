@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use anyhow::Result;
 use memchr::memchr;
 use serde_json::json;
+use tailing::generation::Origin;
 
 use super::{Request, stored};
 use crate::commands::read::Part;
 use crate::container::{Entry, Output};
-use crate::generation::Origin;
 use crate::times::{LineTimes, TimeFormat};
 
 /// Longest line that is joined from its parts. A longer line is printed as several, so that a line without an
@@ -27,6 +27,8 @@ pub(super) struct Printer<'a, W> {
     /// Whether the current object was uploaded within the requested time range. `None` if its lines have their
     /// own timestamps.
     is_part_wanted: Option<bool>,
+    /// Whether the current object was uploaded within the requested time range, and `--times` is `auto`.
+    is_uploaded_in_time: bool,
     /// Beginning of a line whose end is in the next piece.
     line: Vec<u8>,
     /// Lines that a container wrote to each of its outputs, as far as their parts have come.
@@ -36,6 +38,7 @@ pub(super) struct Printer<'a, W> {
     has_parts_with_times: bool,
     has_parts_without_times: bool,
     has_lines_without_output: bool,
+    has_late_lines: bool,
 }
 
 /// A line that a container runtime may have split.
@@ -57,12 +60,14 @@ impl<'a, W> Printer<'a, W> {
             file: <(String, String)>::default(),
             times: times.map(|format| LineTimes::new(format, request.zone.clone())),
             is_part_wanted: None,
+            is_uploaded_in_time: false,
             line: Vec::new(),
             messages: <[Message; 2]>::default(),
             is_at_line_start: true,
             has_parts_with_times: false,
             has_parts_without_times: false,
             has_lines_without_output: false,
+            has_late_lines: false,
         }
     }
 
@@ -77,6 +82,11 @@ impl<'a, W> Printer<'a, W> {
     /// Whether timestamps of the file name no time zone.
     pub(super) fn lacks_zone(&self) -> bool {
         self.times.as_ref().is_some_and(LineTimes::lacks_zone)
+    }
+
+    /// Whether lines of the file were left out for their timestamps, although they were uploaded within the range.
+    pub(super) fn has_late_lines(&self) -> bool {
+        self.has_late_lines
     }
 
     /// Whether `--only` was given and some lines of the file do not name their output.
@@ -105,6 +115,7 @@ impl<W: Write> Printer<'_, W> {
         self.has_parts_with_times = false;
         self.has_parts_without_times = false;
         self.has_lines_without_output = false;
+        self.has_late_lines = false;
         Ok(())
     }
 
@@ -114,9 +125,11 @@ impl<W: Write> Printer<'_, W> {
             return Ok(());
         };
         let has_times = times.begin_part(part.content()?, part.written())?;
-        let is_judged_by_upload = !has_times && self.request.times == Some(TimeFormat::Auto);
+        let is_auto = self.request.times == Some(TimeFormat::Auto);
+        let is_judged_by_upload = !has_times && is_auto;
         let is_uploaded_in_time = self.request.contains(stored(part.object));
         self.is_part_wanted = is_judged_by_upload.then_some(is_uploaded_in_time);
+        self.is_uploaded_in_time = is_auto && is_uploaded_in_time;
         self.has_parts_with_times |= has_times;
         self.has_parts_without_times |= !has_times;
         Ok(())
@@ -140,6 +153,7 @@ impl<W: Write> Printer<'_, W> {
     /// Takes a line with its line break.
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         let is_in_time = self.is_in_time(line);
+        self.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
         if !self.request.is_message {
             return if is_in_time { self.text(line) } else { Ok(()) };
         }

@@ -122,7 +122,7 @@ fn containers_of_docker_are_excluded_by_name() {
 }
 
 #[test]
-fn what_was_saved_of_an_excluded_file_stays() {
+fn saved_lines_of_an_excluded_file_stay_in_the_store() {
     let rig = Rig::new("");
     let entry = |exclude: &str| {
         format!(

@@ -25,7 +25,7 @@ fn sizes_and_durations_have_usual_spellings() {
 }
 
 #[test]
-fn notations_of_other_programs_are_refused_with_a_remedy() {
+fn notations_of_other_programs_are_named_with_a_remedy() {
     let rig = Rig::new("");
     let text = fs::read_to_string(rig.config()).unwrap();
     let store = format!("file://{}/store", rig.path("").display());
@@ -35,7 +35,7 @@ fn notations_of_other_programs_are_refused_with_a_remedy() {
         ("s3://${BUCKET}/logs", "`${BUCKET}`", "{namespace}"),
         ("s3://$BUCKET/logs", "`$BUCKET`", "{namespace}"),
         ("s3://bucket/%{host}", "`%{host}`", "{host}"),
-        ("s3://bucket/{{ host }}", "`{{ host }}`", "{host}"),
+        ("s3://bucket/{{host}}", "`{{host}}`", "{host}"),
     ] {
         let store = text.find("url: \"").unwrap() + 6;
         let end = store + text[store..].find('"').unwrap();
@@ -45,7 +45,7 @@ fn notations_of_other_programs_are_refused_with_a_remedy() {
         )
         .unwrap();
         let (code, said) = check(&rig);
-        assert_eq!(code, Some(2), "{url}: {said}");
+        assert_eq!(code, Some(0), "{url}: {said}");
         assert!(
             said.contains("store.url: found") && said.contains(found) && said.contains(remedy),
             "{said}"
@@ -72,7 +72,7 @@ fn notations_of_other_programs_are_refused_with_a_remedy() {
         rig.configure(pattern);
         let (code, said) = check(&rig);
         assert!(
-            code == Some(2) && said.contains("logs[0].path: found"),
+            code == Some(0) && said.contains("logs[0].path: found"),
             "{said}"
         );
     }
@@ -91,7 +91,7 @@ fn a_configuration_in_utf_16_is_read() {
 
 /// Athena and people look for logs by time and by name. Archives of an earlier `store.url` stay readable.
 #[test]
-fn the_place_has_the_hour_and_the_name_of_the_file() {
+fn the_folder_in_the_store_has_the_hour_and_the_name_of_the_file() {
     let rig = Rig::new("compression: gzip");
     let text = fs::read_to_string(rig.config()).unwrap();
     let store = rig.path("store").display().to_string();

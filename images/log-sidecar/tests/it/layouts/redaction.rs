@@ -73,7 +73,7 @@ fn changed_rules_do_not_hide_new_lines() {
 
 /// PowerShell's `>` writes such logs.
 #[test]
-fn secrets_in_utf_16_stay_here() {
+fn secrets_in_utf_16_are_not_uploaded() {
     let rig = Rig::new("redact: [token, email]");
     let text = "\u{feff}started\r\nlogin password=hunter2 for eve@example.org\r\nИмя: Ева\r\n";
     let units =
@@ -87,7 +87,7 @@ fn secrets_in_utf_16_stay_here() {
 
 /// An application prints a JSON document over several lines, and is slower than log-sidecar.
 #[test]
-fn secrets_over_several_lines_stay_here() {
+fn secrets_over_several_lines_are_not_uploaded() {
     let rig = Rig::new("redact: [token]\ncut: {age: 100ms}");
     let child = rig.start();
     rig.write("a.log", "{\n  \"user\": \"eve\",\n  \"password\": {\n");

@@ -28,7 +28,7 @@ fn compare_log4j(pattern: &str, appender: &str) {
     compare_program(pattern, |logs| {
         let file = logs.with_file_name("log4j2.xml");
         fs::write(&file, configuration).unwrap();
-        let mut java = java("Log4j.java", &["log4j-api", "log4j-core"], logs);
+        let mut java = java("Log4j", &["log4j-api", "log4j-core"], logs);
         java.env("LOG4J_CONFIGURATION_FILE", file);
         java
     });
@@ -48,7 +48,7 @@ fn compare_logback(pattern: &str, appender: &str) {
         let file = logs.with_file_name("logback.xml");
         fs::write(&file, configuration).unwrap();
         let jars = ["logback-classic", "logback-core", "slf4j-api"];
-        let mut java = java("Logback.java", &jars, logs);
+        let mut java = java("Logback", &jars, logs);
         java.env(
             "JDK_JAVA_OPTIONS",
             format!("-Dlogback.configurationFile={}", file.display()),
@@ -57,18 +57,28 @@ fn compare_logback(pattern: &str, appender: &str) {
     });
 }
 
-/// Runs a source file of this folder, which `java` compiles in memory.
-fn java(source: &str, jars: &[&str], folder: &Path) -> Command {
+/// Runs the main class of a source file of this folder.
+fn java(class: &str, jars: &[&str], folder: &Path) -> Command {
     let jars: Vec<String> = jars
         .iter()
         .map(|jar| format!("/usr/share/java/{jar}.jar"))
         .collect();
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/rollers");
+    let class_path = jars.join(":");
+    let source = format!(
+        "{}/tests/it/rollers/{class}.java",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let mut javac = Command::new("javac");
+    javac.args(["-proc:none", "-cp", &class_path]);
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let classes = testing::java::classes(javac, &[source.into()], cache);
+
     let mut java = Command::new("java");
-    java.current_dir(folder)
-        .args(JVM)
-        .args(["-cp", &jars.join(":")])
-        .arg(sources.join(source));
+    java.current_dir(folder).args(JVM).args([
+        "-cp",
+        &format!("{}:{class_path}", classes.display()),
+        class,
+    ]);
     java
 }
 

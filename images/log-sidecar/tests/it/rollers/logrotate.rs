@@ -38,6 +38,8 @@ struct Application {
     writer: Writer,
     log: PathBuf,
     file: File,
+    /// Whether logrotate creates the new log. Then logrotate fails if the application is faster.
+    has_create: bool,
     /// While this file exists, logrotate waits until the application has opened a new log.
     reopen: PathBuf,
     logrotate: PathBuf,
@@ -65,6 +67,7 @@ impl Application {
         Self {
             writer,
             file: open(&log),
+            has_create: directives.lines().any(|line| line.starts_with("create")),
             log,
             reopen,
             logrotate,
@@ -83,7 +86,7 @@ impl Application {
                 self.finish_rotation();
             }
             if self.writer == Writer::OpensForEachLine {
-                self.file = open(&self.log);
+                self.open_for_a_line();
             }
             self.open_new_log_if_asked();
 
@@ -113,6 +116,16 @@ impl Application {
             rotation.try_wait().unwrap()
         });
         assert!(status.success());
+    }
+
+    fn open_for_a_line(&mut self) {
+        self.file = if self.has_create {
+            wait::until_some("logrotate has created the new log", || {
+                File::options().append(true).open(&self.log).ok()
+            })
+        } else {
+            open(&self.log)
+        };
     }
 
     fn open_new_log_if_asked(&mut self) {

@@ -1,0 +1,302 @@
+//! A quick look through some lines: which of them may have something that a rule is about. Most lines have
+//! nothing, and need no closer look.
+//!
+//! The words are searched all at once, which takes a small part of the time that a regular expression takes.
+
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use memchr::{memchr, memchr_iter, memchr3};
+use regex::bytes::Regex;
+
+use crate::baseline::IPV4;
+use crate::cards;
+
+/// The kinds of secrets that a line may contain, according to the quick scan.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Suspicion {
+    pub(crate) token: bool,
+    pub(crate) email: bool,
+    pub(crate) address: bool,
+    pub(crate) card: bool,
+    /// Whether the line has colour codes or escapes, behind which the quick scan may have missed a secret.
+    pub(crate) is_disguised: bool,
+}
+
+/// For each preset, the sorted offsets at which the quick scan found a possible match.
+#[derive(Debug, Default)]
+pub(crate) struct Suspects {
+    tokens: Vec<usize>,
+    emails: Vec<usize>,
+    addresses: Vec<usize>,
+    cards: Vec<usize>,
+    disguises: Vec<usize>,
+}
+
+/// Substrings of the names of secrets, and prefixes of tokens whose letter case does not matter.
+const OF_NAMES: [&[&str]; 2] = [
+    &[
+        "pass", "pwd", "secret", "token", "cred", "bearer", "auth", "cookie", "srf", "sess", "jwt",
+        "key", "sig", "sid", "pin", "otp", "cvv", "cvc", "ssn", "psk",
+    ],
+    &[
+        "salt",
+        "nonce",
+        "kennwort",
+        "motdepasse",
+        "contrase",
+        "community",
+        "saml",
+        "assertion",
+        "verifier",
+        "mnemonic",
+        "hook",
+        "phrase",
+        "backup",
+        "recovery",
+        "verification",
+        "identified",
+        "basic",
+        "pw",
+        "security",
+        "digest ",
+        "eyj",
+        "akia",
+        "asia",
+        "ghp_",
+        "gho_",
+        "ghu_",
+        "ghs_",
+        "ghr_",
+    ],
+];
+
+/// Prefixes of the secrets that are recognised by their format, except those that [`OF_NAMES`] covers. The last
+/// entries are programs that take a secret as an unnamed argument.
+const OF_SECRETS: &[&str] = &[
+    "ABIA",
+    "ACCA",
+    "AIza",
+    "ya29.",
+    "GOCSPX-",
+    "github_pat_",
+    "glpat-",
+    "gldt-",
+    "glrt-",
+    "glcbt-",
+    "glptt-",
+    "glft-",
+    "glsoat-",
+    "glagent-",
+    "ATATT",
+    "ATCTT",
+    "ATBB",
+    "xox",
+    "xapp-",
+    ":AA",
+    "slack.com/",
+    "sk_",
+    "rk_",
+    "whsec_",
+    "sq0",
+    "SG.",
+    "sk-",
+    "hf_",
+    "npm_",
+    "pypi-",
+    "dckr_",
+    "_v1_",
+    "dapi",
+    "hvs.",
+    "hvb.",
+    "hvr.",
+    "atlasv1",
+    "glsa_",
+    "glc_",
+    "shpat_",
+    "shpca_",
+    "shppa_",
+    "shpss_",
+    "NRAK-",
+    "curl",
+    "mysql",
+    "redis-cli",
+    "docker",
+    "jdbc:oracle",
+];
+
+/// Signs of colour codes, and of escapes that may stand for a letter, a digit or a sign within an address.
+const OF_DISGUISES: &str = concat!(
+    r"\x1b[\[\](]|\^\[\[|#0[0-3]|\\(?:x[0-9A-Fa-f]|u00|u\{1b|[01][0-7]|[eE]\[)",
+    "|%(?:1[Bb]|2[356DEde]|[3-7][0-9A-Fa-f])|[&;]#|&commat;",
+);
+
+struct Patterns {
+    /// [`OF_NAMES`], for a text in lower case.
+    names: [Regex; 2],
+    secrets: Regex,
+    /// IPv4 addresses, also directly behind an escape such as `\t` or `%20`.
+    ipv4: Regex,
+    disguises: Regex,
+}
+
+static PATTERNS: LazyLock<Patterns> = LazyLock::new(|| {
+    let regex = |text: &str| {
+        Regex::new(&format!("(?-u){text}")).expect("a constant pattern, which the tests use")
+    };
+    let secrets: Vec<String> = OF_SECRETS.iter().map(|text| regex::escape(text)).collect();
+    Patterns {
+        names: OF_NAMES.map(|names| regex(&names.join("|"))),
+        secrets: regex(&secrets.join("|")),
+        ipv4: regex(IPV4),
+        disguises: regex(OF_DISGUISES),
+    }
+});
+
+// === impl Suspicion ===
+
+impl Suspicion {
+    /// Suspects every kind of secret. Used for text that cannot be scanned before it is decoded.
+    pub(crate) const ALL: Self = Self {
+        token: true,
+        email: true,
+        address: true,
+        card: true,
+        is_disguised: true,
+    };
+
+    /// Adds the suspicion of the decoded text to that of the encoded one.
+    pub(crate) fn with_decoded(self, decoded: Self) -> Self {
+        Self {
+            token: self.token || decoded.token,
+            email: self.email || decoded.email,
+            address: self.address || decoded.address,
+            card: self.card || decoded.card,
+            is_disguised: decoded.is_disguised,
+        }
+    }
+
+    /// Narrows the suspicion of a line to one part of it, such as a JSON string.
+    pub(crate) fn of_part(self, text: &[u8]) -> Self {
+        let has = |sign: u8| memchr(sign, text).is_some();
+        let is_encoded = memchr3(b'%', b'&', b'\\', text).is_some();
+        // A secret needs either a separator after its name, or at least 12 bytes to be recognised by its
+        // format.
+        let may_have_name = memchr3(b'=', b':', b' ', text).is_some();
+        let is_long = text.len() >= 12;
+        Self {
+            token: self.token
+                && (is_encoded
+                    || may_have_name
+                    || is_long
+                    || memchr3(b'@', b'<', b'.', text).is_some()),
+            email: self.email && (is_encoded || has(b'@')),
+            address: self.address && (is_encoded || has(b'.') || has(b':')),
+            card: self.card && text.len() >= cards::DIGITS_MIN,
+            is_disguised: self.is_disguised,
+        }
+    }
+
+    pub(crate) fn is_none(self) -> bool {
+        !(self.token || self.email || self.address || self.card || self.is_disguised)
+    }
+}
+
+// === impl Suspects ===
+
+impl Suspects {
+    /// Scans for the preset `token`: names of secrets and prefixes of known token formats.
+    pub(crate) fn add_tokens(&mut self, text: &[u8]) {
+        let lower_case = text.to_ascii_lowercase();
+        for names in &PATTERNS.names {
+            first_matches_of_lines(&lower_case, names, &mut self.tokens);
+        }
+        first_matches_of_lines(text, &PATTERNS.secrets, &mut self.tokens);
+        // URLs have passwords before an `@`.
+        first_of_lines(text, &mut self.tokens, |from| {
+            Some(from + memchr(b'@', &text[from..])?)
+        });
+        self.tokens.sort_unstable();
+    }
+
+    pub(crate) fn add_disguises(&mut self, text: &[u8]) {
+        first_matches_of_lines(text, &PATTERNS.disguises, &mut self.disguises);
+    }
+
+    pub(crate) fn add_emails(&mut self, text: &[u8]) {
+        first_of_lines(text, &mut self.emails, |from| {
+            Some(from + memchr(b'@', &text[from..])?)
+        });
+    }
+
+    pub(crate) fn add_addresses(&mut self, text: &[u8]) {
+        first_matches_of_lines(text, &PATTERNS.ipv4, &mut self.addresses);
+        // IPv6 has two colons beside each other, or seven with at most four digits between them.
+        let mut close_colons = 0;
+        let mut previous_colon = None;
+        for colon in memchr_iter(b':', text) {
+            let distance =
+                previous_colon.map_or(usize::MAX, |previous_colon| colon - previous_colon);
+            close_colons = if distance <= 5 { close_colons + 1 } else { 0 };
+            if distance == 1 || close_colons == 6 {
+                self.addresses.push(colon);
+            }
+            previous_colon = Some(colon);
+        }
+        self.addresses.sort_unstable();
+    }
+
+    /// Looks for as many digits as a card has, alone or in groups.
+    pub(crate) fn add_cards(&mut self, text: &[u8]) {
+        let mut digit_count = 0;
+        let mut after_digit = false;
+        for (at, byte) in text.iter().enumerate() {
+            if byte.is_ascii_digit() {
+                digit_count += 1;
+                after_digit = true;
+                if digit_count == cards::DIGITS_MIN {
+                    self.cards.push(at);
+                }
+            } else {
+                // A space in a URL is `+` or `%20`.
+                let is_separator = after_digit && b" -+%".contains(byte);
+                digit_count = if is_separator { digit_count } else { 0 };
+                after_digit = false;
+            }
+        }
+    }
+
+    /// Returns the kinds of secrets that the line in this byte range may contain.
+    pub(crate) fn of(&self, line: &Range<usize>) -> Suspicion {
+        let has = |places: &Vec<usize>| {
+            let next = places.partition_point(|place| *place < line.start);
+            places.get(next).is_some_and(|place| *place < line.end)
+        };
+        Suspicion {
+            token: has(&self.tokens),
+            email: has(&self.emails),
+            address: has(&self.addresses),
+            card: has(&self.cards),
+            is_disguised: has(&self.disguises),
+        }
+    }
+}
+
+/// Adds the offset of a pattern's first match in each line.
+fn first_matches_of_lines(text: &[u8], pattern: &Regex, places: &mut Vec<usize>) {
+    first_of_lines(text, places, |from| {
+        Some(pattern.find_at(text, from)?.start())
+    });
+}
+
+/// Adds the offset of the first match in each line. `find` returns the next match at or after an offset.
+fn first_of_lines(text: &[u8], places: &mut Vec<usize>, find: impl Fn(usize) -> Option<usize>) {
+    let mut from = 0;
+    while let Some(place) = find(from) {
+        places.push(place);
+        match memchr(b'\n', &text[place..]) {
+            Some(line_end) => from = place + line_end + 1,
+            None => break,
+        }
+    }
+}

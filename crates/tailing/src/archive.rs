@@ -1,0 +1,251 @@
+//! Lists the generations in a store with their objects. Needs only the right to read.
+//!
+//! Keys are read from their end, so logs are found below any folder of the store:
+//! `…/STREAM/GENERATION/START.zst`, and `…/STREAM/GENERATION/seal`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use crate::generation::{Compression, GenerationId, SEAL, seal_key};
+use crate::object::{Label, Seal};
+use crate::store::{Failure, Listed, Reader};
+
+/// Number of concurrent requests to the store.
+pub const REQUESTS: usize = 16;
+
+/// The objects of one generation, as the store lists them.
+#[derive(Clone, Debug, Default)]
+pub struct Objects {
+    /// The objects with log lines, in the order of their content.
+    pub objects: Vec<Object>,
+    /// Whether the generation is sealed.
+    pub sealed: bool,
+}
+
+/// An object with content.
+#[derive(Clone, Debug)]
+pub struct Object {
+    /// Offset of the object's first byte in the log file.
+    pub start: u64,
+    /// The entry of the object in the list of the store.
+    pub listed: Listed,
+}
+
+/// A generation as it was saved.
+#[derive(Clone, Debug)]
+pub struct Saved {
+    /// Folder of the generation's objects in the store.
+    pub folder: String,
+    /// The seal of the generation. Without one, the last object has the same information.
+    pub seal: Seal,
+    /// Objects with log lines, in the order of their content.
+    pub objects: Vec<Object>,
+    /// Keys of objects without a readable label, as after an upload that was cut off.
+    pub damaged: Vec<String>,
+    /// Whether the generation has a seal, so that nothing is added to it.
+    pub sealed: bool,
+}
+
+/// The stream, the name and the folder of a generation.
+pub type GenerationKey = (String, GenerationId, String);
+
+// === impl Saved ===
+
+impl Saved {
+    /// Returns each object with the offset in the log file at which its content ends.
+    pub fn parts(&self) -> impl Iterator<Item = (&Object, u64)> {
+        let ends = self.objects.iter().skip(1).map(|next| next.start);
+        self.objects.iter().zip(ends.chain([self.seal.end]))
+    }
+
+    /// Number of objects that were saved but are missing from the store.
+    #[must_use]
+    pub fn missing(&self) -> u64 {
+        // A lifecycle rule deletes the older objects first, so the seal of an expired generation may be left.
+        let expired = self.objects.is_empty();
+        let listed = if expired {
+            u64::MAX
+        } else {
+            self.objects.len() as u64
+        };
+        u64::from(self.seal.objects).saturating_sub(listed)
+    }
+}
+
+/// Parses a key into its generation and the object's offset in the log file. A seal has no offset.
+fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
+    let (folder, file) = key.rsplit_once('/')?;
+    let mut parts = folder.rsplit('/');
+    let id = parts.next()?.parse().ok()?;
+    // `restore` gives a folder the name of the stream. These names would lead elsewhere.
+    let stream = parts
+        .next()
+        .filter(|stream| !["", ".", ".."].contains(stream))?;
+    let generation_key = (stream.to_owned(), id, folder.to_owned());
+    if file == SEAL {
+        return Some((generation_key, None));
+    }
+    Compression::of_key(file)?;
+    let start = file.split_once('.')?.0;
+    (start.len() == 20)
+        .then(|| start.parse().ok())
+        .flatten()
+        .map(|start| (generation_key, Some(start)))
+}
+
+/// Names of all streams below a prefix.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn streams(store: &impl Reader, root: &str) -> Result<BTreeSet<String>, Failure> {
+    let objects = store.list(root).await?;
+    let places = objects.iter().filter_map(|listed| parse(&listed.key));
+    Ok(places.map(|((stream, _, _), _)| stream).collect())
+}
+
+/// Lists the generations below a folder of the store, of one stream or of all.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn list(
+    store: &impl Reader,
+    root: &str,
+    stream: Option<&str>,
+) -> Result<BTreeMap<GenerationKey, Objects>, Failure> {
+    let mut all = BTreeMap::<GenerationKey, Objects>::new();
+    for listed in store.list(root).await? {
+        let Some((generation_key, start)) = parse(&listed.key) else {
+            continue;
+        };
+        if stream.is_some_and(|stream| stream != generation_key.0) {
+            continue;
+        }
+        let objects = all.entry(generation_key).or_default();
+        match start {
+            Some(start) => objects.objects.push(Object { start, listed }),
+            None => objects.sealed = true,
+        }
+    }
+    Ok(all)
+}
+
+/// Reads the seal of a generation, or its last object with a readable label. `None` if it has neither.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn open(
+    store: &impl Reader,
+    (stream, generation, folder): GenerationKey,
+    Objects {
+        mut objects,
+        sealed,
+    }: Objects,
+) -> Result<Option<Saved>, Failure> {
+    let mut seal: Option<Seal> = None;
+    let mut damaged = Vec::new();
+    if sealed {
+        let key = seal_key(&folder);
+        seal = store
+            .read(&key)
+            .await?
+            .and_then(|text| serde_json::from_slice(&text).ok());
+        if seal.is_none() {
+            damaged.push(key);
+        }
+    }
+
+    while seal.is_none()
+        && let Some(last) = objects.last()
+    {
+        match store.label(&last.listed.key, last.listed.bytes).await? {
+            Some(label) => {
+                let start = objects.first().map_or(0, |first| first.start);
+                seal = Some(so_far(label, start, last.listed.bytes));
+            }
+            None => damaged.extend(objects.pop().map(|last| last.listed.key)),
+        }
+    }
+
+    // `restore` makes names of files from the seal, so it must belong to this folder.
+    let belongs_to_folder =
+        |seal: &Seal| (&seal.origin.stream, seal.origin.generation) == (&stream, generation);
+    Ok(seal.filter(belongs_to_folder).map(|seal| Saved {
+        folder,
+        seal,
+        objects,
+        damaged,
+        sealed,
+    }))
+}
+
+/// The seal that a generation would get after the object with this label.
+fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
+    Seal {
+        origin: label.origin,
+        start,
+        end: label.end,
+        objects: label.number + 1,
+        stored: label.stored + bytes,
+        chain: label.chain,
+        modified_ns: label.modified_ns,
+        gaps: Vec::new(),
+    }
+}
+
+/// Returns all generations below a folder of the store, in the order in which they were written, and the
+/// folders of generations without a readable object.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn read(
+    store: &impl Reader,
+    root: &str,
+    stream: Option<&str>,
+) -> Result<(Vec<Saved>, Vec<String>), Failure> {
+    let all = list(store, root, stream).await?;
+    let open = |(place, objects): (GenerationKey, Objects)| async move {
+        let folder = place.2.clone();
+        Ok(open(store, place, objects).await?.ok_or(folder))
+    };
+    let opened: Vec<Result<Saved, String>> = stream::iter(all)
+        .map(open)
+        .buffered(REQUESTS)
+        .try_collect()
+        .await?;
+    let mut saved = Vec::new();
+    let mut unreadable_folders = Vec::new();
+    for generation in opened {
+        match generation {
+            Ok(generation) => saved.push(generation),
+            Err(folder) => unreadable_folders.push(folder),
+        }
+    }
+    saved.sort_by_cached_key(|saved| {
+        let origin = &saved.seal.origin;
+        (origin.stream.clone(), origin.sequence, origin.generation)
+    });
+    Ok((saved, unreadable_folders))
+}
+
+/// Groups generations by log file. A file has several if it was quiet for long, or if each day has its own.
+/// Files without any object are left out.
+#[must_use]
+pub fn by_file(all: &[Saved]) -> Vec<Vec<&Saved>> {
+    let mut files: Vec<Vec<&Saved>> = Vec::new();
+    let mut file_indexes = HashMap::new();
+    for saved in all {
+        let origin = &saved.seal.origin;
+        let predecessor_index = origin
+            .follows
+            .and_then(|id| file_indexes.get(&(&origin.stream, id)).copied());
+        let file_index = predecessor_index.unwrap_or(files.len());
+        match files.get_mut(file_index) {
+            Some(file) => file.push(saved),
+            None => files.push(vec![saved]),
+        }
+        file_indexes.insert((&origin.stream, origin.generation), file_index);
+    }
+    files.retain(|file| file.iter().any(|saved| !saved.objects.is_empty()));
+    files
+}

@@ -1,0 +1,361 @@
+//! Defines what the core of log-sidecar needs to know of files and folders.
+//!
+//! Files are identified by their [`Inode`] and their content, never by their names. log-sidecar implements the
+//! traits with the files of its machine. The simulation has a disk of its own.
+
+pub mod text_end;
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+use crate::prefix::Prefix;
+
+/// Maximum number of bytes in a [`Window`].
+pub const WINDOW_BYTES: u64 = 1024;
+
+/// Endings of the names of compressed files.
+const PACKED_ENDINGS: [&[u8]; 7] = [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
+
+/// Identifies a file on this machine. When a file is deleted, a new one may get its number at once. The time of birth
+/// tells the two apart.
+#[derive(
+    Clone, Copy, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize,
+)]
+pub struct Inode {
+    /// Number of the device, which may change when the file system is mounted again.
+    pub device: u64,
+    /// Inode number, which is unique among the existing files of the device.
+    pub number: u64,
+    /// Time of birth in nanoseconds since the epoch, or 0 if the file system has none.
+    pub born_ns: u64,
+}
+
+/// Size, times and number of a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stat {
+    /// Identifies the file.
+    pub inode: Inode,
+    /// Size in bytes. For a compressed file, this is the uncompressed size.
+    pub size: u64,
+    /// Time of the last write, in nanoseconds since the epoch.
+    pub modified_ns: u64,
+    /// Time of the last write, rename or change of rights, in nanoseconds since the epoch.
+    pub changed_ns: u64,
+    /// Number of hard links, which is 0 for a deleted file.
+    pub links: u32,
+    /// Whether a compressed file is still being written, or was not read yet. Its content is unknown, and `size` is 0.
+    pub unclear: bool,
+    /// Whether the file is compressed.
+    pub is_packed: bool,
+    /// Whether a program has set the modification time explicitly, as `touch` and copy tools do.
+    pub is_touched: bool,
+    /// Whether the file ends with zeros that the application will replace by lines.
+    pub has_padding: bool,
+}
+
+/// Whether other programs have a file open, so that they may write to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Writers {
+    /// A process has the file open for writing.
+    Present,
+    /// A program seems to have the file open. The program may only read, or may have closed the file unnoticed.
+    Likely,
+    /// Nothing was observed, as with a file that has been quiet since log-sidecar started.
+    #[default]
+    Unknown,
+    /// Each opening that was counted has been closed. The count may be too low, because the kernel merges equal
+    /// events that follow each other.
+    Closed,
+    /// No process has the file open for writing.
+    Gone,
+}
+
+/// An open file.
+pub trait File: Send + Sync {
+    /// Asks the system for the size and the times of the file.
+    ///
+    /// # Errors
+    /// The system call fails.
+    fn stat(&self) -> io::Result<Stat>;
+
+    /// Reads bytes at an offset. Returns fewer than asked for only at the end of the file.
+    ///
+    /// # Errors
+    /// The system call fails.
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+
+    /// Syncs the file, so that its content survives a power failure.
+    fn sync(&self);
+
+    /// Whether other programs have the file open.
+    fn writers(&self) -> Writers {
+        Writers::Unknown
+    }
+
+    /// Whether the last writer was seen to close the file. This is quicker than [`File::writers`], and knows less.
+    fn was_closed(&self) -> bool {
+        matches!(self.writers(), Writers::Closed | Writers::Gone)
+    }
+
+    /// Reads the window before `end`. Returns `None` if the file is shorter.
+    ///
+    /// # Errors
+    /// The system call fails.
+    fn window(&self, end: u64) -> io::Result<Option<Window>> {
+        Window::read(self, end)
+    }
+
+    /// Returns the fingerprint of the first `end` bytes. Reading them may take minutes. Until that is done, the result
+    /// is `None`, and the caller asks again later.
+    ///
+    /// # Errors
+    /// The system call fails.
+    fn beginning(&self, end: u64) -> io::Result<Option<Beginning>> {
+        beginning_now(self, end).map(Some)
+    }
+}
+
+/// Reads the first `end` bytes of a file without leaving the work to another thread.
+///
+/// # Errors
+/// The system call fails.
+pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginning> {
+    // The time is read before the content, so lines that are written meanwhile have a later time.
+    let modified_ns = file.stat()?.modified_ns;
+    let prefix = Prefix::read(FromStart { file, at: 0 }, end)?;
+    Ok(Beginning {
+        prefix,
+        modified_ns,
+    })
+}
+
+/// Whether a name is that of a packed file.
+#[must_use]
+pub fn has_packed_ending(name: &[u8]) -> bool {
+    PACKED_ENDINGS.iter().any(|ending| name.ends_with(ending))
+}
+
+/// The first bytes of a file.
+#[derive(Clone, Debug)]
+pub struct Beginning {
+    /// The fingerprint of the bytes; `None` if the file is shorter than requested.
+    pub prefix: Option<Prefix>,
+    /// Time of the last write to the file before it was read, nanoseconds since the epoch.
+    pub modified_ns: u64,
+}
+
+/// A file in the same folder as another, or near it.
+#[derive(Clone, Debug)]
+pub struct Neighbour {
+    /// Path of the file.
+    pub path: PathBuf,
+    /// Inode number of the file.
+    pub number: u64,
+}
+
+/// Reads a file from its beginning.
+struct FromStart<'f, F: ?Sized> {
+    file: &'f F,
+    at: u64,
+}
+
+impl<F: File + ?Sized> Read for FromStart<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read_at(buffer, self.at)?;
+        self.at += length as u64;
+        Ok(length)
+    }
+}
+
+/// A file that the configuration names.
+#[derive(Clone, Debug)]
+pub struct Found {
+    /// Path of the file.
+    pub path: PathBuf,
+    /// Number, size and times of the file.
+    pub stat: Stat,
+    /// Name of the stream to which the file belongs.
+    pub stream: Arc<str>,
+    /// Folder of the stream in the store, with names in braces such as `{date}`.
+    pub folder: Arc<str>,
+}
+
+/// Folders with logs.
+pub trait Disk {
+    /// An open file.
+    type File: File;
+
+    /// Finds the files that the configuration names. Also returns files and folders that cannot be read, with the
+    /// reason.
+    fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>);
+
+    /// Whether the configuration excluded a file at the last call of [`Disk::find`].
+    fn is_excluded(&self, _path: &Path) -> bool {
+        false
+    }
+
+    /// Lists the files to which rotation may have moved `path`: those in and below its folder, and in and below
+    /// the folder of its target if it is a link.
+    fn neighbours(&self, path: &Path) -> Vec<Neighbour>;
+
+    /// Opens a file to read.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    fn open(&self, path: &Path) -> io::Result<Self::File>;
+
+    /// Deletes a file, unless another file has its path by now. Returns whether it was deleted.
+    ///
+    /// # Errors
+    /// The system call fails. The disk reports the error to the user, and the caller tries again later.
+    fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool>;
+}
+
+/// A short hash of the bytes before an offset. Files that differ there are told apart without reading them whole.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Window {
+    /// Offset of the end.
+    pub end: u64,
+    /// First bytes of the SHA-256 of the last 1 KiB before `end`, or of fewer bytes near the beginning of the file.
+    pub hash: u64,
+}
+
+/// The source from which the lines of a generation are read.
+#[derive(Debug)]
+pub enum Source<F> {
+    /// The log file, or a copy that rotation has made.
+    File(Arc<F>),
+    /// Bytes that were read before the file was overwritten, and where they begin.
+    Memory(u64, Arc<[u8]>),
+    /// The content is lost, or its file was not found yet.
+    Missing,
+}
+
+// === impl Stat ===
+
+impl Stat {
+    /// Whether the file had the same size and the same time of the last write at both looks.
+    #[must_use]
+    pub(crate) fn is_as_written(&self, other: &Self) -> bool {
+        (self.size, self.modified_ns) == (other.size, other.modified_ns)
+    }
+
+    /// Whether the file is younger than its last write: a program has copied it and kept the time.
+    #[must_use]
+    pub(crate) fn has_kept_time(&self) -> bool {
+        self.modified_ns < self.inode.born_ns
+    }
+}
+
+// === impl Window ===
+
+impl Window {
+    /// The empty window at the beginning of a file. All files have it.
+    #[must_use]
+    pub(crate) fn nothing() -> Self {
+        Self::over(0, &[])
+    }
+
+    /// Makes a window that ends at `end` from the bytes before it.
+    #[must_use]
+    pub fn over(end: u64, bytes: &[u8]) -> Self {
+        let from = bytes.len().saturating_sub(WINDOW_BYTES as usize);
+        Self {
+            end,
+            hash: Digest::of(&bytes[from..]).short(),
+        }
+    }
+
+    /// Reads the window before `end` from a file. Returns `None` if the file is shorter.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn read<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Option<Self>> {
+        let mut bytes = [0; WINDOW_BYTES as usize];
+        let from = end.saturating_sub(WINDOW_BYTES);
+        let bytes = &mut bytes[..usize::try_from(end - from).unwrap_or_default()];
+        let is_complete = file.read_at(bytes, from)? == bytes.len();
+        Ok(is_complete.then(|| Self::over(end, bytes)))
+    }
+
+    /// Whether a file has the same bytes at this place.
+    ///
+    /// # Errors
+    /// The file cannot be read, so the answer is not known.
+    pub(crate) fn is_in(&self, file: &impl File) -> io::Result<bool> {
+        Ok(file.window(self.end)? == Some(*self))
+    }
+}
+
+// === impl Source ===
+
+impl<F> Clone for Source<F> {
+    fn clone(&self) -> Self {
+        match self {
+            Self::File(file) => Self::File(Arc::clone(file)),
+            Self::Memory(start, bytes) => Self::Memory(*start, Arc::clone(bytes)),
+            Self::Missing => Self::Missing,
+        }
+    }
+}
+
+impl<F: File> File for Source<F> {
+    fn stat(&self) -> io::Result<Stat> {
+        match self {
+            Self::File(file) => file.stat(),
+            Self::Memory(start, bytes) => Ok(Stat {
+                size: start + bytes.len() as u64,
+                ..Stat::default()
+            }),
+            Self::Missing => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        match self {
+            Self::File(file) => file.read_at(buffer, offset),
+            Self::Memory(start, bytes) => {
+                let from = offset
+                    .checked_sub(*start)
+                    .and_then(|from| usize::try_from(from).ok());
+                let rest = from.and_then(|from| bytes.get(from..)).unwrap_or_default();
+                let length = rest.len().min(buffer.len());
+                buffer[..length].copy_from_slice(&rest[..length]);
+                Ok(length)
+            }
+            Self::Missing => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn sync(&self) {
+        if let Self::File(file) = self {
+            file.sync();
+        }
+    }
+
+    fn window(&self, end: u64) -> io::Result<Option<Window>> {
+        match self {
+            Self::File(file) => file.window(end),
+            Self::Memory(start, _) if end.saturating_sub(WINDOW_BYTES) >= *start => {
+                Window::read(self, end)
+            }
+            // The window begins before the bytes that are in memory.
+            _ => Ok(None),
+        }
+    }
+}
+
+impl<F: File> Source<F> {
+    /// Whether the source still has the bytes of this window. Bytes in memory never change.
+    pub(crate) fn still_has(&self, window: &Window) -> bool {
+        match self {
+            Self::File(file) => window.is_in(file.as_ref()).unwrap_or(false),
+            Self::Memory(..) => true,
+            Self::Missing => false,
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! Restores a lost or damaged journal from the objects in the store.
+//!
+//! The id of a generation has the inode number of its file, so the generations of existing files are found by their
+//! ids. The generation of a copy that rotation has made is searched for among the last ones of its stream. In both
+//! cases, the file must have the same content as the objects, because other machines may save similar logs to the same
+//! place.
+
+mod content;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use redaction::Redaction;
+
+use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
+use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
+use crate::generation::{Generation, Phase, time_in_folder, unescaped};
+use crate::journal::JournalState;
+use crate::object::Packer;
+use crate::prefix::Prefix;
+use crate::store::{Failure, Reader};
+use crate::tail::{may_be_copy, may_be_moved};
+pub use content::same_content;
+
+/// How many of the latest generations of its stream a possible copy is compared with.
+const COMPARED: usize = 32;
+/// How many times files are searched for. Rotation may rename them meanwhile.
+const PASSES: usize = 5;
+
+/// The files about which the journal needs no help from the store.
+pub struct KnownFiles {
+    /// Whether the journal may lack logs that this sidecar has saved.
+    is_journal_lost: bool,
+    inodes: BTreeSet<Inode>,
+}
+
+/// The settings with which objects are made, so that files can be compared with them.
+#[derive(Clone, Copy)]
+pub struct Packing<'a> {
+    /// Rules that replace secrets.
+    pub redaction: &'a Redaction,
+    /// Maximum number of bytes in an object before compression.
+    pub raw: u64,
+}
+
+/// Generations in the store, and the ones that were found in files of this machine.
+struct Recovery<'a, R> {
+    store: &'a R,
+    packing: Packing<'a>,
+    /// Generations that were not found in any file yet.
+    open: BTreeMap<GenerationKey, Objects>,
+    /// Number and time of birth of each file that the last search found.
+    existing_files: BTreeSet<(u64, u64)>,
+    recovered: JournalState,
+}
+
+/// How a file is related to a generation.
+#[derive(Clone, Copy, PartialEq)]
+enum Relation {
+    /// The id of the generation has the number of this file.
+    Own,
+    /// The file may be a copy that rotation has made.
+    Copy,
+}
+
+/// Finds the generations of existing files that the journal does not know.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn recover(
+    store: &impl Reader,
+    disk: &impl Disk,
+    packing: Packing<'_>,
+    known: &KnownFiles,
+) -> Result<JournalState, Failure> {
+    let is_journal_lost = known.is_journal_lost;
+    let mut decided_inodes = known.inodes.clone();
+    let mut recovery = Recovery {
+        store,
+        packing,
+        open: BTreeMap::new(),
+        existing_files: BTreeSet::new(),
+        recovered: JournalState::default(),
+    };
+    for pass in 0..PASSES {
+        let (mut found, _) = disk.find();
+        let inodes = found.iter().map(|found| found.stat.inode);
+        recovery.existing_files = inodes.map(|inode| (inode.number, inode.born_ns)).collect();
+        // With an intact journal, an upload finds existing objects by itself, unless the folder has a
+        // placeholder such as the date.
+        found.retain(|candidate| is_journal_lost || candidate.folder.contains('{'));
+        found.retain(|candidate| !decided_inodes.contains(&candidate.stat.inode));
+        if pass == 0 {
+            for folder in folders(&found) {
+                let listed = archive::list(store, folder, None).await?;
+                recovery.open.extend(listed);
+            }
+        }
+        if recovery.open.is_empty() || found.is_empty() {
+            break;
+        }
+
+        found.sort_by_key(|found| found.stat.modified_ns);
+        let mut may_be_copies = Vec::new();
+        for found in found {
+            let Some(file) = open(disk, &found) else {
+                continue;
+            };
+            if recovery.find(&found, &file, Relation::Own).await? {
+                decided_inodes.insert(found.stat.inode);
+            } else {
+                may_be_copies.push(found);
+            }
+        }
+        for found in may_be_copies {
+            if let Some(file) = open(disk, &found) {
+                decided_inodes.insert(found.stat.inode);
+                recovery.find(&found, &file, Relation::Copy).await?;
+            }
+        }
+    }
+    recovery.recovered.sequences = sequences(store, recovery.open).await?;
+    Ok(recovery.recovered)
+}
+
+/// Opens a file that was found, unless another has its name by now.
+fn open<D: Disk>(disk: &D, found: &Found) -> Option<Source<D::File>> {
+    let file = disk.open(&found.path).ok()?;
+    (file.stat().ok()?.inode == found.stat.inode).then(|| Source::File(file.into()))
+}
+
+/// Returns the folders in the store that may have objects of these files. Listing only these folders saves
+/// time, because other writers may have saved much more beside them.
+fn folders(found: &[Found]) -> BTreeSet<&str> {
+    let folder = |found: &'_ Found| match found.folder.find('{') {
+        Some(placeholder_start) => found.folder[..placeholder_start].rfind('/').unwrap_or(0),
+        None => found.folder.len(),
+    };
+    let all: BTreeSet<&str> = found
+        .iter()
+        .map(|file| &file.folder[..folder(file)])
+        .collect();
+    let is_within = |inner: &str, outer: &str| {
+        inner != outer
+            && inner
+                .strip_prefix(outer)
+                .is_some_and(|rest| outer.is_empty() || rest.starts_with('/'))
+    };
+    let is_outermost = |folder: &&str| !all.iter().any(|outer| is_within(folder, outer));
+    all.iter().copied().filter(is_outermost).collect()
+}
+
+// === impl KnownFiles ===
+
+impl KnownFiles {
+    /// Takes the files from the content of a journal.
+    #[must_use]
+    pub fn new(recorded: &JournalState) -> Self {
+        let generations = recorded.generations.values();
+        // A process that ended before the store had answered has left a journal that only lists files.
+        let has_uploads = generations.clone().any(|generation| generation.is_begun());
+        let is_decided = |generation: &&Generation| has_uploads || generation.id.round > 0;
+        let decided = generations.filter(is_decided);
+        Self {
+            is_journal_lost: !has_uploads || recorded.damaged_lines > 0,
+            inodes: decided.map(|generation| generation.inode).collect(),
+        }
+    }
+}
+
+// === impl Recovery ===
+
+impl<R: Reader> Recovery<'_, R> {
+    /// Searches for the generation whose content a file has. Returns whether there is one.
+    async fn find(
+        &mut self,
+        found: &Found,
+        file: &Source<impl File>,
+        relation: Relation,
+    ) -> Result<bool, Failure> {
+        let candidates = match relation {
+            Relation::Own => self.named_after(found),
+            Relation::Copy => self.last_of_stream(&found.stream),
+        };
+        let stat = file.stat().unwrap_or_default();
+        for key in candidates {
+            // If the file of a generation still exists and has other content, it was emptied.
+            let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_ns));
+            let is_related = |name: &str| {
+                let name = unescaped(name);
+                let is_copy = may_be_copy(&name, &found.path, &stat)
+                    && (is_emptied || may_be_moved(&name, &found.path, &stat, stat.size));
+                relation == Relation::Own || is_copy
+            };
+            let comparison = compare(
+                self.store,
+                self.packing,
+                file,
+                &key,
+                &is_related,
+                &self.open,
+            );
+            let Some(common) = comparison.await? else {
+                continue;
+            };
+            let Some(objects) = self.open.get(&key) else {
+                continue;
+            };
+            let saved = archive::open(self.store, key.clone(), objects.clone()).await?;
+            if let Some(saved) = saved {
+                self.open.remove(&key);
+                let Some(generation) = generation(found, file, saved, common) else {
+                    return Ok(false);
+                };
+                let folder = generation.folder();
+                self.recovered.generations.insert(folder, generation);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The generations of a file, by the number and the birth in their ids. The last one comes first.
+    fn named_after(&self, found: &Found) -> Vec<GenerationKey> {
+        let Inode {
+            number, born_ns, ..
+        } = found.stat.inode;
+        let is_of_file = |(stream, id, _): &&GenerationKey| {
+            **stream == *found.stream && id.file == number && id.born_ns == born_ns
+        };
+        self.open.keys().filter(is_of_file).rev().cloned().collect()
+    }
+
+    /// The generations of a stream that were uploaded last, as many as a copy is compared with.
+    fn last_of_stream(&self, stream: &str) -> Vec<GenerationKey> {
+        let is_of_stream = |key: &&GenerationKey| key.0 == stream;
+        let mut keys: Vec<GenerationKey> = self.open.keys().filter(is_of_stream).cloned().collect();
+        keys.sort_by_key(|key| {
+            let last = self
+                .open
+                .get(key)
+                .and_then(|listing| listing.objects.last());
+            Reverse(last.map(|last| last.listed.stored_ms))
+        });
+        keys.truncate(COMPARED);
+        keys
+    }
+}
+
+/// How much of a file equals a saved generation.
+struct Common {
+    /// End offset of the last object whose content is also in the file.
+    end: u64,
+    /// Fingerprint of the file's content before `end`. `None` if the first objects are gone.
+    content: Option<Prefix>,
+}
+
+/// Compares a file with all objects of a generation, if the name of the log in which it began is related to
+/// that of the file. A copy may lack the last lines, and so the last object.
+async fn compare(
+    store: &impl Reader,
+    packing: Packing<'_>,
+    file: &Source<impl File>,
+    place: &GenerationKey,
+    is_related: &(dyn Fn(&str) -> bool + Sync),
+    all: &BTreeMap<GenerationKey, Objects>,
+) -> Result<Option<Common>, Failure> {
+    let mut packer = Packer::new(packing.redaction, packing.raw, &|_| ());
+    let label =
+        |object: Object| async move { store.label(&object.listed.key, object.listed.bytes).await };
+    let mut objects = match all.get(place) {
+        Some(listing) => listing.objects.clone(),
+        None => return Ok(None),
+    };
+    // The last two objects are compared first, because most unrelated files differ there.
+    let mut end = None;
+    for _ in 0..2 {
+        let Some(last) = objects.last() else { break };
+        if let Some(label) = label(last.clone())
+            .await?
+            .filter(|label| is_related(&label.origin.name))
+        {
+            let object = (&last.listed, &label);
+            let content = same_content(store, &mut packer, file, object, None).await?;
+            end = content.map(|_| label.end);
+        }
+        if end.is_some() {
+            break;
+        }
+        objects.pop();
+    }
+
+    let Some(end) = end else { return Ok(None) };
+    let is_shorter = all
+        .get(place)
+        .is_some_and(|listing| listing.objects.len() > objects.len());
+    if is_shorter && file.stat().is_ok_and(|stat| stat.size > end) {
+        // The rest of the file may have other lines than the store.
+        return Ok(None);
+    }
+
+    // Generations that had the same file before come first.
+    while let Some(first) = objects.first().filter(|first| first.start > 0).cloned() {
+        let follows = label(first.clone())
+            .await?
+            .and_then(|label| label.origin.follows);
+        let is_predecessor =
+            |(key, _): &(&GenerationKey, &Objects)| key.0 == place.0 && Some(key.1) == follows;
+        let Some((_, predecessor)) = all.iter().find(is_predecessor) else {
+            break;
+        };
+        let is_earlier = |object: &&Object| object.start < first.start;
+        let earlier: Vec<Object> = predecessor
+            .objects
+            .iter()
+            .filter(is_earlier)
+            .cloned()
+            .collect();
+        if earlier.is_empty() {
+            break;
+        }
+        objects.splice(0..0, earlier);
+    }
+
+    let mut content = Some(Prefix::default());
+    let labels = stream::iter(objects.clone()).map(label).buffered(REQUESTS);
+    let mut labels = stream::iter(&objects).zip(labels);
+    while let Some((object, label)) = labels.next().await {
+        let Some(label) = label? else {
+            content = None;
+            continue;
+        };
+        let object = (&object.listed, &label);
+        match same_content(store, &mut packer, file, object, content).await? {
+            Some(found) => content = found.original,
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(Common { end, content }))
+}
+
+/// The state of the generation, as the journal would record it.
+fn generation(
+    found: &Found,
+    file: &Source<impl File>,
+    saved: Saved,
+    common: Common,
+) -> Option<Generation> {
+    let Saved {
+        seal,
+        sealed,
+        folder,
+        ..
+    } = saved;
+    let origin = seal.origin;
+    let window = |end| file.window(end).ok().flatten();
+    let (day, hour) = time_in_folder(&found.folder, &origin.name, &folder);
+    let mut generation = Generation {
+        id: origin.generation,
+        stream: Arc::clone(&found.stream),
+        sequence: origin.sequence,
+        follows: origin.follows,
+        replaces: None,
+        name: origin.name.into(),
+        place: Arc::clone(&found.folder),
+        inode: found.stat.inode,
+        path: found.path.clone(),
+        day,
+        hour,
+        start: seal.start,
+        saved: seal.end,
+        seen: seal.end,
+        head: window(common.end.min(WINDOW_BYTES))?,
+        tail: window(common.end)?,
+        content: common.content,
+        modified_ns: found.stat.modified_ns,
+        closed_ns: None,
+        objects: seal.objects,
+        stored: seal.stored,
+        chain: seal.chain,
+        intent: None,
+        gaps: seal.gaps,
+        phase: if sealed { Phase::Sealed } else { Phase::Open },
+    };
+    // An earlier `store.url` may have put the objects into another folder. The generation continues in that
+    // folder.
+    if generation.folder() != folder {
+        let (place, _) = folder.rsplit_once('/')?;
+        generation.place = place.into();
+    }
+    Some(generation)
+}
+
+/// Number of the last generation in each stream.
+async fn sequences(
+    store: &impl Reader,
+    all: BTreeMap<GenerationKey, Objects>,
+) -> Result<BTreeMap<String, u32>, Failure> {
+    let mut sequences = BTreeMap::new();
+    let streams: BTreeSet<String> = all.keys().map(|place| place.0.clone()).collect();
+    for stream in streams {
+        let of_stream = all.iter().filter(|(place, _)| place.0 == stream);
+        let last = of_stream.max_by_key(|(_, listing)| {
+            listing.objects.last().map(|object| object.listed.stored_ms)
+        });
+        let Some((place, objects)) = last else {
+            continue;
+        };
+        if let Some(saved) = archive::open(store, place.clone(), objects.clone()).await? {
+            sequences.insert(stream, saved.seal.origin.sequence);
+        }
+    }
+    Ok(sequences)
+}

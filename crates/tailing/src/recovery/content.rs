@@ -1,0 +1,87 @@
+//! Tells whether a log file has the lines of an object, whichever rules of `redact` made the object.
+
+use std::io::{self, BufRead, BufReader, Read};
+
+use redaction::Comparison;
+
+use crate::disk::{File, Source};
+use crate::generation::Compression;
+use crate::object::{Content, Label, Packer};
+use crate::prefix::Prefix;
+use crate::store::{Failure, Listed, Reader};
+
+/// A part of a log file.
+struct Part<'s, F> {
+    source: &'s Source<F>,
+    at: u64,
+    end: u64,
+}
+
+/// Reads the range of a file that an object covers. Returns `None` if the file has other lines there.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn same_content<F: File>(
+    store: &impl Reader,
+    packer: &mut Packer<'_>,
+    file: &Source<F>,
+    (object, label): (&Listed, &Label),
+    before: Option<Prefix>,
+) -> Result<Option<Content>, Failure> {
+    let Some(content) = packer.like(file, label, before) else {
+        return Ok(None);
+    };
+    if content.sha256 == label.sha256 {
+        return Ok(Some(content));
+    }
+
+    let has_same_rules = label.redaction == packer.redaction.fingerprint();
+    if has_same_rules || label.redaction.is_none() {
+        return Ok(None);
+    }
+
+    // Other rules have redacted these lines, so the digests cannot be compared. The lines are compared instead.
+    let Some(packed) = store.read(&object.key).await? else {
+        return Ok(None);
+    };
+    let part = Part {
+        source: file,
+        at: label.start,
+        end: label.end,
+    };
+    let is_same = Compression::of_key(&object.key)
+        .and_then(|compression| compression.unpack(&packed[..]).ok())
+        .is_some_and(|saved| has_same_lines(part, saved).unwrap_or(false));
+    Ok(is_same.then_some(content))
+}
+
+/// Whether the original lines differ from the saved ones only where redaction has put the name of a rule.
+fn has_same_lines(original: impl Read, saved: impl Read) -> io::Result<bool> {
+    let mut original = BufReader::new(original);
+    let mut saved = BufReader::new(saved);
+    let mut comparison = Comparison::default();
+    let mut line = Vec::new();
+    let mut saved_line = Vec::new();
+    loop {
+        line.clear();
+        saved_line.clear();
+        original.read_until(b'\n', &mut line)?;
+        saved.read_until(b'\n', &mut saved_line)?;
+        if line.is_empty() || saved_line.is_empty() {
+            return Ok(line.is_empty() && saved_line.is_empty());
+        }
+        if !comparison.may_be_same(&line, &saved_line) {
+            return Ok(false);
+        }
+    }
+}
+
+impl<F: File> Read for Part<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let remaining = usize::try_from(self.end - self.at).unwrap_or(usize::MAX);
+        let length = remaining.min(buffer.len());
+        let length = self.source.read_at(&mut buffer[..length], self.at)?;
+        self.at += length as u64;
+        Ok(length)
+    }
+}

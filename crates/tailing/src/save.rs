@@ -1,0 +1,470 @@
+//! Uploads a part of a log exactly once, whatever fails on the way.
+//!
+//! 1. Read, redact and compress the lines. Then check that the file has not changed during the read.
+//! 2. Sync the log file. Otherwise a power failure could remove lines from the disk that the store has, and
+//!    other lines would be written at their offsets.
+//! 3. Write to the journal what the object will contain (its [`Intent`]), and sync that too.
+//! 4. Create the object unless its key exists, and retry until that succeeds. The key is the offset at which
+//!    the part begins, so a retry never makes a second object.
+//! 5. If the key exists, read the object's label. The object is ours if the label has the same range and
+//!    digest.
+
+use bytes::Bytes;
+
+use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
+use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_NS};
+use crate::journal::{Entry, Journal};
+use crate::object::{Content, Label, Packer, Range, Seal};
+use crate::prefix::Prefix;
+use crate::store::{Failure, Store, Stored};
+
+/// If at most this many bytes are saved, they are compared with the file before each upload. So a small file
+/// that was rewritten is noticed at once, even if its new content is longer.
+const COMPARED_BYTES: u64 = 1024 * 1024;
+
+/// A part of a log that is to be uploaded.
+pub struct Part<F> {
+    /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the store is
+    /// asked for the seal.
+    pub generation: Generation,
+    /// Where the lines are read.
+    pub source: Source<F>,
+    /// Position at which the part ends at the latest.
+    pub to: u64,
+    /// Whether a last line without a line end is uploaded as well.
+    pub whole: bool,
+    /// Whether the last lines are uploaded as well if the container runtime has split one of them, and the rest
+    /// of that line is missing.
+    pub has_split: bool,
+    /// The window at the end of the file at the last check. The upload requires it to be unchanged.
+    pub edge: Window,
+    /// The first unsaved bytes, as far as the last check kept them. The upload requires them to be unchanged
+    /// too, because a rewritten file may have the same end.
+    pub recent: Vec<u8>,
+    /// Time of the last write to the file, in nanoseconds since the epoch.
+    pub modified_ns: u64,
+}
+
+/// Result of an upload.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The part is in the store. The value is the new state of the log.
+    Saved(Box<Generation>),
+    /// There is no whole line yet.
+    Nothing,
+    /// The file has changed meanwhile, or cannot be read.
+    Changed,
+    /// The file was rewritten: it does not begin with the saved content.
+    Rewritten,
+    /// The store has an object with this key and other content.
+    Conflict,
+    /// Either an upload that a crash interrupted never arrived and its lines are gone from the disk, or the
+    /// seal of a log is missing in the store.
+    Lost,
+    /// The upload was abandoned because the process is shutting down.
+    Stopped,
+}
+
+/// Uploads parts of logs.
+pub struct Saver<'a, S> {
+    /// Where objects are created.
+    pub store: &'a S,
+    /// Where intents are written.
+    pub journal: &'a Journal,
+    /// How new objects are compressed.
+    pub compression: Compression,
+    /// Reads, redacts and compresses lines.
+    pub packer: Packer<'a>,
+    /// Called after each failed request, with the number of earlier failures. The callback waits, and returns
+    /// whether to retry.
+    pub wait: &'a dyn Fn(u32, &Failure) -> bool,
+}
+
+/// The error of a request that was abandoned because the process is shutting down.
+struct Stopped;
+
+/// Lines that were read for an upload.
+struct Lines {
+    content: Content,
+    /// The windows at the beginning of the file and at the end of the lines.
+    windows: Option<(Window, Window)>,
+}
+
+/// An object that is ready to be uploaded.
+struct Upload {
+    /// The state that the log will have once the object has arrived.
+    generation: Generation,
+    label: Label,
+    object: Bytes,
+}
+
+// === impl Saver ===
+
+impl<S: Store> Saver<'_, S> {
+    /// Uploads a part, or seals the log.
+    pub fn save<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Outcome {
+        let result = match (part.generation.phase, part.generation.intent) {
+            (Phase::Open, None) => self.upload_new(part, now_ms),
+            (Phase::Open, Some(intent)) => self.upload_again(part, intent),
+            (Phase::Ending, _) => self.seal(part),
+            (Phase::Sealed, _) => self.find_seal(part),
+        };
+        result.unwrap_or(Outcome::Stopped)
+    }
+
+    /// Uploads lines for the first time.
+    fn upload_new<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Result<Outcome, Stopped> {
+        let generation = &part.generation;
+        // The journal does not know all names that the generations of a file had. If this name was used, its
+        // first generation has a seal.
+        let may_be_used = generation.objects == 0 && generation.id.round > 0;
+        if may_be_used && self.is_sealed(generation)? {
+            return Ok(Outcome::Conflict);
+        }
+        if !has_saved_content(part) {
+            // The file may have been emptied just now. The next check will show that.
+            if !part.source.still_has(&part.edge) {
+                return Ok(Outcome::Changed);
+            }
+            return Ok(Outcome::Rewritten);
+        }
+
+        let range = Range {
+            from: generation.saved,
+            to: part.to,
+            whole: part.whole,
+            has_split: part.has_split,
+        };
+        let Some(lines) = self.read(part, range, self.compression) else {
+            return Ok(Outcome::Changed);
+        };
+        if lines.content.end == generation.saved {
+            return Ok(Outcome::Nothing);
+        }
+        let upload = self.prepare(part, lines, self.compression, now_ms);
+
+        part.source.sync();
+        let generation_with_intent = Generation {
+            intent: upload.generation.intent,
+            ..generation.clone()
+        };
+        self.journal
+            .write_safely(&Entry::Generation(Box::new(generation_with_intent)));
+        self.upload(part, upload)
+    }
+
+    /// Repeats an upload that a crash or a failure has interrupted. The object may have arrived.
+    fn upload_again<F: File>(
+        &mut self,
+        part: &Part<F>,
+        intent: Intent,
+    ) -> Result<Outcome, Stopped> {
+        let range = Range {
+            from: part.generation.saved,
+            to: intent.end,
+            whole: true,
+            has_split: true,
+        };
+        let Some(lines) = self.read(part, range, intent.compression) else {
+            return self.confirm(part);
+        };
+        if lines.content.end == part.generation.saved {
+            return Ok(Outcome::Nothing);
+        }
+        if let Some(sent_content) = part.generation.sent_content() {
+            let original = lines.content.original.as_ref();
+            let has_content = original.is_some_and(|original| original.is_same(&sent_content));
+            let has_end = lines.windows.is_some_and(|(_, tail)| tail == intent.tail);
+            if !has_content || !has_end {
+                // The file was written anew after the upload had begun.
+                return self.confirm(part);
+            }
+        }
+        let upload = self.prepare(part, lines, intent.compression, intent.at_ms);
+        self.upload(part, upload)
+    }
+
+    /// Reads lines, unless the file has changed since the last look.
+    fn read<F: File>(
+        &mut self,
+        part: &Part<F>,
+        range: Range,
+        compression: Compression,
+    ) -> Option<Lines> {
+        let saved_content = part.generation.content.clone();
+        let content = self
+            .packer
+            .pack(&part.source, range, Some(compression), saved_content)
+            .ok()?;
+        let head = window(part, content.end.min(WINDOW_BYTES));
+        let tail = window(part, content.end);
+        is_as_seen(part).then_some(Lines {
+            content,
+            windows: head.zip(tail),
+        })
+    }
+
+    /// Makes an object of lines. `at_ms` is when they were read for the first time.
+    fn prepare<F>(
+        &self,
+        part: &Part<F>,
+        lines: Lines,
+        compression: Compression,
+        at_ms: u64,
+    ) -> Upload {
+        let Lines { content, windows } = lines;
+        let mut generation = part.generation.clone();
+        if let Some((head, tail)) = windows {
+            generation.head = head;
+            generation.tail = tail;
+        }
+        generation.intent = Some(Intent {
+            end: content.end,
+            at_ms,
+            compression,
+            tail: windows.unwrap_or_default().1,
+            content: content.original.as_ref().map(|original| original.state),
+        });
+        let label = Label {
+            origin: generation.origin(),
+            number: generation.objects,
+            stored: generation.stored,
+            start: generation.saved,
+            end: content.end,
+            sha256: content.sha256,
+            chain: generation
+                .chain
+                .chained(content.sha256, generation.saved, content.end),
+            saved_ms: at_ms,
+            modified_ns: part.modified_ns,
+            split: content.split,
+            redaction: self.packer.redaction.fingerprint(),
+        };
+        generation.content = content.original;
+        generation.modified_ns = part.modified_ns;
+
+        let mut object = content.packed;
+        label.append(&mut object, compression);
+        Upload {
+            generation,
+            label,
+            object: object.into(),
+        }
+    }
+
+    /// Creates the object. If its key exists, checks whether the existing object has the same lines.
+    fn upload<F: File>(&mut self, part: &Part<F>, upload: Upload) -> Result<Outcome, Stopped> {
+        let Upload {
+            mut generation,
+            label,
+            object,
+        } = upload;
+        let Some(existing) = self.create(&generation.key(), &object)? else {
+            return Ok(acknowledged(generation, &label, object.len() as u64));
+        };
+        let Some(existing_label) = existing.label else {
+            return Ok(Outcome::Conflict);
+        };
+        if existing_label.covers_same(&label) {
+            return Ok(acknowledged(generation, &existing_label, existing.bytes));
+        }
+        if let Some(original) = self.read_like(part, &existing_label) {
+            generation.content = original;
+            return Ok(acknowledged(generation, &existing_label, existing.bytes));
+        }
+
+        let interrupted_intent = part.generation.intent;
+        if !interrupted_intent.is_some_and(|intent| intent.is_of(&existing_label)) {
+            return Ok(Outcome::Conflict);
+        }
+        // The object has the same lines, redacted by other rules. Earlier versions did not record which content
+        // they sent. In that case the file may have different content by now, which is saved as soon as the
+        // file is compared.
+        let is_content_known = part.generation.sent_content().is_some();
+        if !is_content_known && existing_label.redaction == label.redaction {
+            generation.content = Some(Prefix::unlike_any_file(existing_label.end));
+            generation.modified_ns = UNCERTAIN_NS;
+        }
+        Ok(acknowledged(generation, &existing_label, existing.bytes))
+    }
+
+    /// Reads the lines that an existing object should have, which may end elsewhere than the part. Returns the
+    /// digest of the file up to there, or `None` if the object has other lines.
+    fn read_like<F: File>(
+        &mut self,
+        part: &Part<F>,
+        existing_label: &Label,
+    ) -> Option<Option<Prefix>> {
+        if existing_label.start != part.generation.saved {
+            return None;
+        }
+        let saved_content = part.generation.content.clone();
+        let content = self
+            .packer
+            .like(&part.source, existing_label, saved_content)?;
+        (content.sha256 == existing_label.sha256).then_some(content.original)
+    }
+
+    /// Asks the store whether an interrupted upload has arrived, if its lines are not on the disk any more.
+    fn confirm<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
+        let mut generation = part.generation.clone();
+        if let Some(intent) = generation.intent
+            && intent.tail.end > 0
+        {
+            // A copy of the file must contain the last bytes that were sent.
+            generation.tail = intent.tail;
+        }
+        // If there is a file, it has other content, and is compared next.
+        generation.modified_ns = UNCERTAIN_NS;
+
+        let Some(existing) = self.retry(|| self.store.find(&generation.key()))? else {
+            return Ok(Outcome::Lost);
+        };
+        let intent = part.generation.intent;
+        let own_label = existing
+            .label
+            .filter(|label| intent.is_none_or(|intent| intent.is_of(label)));
+        let Some(label) = own_label else {
+            return Ok(Outcome::Conflict);
+        };
+
+        let sent_content = part.generation.sent_content();
+        if let Some(sent_content) =
+            sent_content.filter(|sent_content| sent_content.end == label.end)
+        {
+            generation.content = Some(sent_content);
+        }
+        Ok(acknowledged(generation, &label, existing.bytes))
+    }
+
+    /// Asks the store for the seal of a log, before its file is deleted.
+    fn find_seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
+        if !self.is_sealed(&part.generation)? {
+            return Ok(Outcome::Lost);
+        }
+        Ok(Outcome::Saved(Box::new(part.generation.clone())))
+    }
+
+    fn is_sealed(&self, generation: &Generation) -> Result<bool, Stopped> {
+        let seal = self.retry(|| self.store.find(&generation.seal_key()))?;
+        Ok(seal.is_some())
+    }
+
+    /// Writes the seal, which says that the log is complete.
+    fn seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
+        let generation = part.generation.clone();
+        let seal = Seal {
+            origin: generation.origin(),
+            start: generation.start,
+            end: generation.saved,
+            objects: generation.objects,
+            stored: generation.stored,
+            chain: generation.chain,
+            modified_ns: part.modified_ns,
+            gaps: generation.gaps.clone(),
+        };
+
+        // After a crash, the next process must know that nothing may follow.
+        self.journal
+            .write_safely(&Entry::Generation(Box::new(generation.clone())));
+        // Serializing a seal to JSON cannot fail.
+        let text = serde_json::to_vec(&seal).unwrap_or_default();
+        // An existing seal is not a conflict: log-sidecar wrote it before a crash.
+        self.create(&generation.seal_key(), &text.into())?;
+        Ok(Outcome::Saved(Box::new(Generation {
+            phase: Phase::Sealed,
+            ..generation
+        })))
+    }
+
+    /// Creates an object. Returns the existing one if the key is taken.
+    fn create(&self, key: &str, object: &Bytes) -> Result<Option<Stored>, Stopped> {
+        self.retry(|| match self.store.create(key, object) {
+            Ok(()) => Ok(None),
+            Err(Failure::Exists) => match self.store.find(key)? {
+                Some(found) => Ok(Some(found)),
+                // Some stores report a conflict while another request is still creating the object.
+                None => Err(Failure::away(
+                    "another process is writing an object of the same name",
+                )),
+            },
+            Err(failure) => Err(failure),
+        })
+    }
+
+    /// Retries a request until it succeeds or the process shuts down.
+    fn retry<T>(&self, request: impl Fn() -> Result<T, Failure>) -> Result<T, Stopped> {
+        for attempt in 0.. {
+            match request() {
+                Ok(answer) => return Ok(answer),
+                Err(failure) if !(self.wait)(attempt, &failure) => return Err(Stopped),
+                Err(_) => {}
+            }
+        }
+        Err(Stopped)
+    }
+}
+
+/// Whether a file still has the content of the last look.
+fn is_as_seen<F: File>(part: &Part<F>) -> bool {
+    let has_recent = part.recent.is_empty() || {
+        let mut file_bytes = vec![0; part.recent.len()];
+        let result = part.source.read_at(&mut file_bytes, part.generation.saved);
+        result.is_ok() && file_bytes == part.recent
+    };
+    has_recent && part.source.still_has(&part.edge)
+}
+
+/// Whether a file still begins with the saved content. Content longer than [`COMPARED_BYTES`] is not compared
+/// here.
+fn has_saved_content<F: File>(part: &Part<F>) -> bool {
+    let Source::File(file) = &part.source else {
+        return true;
+    };
+    let Some(saved) = &part.generation.content else {
+        return true;
+    };
+    if saved.end == 0 || saved.end > COMPARED_BYTES {
+        return true;
+    }
+    // A file that cannot be read cannot be saved again either. The scan reports it.
+    let beginning = disk::beginning_now(file.as_ref(), saved.end);
+    beginning.map_or(true, |beginning| {
+        beginning.prefix.is_some_and(|prefix| prefix.is_same(saved))
+    })
+}
+
+fn window<F: File>(part: &Part<F>, end: u64) -> Option<Window> {
+    part.source.window(end).ok().flatten()
+}
+
+/// Returns the outcome of a successful upload: the state of the log with one more object in the store.
+fn acknowledged(generation: Generation, label: &Label, bytes: u64) -> Outcome {
+    Outcome::Saved(Box::new(Generation {
+        saved: label.end,
+        seen: generation.seen.max(label.end),
+        objects: label.number + 1,
+        stored: label.stored + bytes,
+        chain: label.chain,
+        intent: None,
+        ..generation
+    }))
+}
+
+// === impl Intent ===
+
+impl Intent {
+    /// Whether an object was made from this intent, even if other redaction rules were used.
+    fn is_of(&self, label: &Label) -> bool {
+        (self.end, self.at_ms) == (label.end, label.saved_ms)
+    }
+}
+
+// === impl Label ===
+
+impl Label {
+    /// Whether both labels describe the same byte range with the same digest.
+    fn covers_same(&self, other: &Self) -> bool {
+        (self.start, self.end, self.sha256) == (other.start, other.end, other.sha256)
+    }
+}

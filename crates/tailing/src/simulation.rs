@@ -1,0 +1,326 @@
+//! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, pack
+//! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
+//! answers or carries out requests late. Further worlds have quiet workers with numbered logs, or end with a stop
+//! during an outage of the store.
+//!
+//! Whatever happens, each line must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
+//! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
+
+mod judge;
+mod world;
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use redaction::Redaction;
+use testing::rng::{amount, seeds};
+
+use crate::generation::Compression;
+use crate::journal::{Journal, JournalState};
+use crate::object::Packer;
+use crate::save::{Outcome, Saver};
+use crate::store::Failure;
+use crate::store::pause::Pause;
+use crate::tail::{Job, Now, Policy, Tail};
+use world::{Bug, SimDisk, SimFile, SimMedium, SimStore, World};
+
+const SEEDS: u64 = 24;
+const LONG_LIFE: Life = Life {
+    busy_turns: 300,
+    turns_max: 5_000,
+    extra: None,
+};
+/// Most worlds are short, so that more of them can be tried.
+const SHORT_LIFE: Life = Life {
+    busy_turns: 100,
+    ..LONG_LIFE
+};
+/// The last life ends after this many turns with nothing to save.
+const QUIET_TURNS: u32 = 40;
+/// During the final drain, the number of turns between two looks and between two searches.
+const LOOK_TURNS: u32 = 4;
+const SEARCH_TURNS: u32 = 15;
+
+/// How long the simulated process runs.
+#[derive(Clone, Copy)]
+struct Life {
+    /// Number of turns in the last life after which applications stop writing and a drain begins.
+    busy_turns: u32,
+    /// A life that takes longer than this hangs.
+    turns_max: u32,
+    extra: Option<Extra>,
+}
+
+/// An event that only some worlds have. Other worlds draw no random numbers for it, so their seeds keep their meaning.
+#[derive(Clone, Copy, PartialEq)]
+enum Extra {
+    /// Workers keep `w-1.log` and `w-2.log` open and rarely write, while `delete-after` is set.
+    Workers,
+    /// The process is asked to stop shortly before or after the end of a long outage.
+    Outage,
+}
+
+/// A step of the simulated process. Each turn has one.
+enum Action {
+    Search,
+    Look,
+    BeginUpload,
+    FinishUpload,
+}
+
+/// Runs the world of a seed. Panics if a line is missing in the store, or there twice.
+fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
+    let mut worlds = vec![World::new(seed, bug, prints_events, 'm', BTreeMap::new())];
+    if life.extra == Some(Extra::Workers) {
+        worlds[0].start_workers();
+    }
+    play_lives(&worlds[0], life);
+    if seed.is_multiple_of(8) {
+        // Another machine saves its logs to the same place. Its files have the same names, and where the file
+        // system knows no times of birth, the same numbers.
+        let objects = worlds[0].objects();
+        worlds.push(World::new(seed + 1, bug, prints_events, 'n', objects));
+        play_lives(&worlds[1], life);
+    }
+    judge::check_store(&worlds);
+}
+
+fn play_lives(world: &Arc<World>, life: Life) {
+    while world.crashes_left() > 0 {
+        live(world, None, life);
+        world.restart();
+    }
+    live(world, Some(life.busy_turns), life);
+}
+
+/// One life of the process: until it crashes or, in its last life, until everything is saved. `busy_turns` is
+/// given for the last life alone.
+fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
+    let recorded = JournalState::parse(&world.journal());
+    let medium = Box::new(SimMedium(Arc::clone(world)));
+    let journal = Arc::new(Journal::new(medium, recorded.entries()));
+    let mut policy = random_policy(world);
+    if life.extra == Some(Extra::Workers) {
+        policy.delete_ms = Some(2_000);
+    }
+    let disk = SimDisk(Arc::clone(world));
+    let mut tail = Tail::new(disk, policy, Arc::clone(&journal), recorded, now(world));
+
+    let store = SimStore(Arc::clone(world));
+    let redaction = Redaction::default();
+    let packer = Packer {
+        piece: vec![0; 512],
+        redaction: &redaction,
+        pace: &|_| (),
+    };
+    let wait = |attempt, failure: &Failure| {
+        assert!(attempt < 1_000, "the store always fails: {failure}");
+        world.pause(Pause::after(attempt, failure, world.now_ms()));
+        !world.has_crashed()
+    };
+    let mut saver = Saver {
+        store: &store,
+        journal: &journal,
+        compression: Compression::Zstd,
+        packer,
+        wait: &wait,
+    };
+
+    let mut jobs: Vec<Job<SimFile>> = Vec::new();
+    let mut turns = 0;
+    let mut quiet_turns = 0;
+    while !world.has_crashed() && quiet_turns < QUIET_TURNS {
+        turns += 1;
+        assert!(turns < life.turns_max, "not everything is ever saved");
+        let is_ending = busy_turns.is_some_and(|busy_turns| turns > busy_turns);
+        if is_ending {
+            if life.extra == Some(Extra::Outage) {
+                world.begin_outage();
+            }
+            world.calm_down();
+            tail.drain(now(world));
+        }
+        world.pass_time();
+
+        let action = if !is_ending {
+            random_action(world, jobs.len())
+        } else if turns.is_multiple_of(LOOK_TURNS) {
+            // Looks take most of the test's time, so they are rare once no more faults can happen.
+            Action::Look
+        } else if !jobs.is_empty() {
+            Action::FinishUpload
+        } else if turns.is_multiple_of(SEARCH_TURNS) || !tail.is_due(now(world)) {
+            Action::Search
+        } else {
+            Action::BeginUpload
+        };
+        match action {
+            Action::Search => tail.scan(now(world)),
+            Action::Look => {
+                tail.look(now(world));
+            }
+            Action::BeginUpload => jobs.extend(tail.next(now(world))),
+            Action::FinishUpload => {
+                let job = jobs.swap_remove(world.below(jobs.len()));
+                save(world, &mut saver, &mut tail, &job);
+            }
+        }
+
+        let is_quiet = is_ending && jobs.is_empty() && tail.lag(now(world)).unsaved_bytes == 0;
+        quiet_turns = if is_quiet { quiet_turns + 1 } else { 0 };
+    }
+
+    if busy_turns.is_some() {
+        let has_store_alone = world.host() == 'm';
+        assert!(
+            !has_store_alone || tail.conflicts() == 0,
+            "no other machine writes to the store"
+        );
+        assert!(tail.unread().is_empty());
+    }
+}
+
+/// Chooses what the process does next. Two parts may be uploaded at the same time.
+fn random_action(world: &World, uploads: usize) -> Action {
+    match world.below(6) {
+        0 | 1 => Action::Search,
+        2 => Action::Look,
+        3 if uploads < 2 => Action::BeginUpload,
+        _ if uploads == 0 => Action::BeginUpload,
+        _ => Action::FinishUpload,
+    }
+}
+
+fn now(world: &World) -> Now {
+    Now {
+        ms: world.now_ms(),
+        wall_ms: world.now_ms(),
+    }
+}
+
+fn random_policy(world: &World) -> Policy {
+    Policy {
+        raw: 2048,
+        age_ms: 5_000,
+        idle_ms: [5_000, 60_000][world.below(2)],
+        daily: world.below(3) == 0,
+        delete_ms: (world.below(3) == 0).then_some(2_000),
+        pinned_max: None,
+        whole_lines: world.below(2) == 0,
+    }
+}
+
+/// Uploads a part of a log, and reports the outcome to the core.
+fn save(
+    world: &World,
+    saver: &mut Saver<'_, SimStore>,
+    tail: &mut Tail<SimDisk>,
+    job: &Job<SimFile>,
+) {
+    world.set_saving(true);
+    let outcome = saver.save(&job.part, now(world).wall_ms);
+    world.set_saving(false);
+
+    world.print(|| {
+        let result = match &outcome {
+            Outcome::Saved(generation) => format!("saved to {}", generation.saved),
+            other => format!("{other:?}"),
+        };
+        let generation = &job.part.generation;
+        format!(
+            "{} from {}: {result}",
+            generation.folder(),
+            generation.saved
+        )
+    });
+    if !world.has_crashed() {
+        tail.finished(job.slot, outcome, now(world));
+    }
+}
+
+#[test]
+fn every_line_is_saved_once() {
+    play_seeds(SEEDS, None);
+}
+
+#[test]
+fn quiet_workers_with_numbered_logs_lose_no_line() {
+    play_seeds(SEEDS / 4, Some(Extra::Workers));
+}
+
+#[test]
+fn a_stop_during_an_outage_loses_no_line() {
+    play_seeds(SEEDS / 4, Some(Extra::Outage));
+}
+
+fn play_seeds(count: u64, extra: Option<Extra>) {
+    let seeds = seeds(count);
+    let prints_events = seeds.end - seeds.start == 1;
+    if prints_events {
+        let log = tracing_subscriber::fmt()
+            .with_max_level(tracing::Level::DEBUG)
+            .without_time();
+        log.with_ansi(false).init();
+    }
+
+    let mut red_seeds = Vec::new();
+    for seed in seeds {
+        let life = if seed.is_multiple_of(4) {
+            LONG_LIFE
+        } else {
+            SHORT_LIFE
+        };
+        let life = Life { extra, ..life };
+        let result = catch_unwind(AssertUnwindSafe(|| play(seed, life, None, prints_events)));
+        if result.is_err() {
+            println!("replay with TEST_SEED={seed}");
+            red_seeds.push(seed);
+        }
+    }
+    assert!(red_seeds.is_empty(), "red seeds: {red_seeds:?}");
+}
+
+#[test]
+fn seeds_that_found_bugs_pass() {
+    let red_seeds = [
+        4, 7, 89, 112, 313, 427, 498, 638, 1_052, 1_288, 1_199, 1_282, 1_391, 1_408, 31_311,
+        40_144, 41_702, 2_071, 4_145, 4_147, 702_127, 805_358, 812_344, 1_001_134, 1_001_503,
+        1_002_254, 1_002_711, 1_003_042, 1_003_437, 1_006_832, 2_003_965, 2_007_130, 2_007_274,
+        2_008_895, 2_009_011, 2_010_507, 3_011_976, 3_014_252,
+    ];
+    for seed in red_seeds.into_iter().step_by(amount(8, 1)) {
+        play(seed, LONG_LIFE, None, false);
+        play(seed, SHORT_LIFE, None, false);
+    }
+}
+
+/// Shows that the simulation notices mistakes in the core.
+#[test]
+fn planted_bugs_are_found() {
+    // Some bugs make each turn slower than the one before, so a hang must be noticed early.
+    let life = Life {
+        turns_max: 700,
+        ..SHORT_LIFE
+    };
+    for bug in Bug::ALL {
+        let extra = match bug {
+            Bug::NameAlone => Some(Extra::Workers),
+            Bug::LongPause => Some(Extra::Outage),
+            _ => None,
+        };
+        let life = Life { extra, ..life };
+        let is_red = |seed, bug| catch_unwind(|| play(seed, life, bug, false)).is_err();
+        // The search begins at a seed that has found the bug before. Changes of the simulation may move it.
+        let first = match bug {
+            Bug::NoWindow | Bug::EarlyAnswer | Bug::TimeInKey => 3,
+            Bug::NameAlone | Bug::LongPause => 1,
+            Bug::NoSync => 6,
+            Bug::EndsAlone => 10,
+        };
+        let seed =
+            (first..first + 60).find(|seed| is_red(*seed, Some(bug)) && !is_red(*seed, None));
+        println!("{bug:?} is found by seed {seed:?}");
+        assert!(seed.is_some(), "no seed finds {bug:?}");
+    }
+}

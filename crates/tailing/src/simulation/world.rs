@@ -1,0 +1,404 @@
+//! The simulated machine and its store: what exists, when the process crashes, and how time passes. What
+//! applications do to their logs is in `applications`.
+
+mod applications;
+mod disk;
+mod inode;
+mod outage;
+mod store;
+mod workers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use testing::Rng;
+
+use self::inode::SimInode;
+use self::outage::Outage;
+use self::workers::Worker;
+
+pub(super) use self::disk::{SimDisk, SimFile, SimMedium};
+pub(super) use self::store::SimStore;
+
+/// Mistakes that a programmer might make. The simulation must find each of them.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Bug {
+    /// The ends of files are not compared.
+    NoWindow,
+    /// Files of which the first and the last kilobyte are equal are taken for the same.
+    EndsAlone,
+    /// An upload is confirmed before the object is in the store.
+    EarlyAnswer,
+    /// The key of an object has the time of the upload, so that a repeated upload makes a second object.
+    TimeInKey,
+    /// Lines are uploaded before they are safe on the disk.
+    NoSync,
+    /// A file counts as closed without any evidence, so that its name alone decides.
+    NameAlone,
+    /// A request to stop does not shorten the pause between two tries of an upload.
+    LongPause,
+}
+
+/// The simulated environment of the process: files, journal, store and clock.
+pub(super) struct World(Mutex<State>);
+
+struct State {
+    rng: Rng,
+    prints_events: bool,
+    bug: Option<Bug>,
+    now_ms: u64,
+    /// How often the process will still crash, and after how many steps it crashes next.
+    crashes_left: u32,
+    steps_left: u32,
+    has_crashed: bool,
+    /// Whether a part is being uploaded. Reads for an upload do not count as a look at a file.
+    is_saving: bool,
+    /// How many more things may happen to files before time passes again.
+    actions_left: u32,
+    /// There are no more faults, and applications have ended.
+    is_calm: bool,
+
+    files: Vec<SimInode>,
+    paths: BTreeMap<PathBuf, usize>,
+    /// The copy that is being made by `copytruncate`.
+    copying: Option<Copying>,
+    /// When a file was last emptied after copying.
+    emptied_ms: u64,
+    /// All lines of applications.
+    written: BTreeSet<String>,
+    /// Lines that may be missing in the store, such as those written between a copy and the emptying of its file.
+    may_be_lost: BTreeSet<String>,
+    /// Lines that may be in the store twice, because their file cannot be told from a rewritten one.
+    may_be_twice: BTreeSet<String>,
+    line_count: u64,
+    workers: Vec<Worker>,
+
+    /// The patterns of log-sidecar match rotated names too.
+    matches_rotated: bool,
+    /// A report beside the logs is written anew from time to time.
+    has_report: bool,
+    /// Applications reserve room behind their lines.
+    adds_padding: bool,
+    /// Rotated logs are moved into a folder.
+    moves_to_folder: bool,
+    /// The file system knows no times of birth.
+    has_no_birth_times: bool,
+    /// Distinguishes the lines of two machines that save to the same place.
+    host: char,
+
+    /// The journal of log-sidecar: the synced bytes, and the bytes that a power failure may lose.
+    synced_journal: Vec<u8>,
+    unsynced_journal: Vec<u8>,
+    objects: BTreeMap<String, Bytes>,
+    /// Uploads that the store carries out later.
+    late_uploads: Vec<(String, Bytes)>,
+    /// The store has no conditional writes, so that an upload replaces an object.
+    replaces_objects: bool,
+    outage: Option<Outage>,
+    /// When a long comparison of the first bytes of a file ends.
+    comparisons: BTreeMap<(usize, u64), u64>,
+}
+
+/// A file that is copied, and emptied as soon as its copy is on the disk.
+#[derive(Clone, Copy)]
+struct Copying {
+    file: usize,
+    copy: usize,
+    begun_ms: u64,
+    /// Whether the process had looked at the content before it was copied.
+    was_seen: bool,
+    /// Whether the process has searched for files since then, and whether it has compared the copy.
+    is_found: bool,
+    is_compared: bool,
+}
+
+// === impl Bug ===
+
+impl Bug {
+    pub(super) const ALL: [Self; 7] = [
+        Self::NoWindow,
+        Self::EndsAlone,
+        Self::EarlyAnswer,
+        Self::TimeInKey,
+        Self::NoSync,
+        Self::NameAlone,
+        Self::LongPause,
+    ];
+}
+
+// === impl World ===
+
+impl World {
+    /// A machine whose store has these objects of another machine already.
+    pub(super) fn new(
+        seed: u64,
+        bug: Option<Bug>,
+        prints_events: bool,
+        host: char,
+        objects: BTreeMap<String, Bytes>,
+    ) -> Arc<Self> {
+        let mut rng = Rng::new(seed);
+        let matches_rotated = rng.one_in(2);
+        // The world begins up to ten minutes before midnight, so that some runs cross it.
+        let now_ms = 12 * 86_400_000 - rng.draw() % 600_000;
+        let crashes_left = 1 + u32::try_from(rng.below(4)).unwrap();
+        let has_no_birth_times = matches_rotated && rng.one_in(2);
+        let replaces_objects = rng.one_in(3);
+        let state = State {
+            rng,
+            prints_events,
+            bug,
+            now_ms,
+            crashes_left,
+            steps_left: 0,
+            has_crashed: false,
+            is_saving: false,
+            actions_left: 0,
+            is_calm: false,
+            files: Vec::new(),
+            paths: BTreeMap::new(),
+            copying: None,
+            emptied_ms: 0,
+            written: BTreeSet::new(),
+            may_be_lost: BTreeSet::new(),
+            may_be_twice: BTreeSet::new(),
+            line_count: 0,
+            workers: Vec::new(),
+            matches_rotated,
+            has_report: !seed.is_multiple_of(3),
+            adds_padding: seed.is_multiple_of(4),
+            moves_to_folder: seed % 5 < 2,
+            has_no_birth_times,
+            host,
+            synced_journal: Vec::new(),
+            unsynced_journal: Vec::new(),
+            objects,
+            late_uploads: Vec::new(),
+            replaces_objects,
+            outage: None,
+            comparisons: BTreeMap::new(),
+        };
+        let world = Arc::new(Self(Mutex::new(state)));
+        world.restart();
+        world
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // A failed assertion poisons the lock, and ends the test of this world alone.
+        self.0.lock().unwrap()
+    }
+
+    /// Prints an event, when a single seed is replayed.
+    pub(super) fn print(&self, event: impl FnOnce() -> String) {
+        self.state().print(event);
+    }
+
+    pub(super) fn crashes_left(&self) -> u32 {
+        self.state().crashes_left
+    }
+
+    pub(super) fn has_crashed(&self) -> bool {
+        self.state().has_crashed
+    }
+
+    pub(super) fn host(&self) -> char {
+        self.state().host
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.state().now_ms
+    }
+
+    /// A random number below `end`.
+    pub(super) fn below(&self, end: usize) -> usize {
+        self.state().rng.below(end)
+    }
+
+    pub(super) fn set_saving(&self, is_saving: bool) {
+        self.state().is_saving = is_saving;
+    }
+
+    /// Lets up to two seconds pass, in which applications go on.
+    pub(super) fn pass_time(&self) {
+        let mut state = self.state();
+        state.now_ms += state.rng.draw() % 2_000;
+        state.actions_left = 3;
+        state.continue_copy();
+        if !state.is_calm {
+            state.act(true);
+            // Files are deleted here only, where the process has no file open for a moment alone.
+            state.delete();
+            state.run_workers();
+        }
+    }
+
+    /// Ends all faults and all applications, so that everything can be saved.
+    pub(super) fn calm_down(&self) {
+        let mut state = self.state();
+        if !state.is_calm {
+            state.is_calm = true;
+            state.finish_copy();
+        }
+    }
+
+    /// The journal as a new process finds it.
+    pub(super) fn journal(&self) -> Vec<u8> {
+        self.state().synced_journal.clone()
+    }
+
+    /// All objects of the store, those of late uploads included.
+    pub(super) fn objects(&self) -> BTreeMap<String, Bytes> {
+        let mut state = self.state();
+        state.carry_out_late_uploads();
+        state.objects.clone()
+    }
+
+    /// All lines of applications.
+    pub(super) fn written(&self) -> BTreeSet<String> {
+        self.state().written.clone()
+    }
+
+    /// Lines that may be missing in the store.
+    pub(super) fn may_be_lost(&self) -> BTreeSet<String> {
+        self.state().may_be_lost.clone()
+    }
+
+    /// Lines that may be in the store twice.
+    pub(super) fn may_be_twice(&self) -> BTreeSet<String> {
+        self.state().may_be_twice.clone()
+    }
+
+    /// Prepares the next life of the process after a crash. Applications write on meanwhile.
+    pub(super) fn restart(&self) {
+        let mut state = self.state();
+        // Only the process dies, or the power fails. Where the patterns do not match rotated names, a file that
+        // the journal has lost could never be found again, so there the power stays.
+        let is_power_failure = state.matches_rotated && state.rng.one_in(2);
+        state.lose_journal(is_power_failure);
+        if is_power_failure {
+            state.lose_unsynced_lines();
+        }
+        // A request takes less time than a process needs to start.
+        state.carry_out_late_uploads();
+
+        state.crashes_left = state.crashes_left.saturating_sub(1);
+        state.steps_left = 20 + u32::try_from(state.rng.below(1500)).unwrap();
+        state.has_crashed = false;
+        for file in &mut state.files {
+            // The process may have crashed before it wrote down what it saw.
+            file.was_seen = false;
+        }
+        for worker in &mut state.workers {
+            worker.was_noticed = false;
+        }
+        if let Some(copying) = &mut state.copying {
+            // The new process does not know which files are being copied, so the copy ends soon.
+            copying.begun_ms = 0;
+        }
+
+        for _ in 0..state.rng.below(8) {
+            let rotates = state.matches_rotated;
+            state.act(rotates);
+        }
+    }
+}
+
+// === impl State ===
+
+impl State {
+    fn print(&self, event: impl FnOnce() -> String) {
+        if self.prints_events {
+            println!("{} {}", self.now_ms, event());
+        }
+    }
+
+    /// Counts a step of the process, which may crash instead. Applications may act before the step.
+    fn step(&mut self) -> io::Result<()> {
+        if self.crashes_left > 0 && !self.is_calm {
+            self.steps_left = self.steps_left.saturating_sub(1);
+            self.has_crashed |= self.steps_left == 0;
+        }
+        if self.has_crashed {
+            self.print(|| "crashed".to_owned());
+            return Err(io::Error::other("crashed"));
+        }
+        if !self.is_calm && self.actions_left > 0 && self.rng.one_in(10) {
+            self.actions_left -= 1;
+            // Where the patterns do not match rotated names, the process must know a file before it is renamed,
+            // and a file that is open at this moment may be open for a moment only.
+            self.act(self.matches_rotated);
+        }
+        Ok(())
+    }
+
+    /// Applies a crash to the journal: a power failure loses a part of the unsynced bytes. The last line may be
+    /// torn.
+    fn lose_journal(&mut self, is_power_failure: bool) {
+        let mut kept_bytes = self.unsynced_journal.len();
+        if is_power_failure {
+            kept_bytes = self.rng.below(kept_bytes + 1);
+        }
+        self.synced_journal
+            .extend_from_slice(&self.unsynced_journal[..kept_bytes]);
+        if self.rng.one_in(3) {
+            self.synced_journal.extend(b"\0\0torn");
+        }
+        self.unsynced_journal.clear();
+    }
+
+    /// Applies a power failure to the logs, which lose some of their unsynced lines.
+    fn lose_unsynced_lines(&mut self) {
+        // A file that is being copied keeps its lines: it could not be told from its copy.
+        let copied_file = self.copying.map(|copying| copying.file);
+        for (number, file) in self.files.iter_mut().enumerate() {
+            if copied_file == Some(number) {
+                continue;
+            }
+            let unsynced = file.text.len() - file.synced;
+            let kept_bytes = file.synced + self.rng.below(unsynced + 1);
+            let lost_text = file.cut_lines(kept_bytes);
+            if self.prints_events && !lost_text.is_empty() {
+                println!("file {number} loses {} lines", lost_text.lines().count());
+            }
+            self.may_be_lost
+                .extend(lost_text.lines().map(str::to_owned));
+
+            // The file has the time of a write whose lines are gone. So it looks like a report that a job has
+            // written again with the same lines.
+            if !lost_text.is_empty() && file.text.len() <= file.synced {
+                let text = String::from_utf8_lossy(&file.text);
+                self.may_be_twice.extend(text.lines().map(str::to_owned));
+            }
+        }
+    }
+
+    /// Whether the first bytes of a file have been compared. For a long file, that takes a while.
+    fn has_compared(&mut self, file: usize, end: u64) -> bool {
+        let ends_ms = self.now_ms + self.rng.draw() % 4_000;
+        self.now_ms >= *self.comparisons.entry((file, end)).or_insert(ends_ms)
+    }
+
+    fn carry_out_late_uploads(&mut self) {
+        for (key, object) in std::mem::take(&mut self.late_uploads) {
+            if self.replaces_objects || !self.objects.contains_key(&key) {
+                self.objects.insert(key, object);
+            }
+        }
+    }
+
+    /// A file that has other bytes than this one, but the same first and last kilobyte of its first `end` bytes.
+    fn file_with_same_ends(&mut self, file: usize, end: u64) -> Option<usize> {
+        let head_end = end.min(1024);
+        let ends = (
+            self.files[file].window(head_end),
+            self.files[file].window(end),
+        );
+        (0..self.files.len()).find(|other| {
+            let other = &mut self.files[*other];
+            ends.1.is_some() && (other.window(head_end), other.window(end)) == ends
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! A simulated file, under whatever names it has.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use crate::disk::{Inode, Stat, WINDOW_BYTES, Window, text_end};
+
+pub(super) struct SimInode {
+    pub(super) inode: Inode,
+    pub(super) text: Vec<u8>,
+    /// Number of preallocated zero bytes after the text.
+    pub(super) padding: usize,
+    /// How much of the text outlives a power failure.
+    pub(super) synced: usize,
+    pub(super) modified_ms: u64,
+    /// Number of hard links; 0 after the file was deleted.
+    pub(super) links: u32,
+    /// When log-sidecar has unpacked the file, if it is packed.
+    pub(super) unpacked_ms: u64,
+    pub(super) is_packed: bool,
+    /// Whether the modification time was set explicitly, as `touch` does.
+    pub(super) is_touched: bool,
+    /// How often the process has the file open.
+    pub(super) open: u32,
+    /// Whether the process has looked at this content.
+    pub(super) was_seen: bool,
+    /// Hashes of windows that were asked for. Computing them again would take most of the time.
+    windows: BTreeMap<u64, Window>,
+}
+
+// === impl SimInode ===
+
+impl SimInode {
+    /// A new file, whose text is safe on the disk.
+    pub(super) fn new(inode: Inode, text: Vec<u8>, now_ms: u64) -> Self {
+        Self {
+            inode,
+            padding: 0,
+            synced: text.len(),
+            text,
+            modified_ms: now_ms,
+            links: 1,
+            unpacked_ms: 0,
+            is_packed: false,
+            is_touched: false,
+            open: 0,
+            was_seen: false,
+            windows: BTreeMap::new(),
+        }
+    }
+
+    /// Whether the number of the file can be given to another.
+    pub(super) fn is_free(&self) -> bool {
+        self.links == 0 && self.open == 0
+    }
+
+    /// Writes the file anew, with other text that is not synced.
+    pub(super) fn replace(&mut self, text: Vec<u8>, modified_ms: u64) {
+        self.text = text;
+        self.padding = 0;
+        self.synced = 0;
+        self.modified_ms = modified_ms;
+        self.was_seen = false;
+        self.windows.clear();
+    }
+
+    /// Removes all lines behind the first `kept` bytes, and the one that is cut there. Returns them.
+    pub(super) fn cut_lines(&mut self, kept: usize) -> String {
+        let last_line_end = self.text[..kept].iter().rposition(|byte| *byte == b'\n');
+        let cut = self.text.split_off(last_line_end.map_or(0, |end| end + 1));
+        if !cut.is_empty() {
+            self.windows.clear();
+        }
+        String::from_utf8(cut).unwrap()
+    }
+
+    /// The window before `end`, if the file reaches that far.
+    pub(super) fn window(&mut self, end: u64) -> Option<Window> {
+        let to = usize::try_from(end).unwrap();
+        let from = to.saturating_sub(usize::try_from(WINDOW_BYTES).unwrap());
+        let bytes = self.text.get(from..to)?;
+        let window = self.windows.entry(end);
+        Some(*window.or_insert_with(|| Window::over(end, bytes)))
+    }
+
+    pub(super) fn stat(&self) -> Stat {
+        Stat {
+            inode: self.inode,
+            size: (self.text.len() + self.padding) as u64,
+            modified_ns: self.modified_ms * 1_000_000,
+            changed_ns: self.modified_ms * 1_000_000,
+            links: self.links,
+            unclear: false,
+            is_packed: self.is_packed,
+            is_touched: self.is_touched,
+            has_padding: false,
+        }
+    }
+}
+
+impl text_end::Bytes for SimInode {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let offset = usize::try_from(offset).unwrap();
+        let size = self.text.len() + self.padding;
+        let length = size.saturating_sub(offset).min(buffer.len());
+        let text = self.text.get(offset..).unwrap_or_default();
+        let text = &text[..text.len().min(length)];
+        buffer[..text.len()].copy_from_slice(text);
+        buffer[text.len()..length].fill(0);
+        Ok(length)
+    }
+
+    fn written_parts(&self, size: u64) -> io::Result<Vec<(u64, u64)>> {
+        Ok(vec![(0, size)])
+    }
+}

@@ -1,0 +1,992 @@
+//! Follows logs through rotation, and says what is to be saved next.
+//!
+//! A file name does not identify a log: files are renamed, copied and emptied, compressed and deleted, and
+//! their inode numbers are reused. A log is therefore identified by its content. Each log (`log.rs`) has one
+//! state, which changes when its file is checked or when a scan finds files:
+//!
+//! - [`Tail::look`] checks known files for changes (`observe`, `log`),
+//! - [`Tail::scan`] searches for files, and decides which log a new one belongs to (`scan`,
+//!   `unidentified`, `identity`, `copies`) and which place it has among the others (`order`),
+//! - a file is deleted or closed only when its writers have left it (`rotation`, `remove`),
+//! - [`Tail::next`] returns the part of a log to upload next (`schedule`), and [`Tail::finished`] records the
+//!   outcome of the upload.
+//!
+//! The time is an argument, and nothing here waits, so that a simulation can play any order of events.
+
+mod copies;
+mod identity;
+mod log;
+mod observe;
+mod order;
+mod recent;
+mod remove;
+mod restart;
+mod rotation;
+mod scan;
+mod schedule;
+mod unidentified;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
+use crate::generation::{Cause, Gap, Generation, Phase, UNCERTAIN_NS};
+use crate::journal::{self, Entry, Journal, JournalState};
+use crate::save::{Outcome, Part};
+use crate::store::Fencing;
+pub(crate) use identity::{may_be_copy, may_be_moved};
+use log::{Event, Log, Proof, State, Trust};
+use observe::{Observation, Seen};
+use recent::{ALL_BYTES_MAX, LOG_BYTES_MAX, Recent, SAVED_MS};
+use unidentified::UnidentifiedFile;
+
+/// The name by which users of log-sidecar select the log lines of this module.
+const LOG_TARGET: &str = "log_sidecar::tail";
+
+/// A file that has not changed for this long is looked at less often.
+const QUIET_MS: u64 = 30_000;
+/// Longest time between two looks at a file that does not change.
+const QUIET_LOOK_MS: u64 = 15_000;
+/// A quiet file is checked again after the time for which it has been quiet, divided by this number.
+const QUIET_PART: u64 = 8;
+/// During a drain, a file that has not changed for this long counts as complete.
+const STILL_MS: u64 = 1000;
+/// Delay before an upload is retried after its file changed during the read or could not be read.
+const RETRY_MS: u64 = 1000;
+/// Delay before the store is asked again for the missing seal of a log that is to be deleted.
+const PROOF_MS: u64 = 3_600_000;
+/// Minimum time to wait for a compressed copy of a deleted file to appear.
+const PACKED_MS: u64 = 10_000;
+
+/// The settings that decide when lines are uploaded, logs are sealed and files are deleted.
+#[derive(Clone, Copy, Debug)]
+pub struct Policy {
+    /// An object is uploaded as soon as a log has this many unsaved bytes.
+    pub raw: u64,
+    /// An object is uploaded as soon as the oldest unsaved line is this old.
+    pub age_ms: u64,
+    /// A log that has not grown for this long is sealed.
+    pub idle_ms: u64,
+    /// Whether each day has generations of its own.
+    pub daily: bool,
+    /// Age at which a rotated file is deleted, if all of it is saved.
+    pub delete_ms: Option<u64>,
+    /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
+    /// open.
+    pub pinned_max: Option<u64>,
+    /// Whether an incomplete last line waits for its line end, because redaction rules need whole lines.
+    pub whole_lines: bool,
+}
+
+/// The current time, by two clocks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Now {
+    /// Monotonic time in milliseconds from an arbitrary start. Uploads and checks are scheduled by this clock.
+    pub ms: u64,
+    /// Wall-clock time in milliseconds since the epoch. This clock may be wrong or jump.
+    pub wall_ms: u64,
+}
+
+/// A part of a log that is to be saved.
+pub struct Job<F> {
+    /// Number of the log, for [`Tail::finished`].
+    pub slot: usize,
+    /// The source and the byte range to upload.
+    pub part: Part<F>,
+}
+
+/// How far the uploads are behind the log files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    /// Number of files that are followed.
+    pub files: usize,
+    /// Bytes that the store has not acknowledged.
+    pub unsaved_bytes: u64,
+    /// Unsaved bytes of incomplete lines, whose upload waits for the line end.
+    pub unfinished_bytes: u64,
+    /// How long the upload of the oldest unsaved bytes has been overdue, in milliseconds.
+    pub overdue_ms: u64,
+    /// Unsaved bytes of deleted files.
+    pub pinned_bytes: u64,
+    /// Size of deleted files that are saved, and stay open because a program may still write to them.
+    pub held_bytes: u64,
+    /// Number of logs that have lost lines, and whose record of that loss is not in the store yet.
+    pub unrecorded_losses: u64,
+    /// The last time at which any file was seen to have grown.
+    pub grown_ms: u64,
+    /// Whether a drain is in progress, during which all lines are saved without delay.
+    pub draining: bool,
+}
+
+/// Follows all configured logs and schedules their uploads.
+pub struct Tail<D: Disk> {
+    disk: D,
+    policy: Policy,
+    journal: Arc<Journal>,
+    /// The logs by slot, in the order in which they were found. Boxed, because the map leaves half of its
+    /// capacity unused.
+    logs: BTreeMap<usize, Box<Log<D::File>>>,
+    next_slot: usize,
+    /// The slot of the log that each file belongs to.
+    owners: BTreeMap<Inode, usize>,
+    /// Files that are not assigned to a log yet.
+    unidentified_files: BTreeMap<Inode, UnidentifiedFile<D::File>>,
+    /// The last sequence number assigned in each stream.
+    sequences: BTreeMap<String, u32>,
+    /// The last sequence number of each stream that the journal knew at the start.
+    recalled_sequences: BTreeMap<String, u32>,
+    stores: BTreeMap<String, Fencing>,
+    /// Files and folders that cannot be read, with the reason.
+    unread: BTreeMap<PathBuf, String>,
+    lost: BTreeMap<Cause, u64>,
+    conflicts: u64,
+    /// See [`Tail::saved_again`].
+    saved_again: u64,
+    /// Bytes in memory of all logs together.
+    memory_bytes: usize,
+    /// When the drain began, if one is in progress.
+    draining: Option<u64>,
+    /// Whether files have changed in a way that only a scan can explain.
+    rescan: bool,
+    /// Whether a scan has just checked all files that have changed or vanished.
+    is_current: bool,
+    /// Number of scans so far.
+    scans: u64,
+}
+
+// === impl Tail ===
+
+impl<D: Disk> Tail<D> {
+    /// Resumes the logs that the journal has recorded. Their files are found by the first [`Tail::scan`].
+    #[must_use]
+    pub fn new(
+        disk: D,
+        policy: Policy,
+        journal: Arc<Journal>,
+        recorded: JournalState,
+        now: Now,
+    ) -> Self {
+        let mut tail = Self {
+            disk,
+            policy,
+            journal,
+            logs: BTreeMap::new(),
+            next_slot: 0,
+            owners: BTreeMap::new(),
+            unidentified_files: BTreeMap::new(),
+            sequences: recorded.sequences.into_iter().collect(),
+            recalled_sequences: BTreeMap::new(),
+            stores: recorded.stores,
+            unread: BTreeMap::new(),
+            lost: recorded.lost,
+            conflicts: 0,
+            saved_again: 0,
+            memory_bytes: 0,
+            draining: None,
+            rescan: true,
+            is_current: false,
+            scans: 0,
+        };
+        tail.recall(recorded.generations.into_values().collect(), now);
+        tail.recalled_sequences = tail.sequences.clone();
+        tail
+    }
+
+    /// Applies a new configuration. Logs that are already followed keep their state.
+    pub fn reconfigure(&mut self, disk: D, policy: Policy) {
+        self.disk = disk;
+        self.policy = policy;
+        self.rescan = true;
+    }
+
+    /// Writes the result of a store's test to the journal, which also tells the next start whether the store is
+    /// still the same.
+    pub fn note_store(&mut self, url: String, fencing: Fencing) {
+        if self.stores.insert(url.clone(), fencing) != Some(fencing) {
+            self.journal.write(&Entry::Store { url, fencing });
+        }
+    }
+
+    /// Starts a drain: from now on, all lines are saved without delay, including incomplete lines that have
+    /// stopped changing.
+    pub fn drain(&mut self, now: Now) {
+        self.draining.get_or_insert(now.ms);
+        self.rescan = true;
+    }
+
+    /// Ends [`Tail::drain`].
+    pub fn undrain(&mut self) {
+        self.draining = None;
+    }
+
+    /// The disk that holds the log files.
+    pub fn disk(&self) -> &D {
+        &self.disk
+    }
+
+    /// Whether a scan for files should run soon.
+    #[must_use]
+    pub fn wants_scan(&self) -> bool {
+        self.rescan || self.logs.values().any(|log| log.upload.awaits_search)
+    }
+
+    /// Returns how far the uploads are behind the log files.
+    #[must_use]
+    pub fn lag(&self, now: Now) -> Lag {
+        let mut lag = Lag {
+            files: self.owners.len(),
+            draining: self.draining.is_some(),
+            ..Lag::default()
+        };
+        for log in self.logs.values() {
+            let unsaved = log.unsaved();
+            lag.unsaved_bytes += if log.is_unseen() {
+                unsaved.max(1)
+            } else {
+                unsaved
+            };
+            lag.pinned_bytes += log.pinned();
+            lag.held_bytes += log.held();
+            lag.unrecorded_losses += u64::from(log.has_unrecorded_loss());
+            lag.grown_ms = lag.grown_ms.max(log.grown_ms);
+            if self.lacks_line_end(log, now) {
+                lag.unfinished_bytes += unsaved;
+            }
+            // An incomplete line is not overdue while its end has not been written.
+            let is_waiting = unsaved > 0 && log.upload.unfinished != log.end();
+            let since_ms = log.due_since.filter(|_| is_waiting).unwrap_or(now.ms);
+            let overdue_ms = now.ms.saturating_sub(since_ms + self.policy.age_ms);
+            lag.overdue_ms = lag.overdue_ms.max(overdue_ms);
+        }
+
+        for unidentified in self.unidentified_files.values() {
+            lag.unsaved_bytes += unidentified.unsaved();
+        }
+        lag
+    }
+
+    /// Whether the content of any file is still unknown.
+    #[must_use]
+    pub fn is_unclear(&self) -> bool {
+        let has_unseen = self.logs.values().any(|log| log.is_unseen());
+        has_unseen
+            || self
+                .unidentified_files
+                .values()
+                .any(UnidentifiedFile::is_unclear)
+    }
+
+    /// Unsaved bytes that should be saved by now.
+    #[must_use]
+    pub fn overdue_bytes(&self, now: Now) -> u64 {
+        let mut bytes = 0;
+        for log in self.logs.values() {
+            let since_ms = log.due_since.unwrap_or(now.ms);
+            if since_ms + self.policy.age_ms <= now.ms {
+                bytes += log.unsaved();
+            }
+        }
+        bytes
+    }
+
+    /// Files and folders that cannot be read, with the reason.
+    #[must_use]
+    pub fn unread(&self) -> &BTreeMap<PathBuf, String> {
+        &self.unread
+    }
+
+    /// Number of bytes known to be lost for this cause.
+    #[must_use]
+    pub fn lost(&self, cause: Cause) -> u64 {
+        self.lost.get(&cause).copied().unwrap_or_default()
+    }
+
+    /// How often another process had already saved an object under a key that this process needed.
+    #[must_use]
+    pub fn conflicts(&self) -> u64 {
+        self.conflicts
+    }
+
+    /// Number of files that are saved once more, although they may have the content that is in the store.
+    #[must_use]
+    pub fn saved_again(&self) -> u64 {
+        self.saved_again
+    }
+
+    /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
+    /// next check is due.
+    pub fn look(&mut self, now: Now) -> u64 {
+        let mut next_ms = u64::MAX;
+        let mut due_slots = Vec::new();
+        for (slot, log) in &self.logs {
+            let look_ms = self.next_look(log, now);
+            next_ms = next_ms.min(look_ms);
+            if look_ms <= now.ms {
+                due_slots.push(*slot);
+            }
+        }
+
+        for slot in due_slots {
+            self.look_at(slot, now);
+            self.settle(slot, now);
+        }
+        next_ms = next_ms.min(self.check_unidentified(now));
+        self.look_at_unseen(now);
+        self.give_up_pinned(now);
+        next_ms
+    }
+
+    fn next_look(&self, log: &Log<D::File>, now: Now) -> u64 {
+        let is_waiting = log.unsaved() > 0 || log.is_unseen() || log.state.is_searched();
+        let looked_ms = log
+            .state
+            .followed()
+            .map_or(0, |followed| followed.looked_ms);
+        if is_waiting || self.draining.is_some() {
+            0
+        } else {
+            next_look(log.grown_ms, looked_ms, now)
+        }
+    }
+
+    /// Checks the files that were just found or are still being compared.
+    fn look_at_unseen(&mut self, now: Now) {
+        let unseen_logs = self.logs.iter().filter(|(_, log)| log.is_unseen());
+        let slots: Vec<usize> = unseen_logs.map(|(slot, _)| *slot).collect();
+        for slot in slots {
+            self.look_at(slot, now);
+            self.settle(slot, now);
+        }
+    }
+
+    /// Closes the oldest deleted files until they fit `pinned_max`, and first those that are saved. A running upload
+    /// is not interrupted.
+    fn give_up_pinned(&mut self, now: Now) {
+        let Some(pinned_max) = self.policy.pinned_max else {
+            return;
+        };
+        let mut pinned_bytes: u64 = self.logs.values().map(|log| log.pinned()).sum();
+        let scans = self.scans;
+
+        let mut budget_bytes = pinned_max.saturating_sub(pinned_bytes);
+        for log in self.logs.values_mut().rev() {
+            // Closing a file frees no space while another program has it open.
+            if log.held() == 0 || matches!(log.writers(), Writers::Present | Writers::Likely) {
+                continue;
+            }
+            match budget_bytes.checked_sub(log.held()) {
+                Some(rest) => budget_bytes = rest,
+                None => log.apply(Event::GivenUp, now.ms, scans),
+            }
+        }
+
+        for log in self.logs.values_mut().filter(|log| !log.is_uploading()) {
+            if pinned_bytes <= pinned_max {
+                return;
+            }
+            if log.pinned() > 0 {
+                pinned_bytes -= log.pinned();
+                log.generation.seen = log.generation.seen.max(log.end());
+                log.apply(Event::GivenUp, now.ms, scans);
+            }
+        }
+    }
+
+    /// Checks the file of a log for changes and updates the log's state.
+    fn look_at(&mut self, slot: usize, now: Now) {
+        let scans = self.scans;
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let Some(followed) = log.state.followed_mut() else {
+            return;
+        };
+
+        let looked_ms = std::mem::replace(&mut followed.looked_ms, now.ms);
+        let Ok(stat) = followed.file.stat() else {
+            return;
+        };
+        if stat.unclear {
+            return;
+        }
+        if stat.links == 0 {
+            // Only a search shows whether rotation has replaced the file.
+            self.rescan |= matches!(log.state, State::Followed(_));
+            log.apply(Event::Unlinked, now.ms, scans);
+        }
+
+        let Some(followed) = log.state.followed() else {
+            return;
+        };
+        let budget_bytes = ALL_BYTES_MAX.saturating_sub(self.memory_bytes);
+        match log.observe(followed, &stat, budget_bytes, now.ms) {
+            Observation::Unclear | Observation::Unchanged => {}
+            Observation::Comparing => {
+                if let Some(followed) = log.state.followed_mut() {
+                    followed.trust = Trust::Comparing;
+                }
+            }
+            Observation::WrittenAgain => {
+                if let Some(followed) = log.state.followed_mut() {
+                    followed.trust = Trust::WrittenAgain { since_ms: now.ms };
+                    followed.stat = stat;
+                }
+            }
+            Observation::Shorter => {
+                if let Some(followed) = log.state.followed_mut()
+                    && !matches!(followed.trust, Trust::Shorter { .. })
+                {
+                    followed.trust = Trust::Shorter { since_ms: now.ms };
+                }
+            }
+            Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_ms, now),
+            Observation::Replaced => self.replace(slot, stat, now),
+        }
+    }
+
+    /// Records a check that found the known content in the file, and perhaps new lines after it.
+    fn take_look(&mut self, slot: usize, mut stat: Stat, seen: Seen, looked_ms: u64, now: Now) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let Some(followed) = log.state.followed_mut() else {
+            return;
+        };
+
+        let previous_size = followed.stat.size;
+        let is_first_look = followed.trust == Trust::Unseen;
+        let is_complete =
+            log.generation.phase != Phase::Open || previous_size < log.generation.saved;
+        followed.trust = Trust::Known;
+        let is_compared = seen.compared.is_some();
+        followed.has_vague_time = stat.has_padding || seen.has_changed;
+        if let Some((content, modified_ns)) = seen.compared {
+            log.generation.content = Some(content);
+            log.generation.modified_ns = modified_ns;
+            // Bytes that were written while the file was read are compared next time.
+            followed.has_vague_time |= modified_ns != stat.modified_ns;
+            stat.modified_ns = modified_ns;
+        } else if is_first_look {
+            log.generation.resume_content(followed.file.as_ref());
+        }
+        if stat.size > previous_size && is_complete {
+            // The new lines belong to a new log, which checks the file itself.
+            followed.trust = Trust::Unseen;
+            return self.succeed(slot, now);
+        }
+
+        followed.stat = stat;
+        followed.edge = seen.edge;
+        if stat.size > previous_size {
+            log.grown_ms = now.ms;
+            // The file may have grown just after the previous check, so the age of the new lines counts from
+            // then.
+            log.due_since.get_or_insert(looked_ms);
+            // A file that was empty may have been filled, copied and emptied since.
+            log.upload.awaits_search |= previous_size == 0 && !is_first_look;
+        }
+        log.generation.seen = log.generation.seen.max(stat.size);
+        self.memory_bytes -= log.memory_bytes();
+        log.remember(previous_size, seen.added);
+        self.memory_bytes += log.memory_bytes();
+        // After a restart, the file is found again by its beginning.
+        let has_longer_head = log.generation.head.end < seen.head.end;
+        if has_longer_head {
+            log.generation.head = seen.head;
+        }
+        if has_longer_head || is_compared {
+            self.write(slot);
+        }
+    }
+
+    /// Begins a new log in a file whose content was replaced. The unsaved rest of the old log may be in memory
+    /// or in a copy.
+    fn replace(&mut self, slot: usize, stat: Stat, now: Now) {
+        let scans = self.scans;
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let Some(followed) = log.state.followed() else {
+            return;
+        };
+
+        let file = Arc::clone(&followed.file);
+        let generation = &log.generation;
+        // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file stays,
+        // a search finds it as a new one.
+        let is_wiped = stat.size >= followed.stat.size && is_random(file.as_ref());
+        let found = Found {
+            path: generation.path.clone(),
+            stat,
+            stream: Arc::clone(&generation.stream),
+            folder: Arc::clone(&generation.place),
+        };
+        let path = generation.path.display();
+        let has_same_lines = matches!(followed.trust, Trust::WrittenAgain { .. })
+            && stat.is_as_written(&followed.stat);
+        if has_same_lines {
+            self.saved_again += 1;
+            tracing::info!(target: LOG_TARGET, %path, "the file was written again with the same lines; it is saved as a new log");
+        } else {
+            tracing::debug!(target: LOG_TARGET, %path, "the file has other content than before; it is saved as a new log");
+        }
+        log.apply(Event::Replaced, now.ms, scans);
+        self.disown(slot);
+        self.rescan = true;
+        if !is_wiped && !self.owners.contains_key(&stat.inode) {
+            self.begin(found, file, None, now);
+        }
+    }
+
+    /// Ends a log that can receive no further lines, and forgets or deletes it once it is sealed.
+    fn settle(&mut self, slot: usize, now: Now) {
+        let scans = self.scans;
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let memory_bytes = log.memory_bytes();
+        log.forget_saved(now);
+        self.memory_bytes = self.memory_bytes + log.memory_bytes() - memory_bytes;
+
+        let is_busy = log.is_uploading() || log.generation.intent.is_some();
+        if is_busy || log.unsaved() > 0 || log.is_unseen() {
+            log.wait_for_search(scans);
+            return;
+        }
+
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        let generation = &log.generation;
+        let is_idle = log.grown_ms + self.policy.idle_ms <= now.ms && generation.objects > 0;
+        match (&log.state, generation.phase) {
+            (_, Phase::Ending) | (State::Excluded, _) => {}
+            (State::Succeeded, Phase::Open) => self.end(slot),
+            (State::Succeeded, Phase::Sealed) => self.forget(slot),
+            (State::Followed(_), Phase::Open) if is_idle => self.end(slot),
+            (State::Followed(_), Phase::Open | Phase::Sealed) => self.remove(slot, now),
+            (State::Missing(ended) | State::Deleted(_, ended) | State::Replaced(ended), phase) => {
+                let is_over = self.is_over(slot, log, now);
+                // A drain cannot wait, so one scan for a copy is enough.
+                let is_hurried = self.draining.is_some() && self.scans > ended.scans;
+                let cause = ended.cause;
+                let missing_bytes = generation.seen.saturating_sub(generation.saved);
+                if !(is_over || phase == Phase::Open && is_hurried) {
+                    return;
+                }
+                // A log without objects would be forgotten at its end, and its file closed.
+                let would_close = phase == Phase::Sealed || generation.objects == 0;
+                if would_close && self.must_hold(log, false, now) {
+                    self.mark_kept(slot);
+                } else if phase == Phase::Sealed {
+                    self.forget(slot);
+                } else {
+                    self.lose(slot, cause, missing_bytes);
+                    self.end(slot);
+                }
+            }
+        }
+    }
+
+    /// Notes that a file stays for a program that may write to it. Returns whether that is news.
+    fn mark_kept(&mut self, slot: usize) -> bool {
+        let log = self.logs.get_mut(&slot);
+        log.is_some_and(|log| !std::mem::replace(&mut log.is_kept, true))
+    }
+
+    /// Whether the search for a file that continues this log can be given up.
+    fn is_over(&self, slot: usize, log: &Log<D::File>, now: Now) -> bool {
+        let Some(ended) = log.state.ended() else {
+            return false;
+        };
+        let generation = &log.generation;
+        // A file that is still unpacked or compared may turn out to be a copy.
+        let may_continue = |unidentified: &UnidentifiedFile<_>| {
+            let is_copy = unidentified
+                .copy_of
+                .is_some_and(|(original, _)| original == slot);
+            is_copy || unidentified.found.stream == generation.stream && unidentified.unsaved() > 0
+        };
+        // The log before this one in the same file is found first.
+        let is_predecessor = |other: &Log<_>| {
+            Some(other.generation.id) == generation.follows
+                && other.generation.stream == generation.stream
+        };
+        self.scans >= ended.scans + 2
+            && self.is_quiet_for_long(log, now)
+            && !self.unidentified_files.values().any(may_continue)
+            && (generation.follows.is_none() || !self.logs.values().any(|log| is_predecessor(log)))
+    }
+
+    /// Whether a log has lost its file long ago, and that file has not grown since.
+    fn is_quiet_for_long(&self, log: &Log<D::File>, now: Now) -> bool {
+        let since_ms = log.state.ended().map_or(now.ms, |ended| ended.since_ms);
+        log.grown_ms.max(since_ms) + self.policy.age_ms.max(PACKED_MS) <= now.ms
+    }
+
+    /// Records the outcome of an upload that [`Tail::next`] returned.
+    pub fn finished(&mut self, slot: usize, outcome: Outcome, now: Now) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let begun_ms = log.upload.running.take().unwrap_or(now.ms);
+        match outcome {
+            Outcome::Saved(generation) => self.saved(slot, *generation, begun_ms, now),
+            Outcome::Nothing => log.upload.unfinished = log.upload.tried,
+            Outcome::Changed => log.upload.retry_ms = now.ms + RETRY_MS,
+            Outcome::Rewritten => {
+                log.doubt();
+                log.upload.retry_ms = now.ms + RETRY_MS;
+            }
+            // The object may still arrive, and the journal knows about it.
+            Outcome::Stopped => return,
+            Outcome::Lost if log.proof == Proof::Wanted => {
+                log.proof = Proof::Unasked;
+                log.upload.retry_ms = now.ms + PROOF_MS;
+                let path = log.generation.path.display();
+                tracing::error!(target: LOG_TARGET, %path, "keeping a log that should be deleted: its objects are missing in the store");
+            }
+            Outcome::Lost => {
+                log.generation.intent = None;
+                self.write(slot);
+            }
+            Outcome::Conflict => {
+                // The store has a different object under this key, so the upload can never arrive.
+                log.generation.intent = None;
+                // Without a time of birth, a new log may get the same key as a file on another machine. Only a
+                // conflict after the first object is reported.
+                if log.generation.objects > 0 {
+                    self.conflicts += 1;
+                    let folder = log.generation.folder();
+                    tracing::error!(
+                        target: LOG_TARGET,
+                        folder,
+                        "another log-sidecar saves to the same place in the store; give each its own store.url"
+                    );
+                }
+                self.succeed(slot, now);
+            }
+        }
+
+        // The configuration may have changed during the upload.
+        self.leave_if_excluded(slot, now);
+        if self.logs.get(&slot).is_some_and(|log| log.is_unwritten) {
+            self.write(slot);
+        }
+        if self.journal.is_long() {
+            let generations = self.logs.values().map(|log| &log.generation);
+            let entries = journal::entries(generations, &self.stores, &self.lost);
+            self.journal.compact(entries);
+        }
+    }
+
+    /// Records that a part of a log is in the store.
+    fn saved(&mut self, slot: usize, saved: Generation, begun_ms: u64, now: Now) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        if log.proof == Proof::Wanted {
+            log.proof = Proof::Found;
+        }
+
+        let previous_end = log.generation.saved;
+        let previous_content = log.generation.content.take();
+        // The name of the file and other facts may have changed during the upload.
+        let current = &mut log.generation;
+        let generation = Generation {
+            inode: current.inode,
+            path: std::mem::take(&mut current.path),
+            seen: current.seen.max(saved.seen),
+            gaps: std::mem::take(&mut current.gaps),
+            ..saved
+        };
+        let is_uncertain = generation.modified_ns == UNCERTAIN_NS;
+        log.generation = generation;
+        if log
+            .state
+            .followed()
+            .is_some_and(|followed| followed.has_vague_time)
+        {
+            log.generation.modified_ns = 0;
+        }
+
+        self.memory_bytes -= log.memory_bytes();
+        if is_uncertain {
+            // The bytes in memory may belong to other content than the saved one.
+            log.recent = None;
+            log.doubt();
+        } else if log.generation.saved > previous_end
+            && let Some(recent) = &mut log.recent
+        {
+            if recent.bytes.len() > LOG_BYTES_MAX / 2 {
+                recent.forget_before(previous_end, previous_content.as_ref());
+            }
+            recent.saved_ms = now.ms;
+        }
+
+        // Saved bytes are kept only while there is room for those that are not saved.
+        if self.memory_bytes + log.memory_bytes() > ALL_BYTES_MAX / 2 {
+            log.forget_saved_now();
+        }
+        self.memory_bytes += log.memory_bytes();
+
+        log.due_since = (log.unsaved() > 0).then_some(begun_ms);
+        log.wait_for_search(self.scans);
+        self.write(slot);
+    }
+
+    /// Begins a new log for the lines that the file gets from here on. If nothing was saved of the old one,
+    /// the new one takes its place.
+    fn succeed(&mut self, slot: usize, now: Now) {
+        let scans = self.scans;
+        let Some(old_log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let saved_end = old_log.generation.saved;
+        // If a copy was shorter than the saved content, everything behind its end is new.
+        let from = match old_log.state.followed() {
+            Some(followed) => saved_end.min(followed.stat.size),
+            None => saved_end,
+        };
+        let mut new_generation = old_log.generation.successor(from);
+        if from < saved_end {
+            new_generation.seen = from;
+            new_generation.content = old_log.content_at(from);
+        }
+        if old_log.generation.objects == 0 {
+            new_generation.gaps = std::mem::take(&mut old_log.generation.gaps);
+        }
+
+        let recent = old_log.recent.take();
+        let due_since = old_log.due_since;
+        let grown_ms = old_log.grown_ms;
+        let state = old_log.state.hand_over();
+        new_generation.id.round = self.next_round(&new_generation);
+        new_generation.day = day(now);
+        new_generation.hour = hour(now);
+        let inode = new_generation.inode;
+
+        let successor = self.add(new_generation, state, now);
+        if let Some(log) = self.logs.get_mut(&successor) {
+            log.recent = recent;
+            log.due_since = due_since;
+            log.grown_ms = grown_ms;
+            log.wait_for_search(scans);
+        }
+
+        // The file may belong to another log already.
+        if self.owners.get(&inode) == Some(&slot) {
+            self.owners.insert(inode, successor);
+        }
+        for unidentified in self.unidentified_files.values_mut() {
+            if let Some((original, _)) = &mut unidentified.copy_of
+                && *original == slot
+            {
+                *original = successor;
+            }
+        }
+        self.write(successor);
+        self.end(slot);
+    }
+
+    /// Ends a log. The log is sealed next, or forgotten if it has no objects, gaps or pending upload.
+    fn end(&mut self, slot: usize) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let generation = &mut log.generation;
+        if generation.objects == 0 && generation.gaps.is_empty() && generation.intent.is_none() {
+            self.forget(slot);
+        } else if generation.phase == Phase::Open && generation.intent.is_none() {
+            generation.phase = Phase::Ending;
+            self.write(slot);
+        }
+    }
+
+    fn forget(&mut self, slot: usize) {
+        self.disown(slot);
+        let Some(log) = self.logs.remove(&slot) else {
+            return;
+        };
+        self.memory_bytes -= log.memory_bytes();
+        let folder = log.generation.folder();
+        self.journal.write(&Entry::Forgotten(folder));
+    }
+
+    /// Removes the record that the log owns its file.
+    fn disown(&mut self, slot: usize) {
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        if self.owners.get(&log.generation.inode) == Some(&slot) {
+            self.owners.remove(&log.generation.inode);
+        }
+    }
+
+    /// Writes the state of a log to the journal. During an upload, the journal has a newer state than this one,
+    /// so the write is postponed until the upload ends.
+    fn write(&mut self, slot: usize) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        log.is_unwritten = log.is_uploading();
+        if !log.is_unwritten {
+            let generation = Box::new(log.generation.clone());
+            self.journal.write(&Entry::Generation(generation));
+        }
+    }
+
+    fn add(&mut self, generation: Generation, state: State<D::File>, now: Now) -> usize {
+        let slot = self.next_slot;
+        self.next_slot += 1;
+        let log = Log::new(generation, state, now.ms);
+        self.logs.insert(slot, Box::new(log));
+        slot
+    }
+
+    /// Returns a round number above those of all known logs in the same file and stream.
+    fn next_round(&self, new: &Generation) -> u32 {
+        let mut round = 0;
+        for log in self.logs.values() {
+            let id = log.generation.id;
+            let has_same_file = (id.file, id.born_ns) == (new.id.file, new.id.born_ns);
+            if has_same_file && log.generation.stream == new.stream {
+                round = round.max(id.round + 1);
+            }
+        }
+        round
+    }
+
+    /// Records that some bytes of a log are lost and can never be saved.
+    fn lose(&mut self, slot: usize, cause: Cause, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+
+        let lost_bytes = self.lost.entry(cause).or_default();
+        *lost_bytes += bytes;
+        let total_bytes = *lost_bytes;
+        self.journal.write(&Entry::Lost {
+            cause,
+            bytes: total_bytes,
+        });
+        log.generation.gaps.push(Gap { cause, bytes });
+        let path = log.generation.path.display();
+        let cause = cause.as_str();
+        tracing::error!(target: LOG_TARGET, %path, cause, bytes, "log lines were lost before they could be saved");
+        self.write(slot);
+    }
+
+    /// How long a file must stay unchanged before it counts as complete.
+    fn quiet_timeout_ms(&self) -> u64 {
+        match self.draining {
+            Some(_) => self.policy.age_ms.min(STILL_MS),
+            None => self.policy.age_ms,
+        }
+    }
+}
+
+// === impl Log ===
+
+impl<F: File> Log<F> {
+    /// Keeps in memory the bytes that were appended to the file at offset `from`.
+    fn remember(&mut self, from: u64, added: Option<Vec<u8>>) {
+        let Some(added) = added else {
+            self.recent = None;
+            return;
+        };
+        if added.is_empty() {
+            return;
+        }
+        let content = &self.generation.content;
+        let recent = self
+            .recent
+            .get_or_insert_with(|| Box::new(Recent::new(from, content.clone())));
+        recent.bytes.extend(added);
+    }
+
+    /// Drops saved bytes that were kept long enough.
+    fn forget_saved(&mut self, now: Now) {
+        if let Some(recent) = &self.recent
+            && recent.saved_ms + SAVED_MS <= now.ms
+        {
+            self.forget_saved_now();
+        }
+    }
+
+    fn forget_saved_now(&mut self) {
+        let saved = self.generation.saved;
+        let content = self.generation.content.as_ref();
+        if let Some(recent) = &mut self.recent {
+            recent.forget_before(saved, content);
+        }
+        if self
+            .recent
+            .as_ref()
+            .is_some_and(|recent| recent.bytes.is_empty())
+        {
+            self.recent = None;
+        }
+    }
+}
+
+impl Generation {
+    /// Rereads the last bytes of the saved content, which the journal does not keep, so that the digest can be
+    /// extended.
+    fn resume_content(&mut self, file: &impl File) {
+        let Some(content) = self
+            .content
+            .as_mut()
+            .filter(|content| !content.is_resumed())
+        else {
+            return;
+        };
+        let length = usize::try_from(content.end - content.resumes_at()).unwrap_or_default();
+        let mut rest = vec![0; length];
+        if file.read_at(&mut rest, content.resumes_at()).ok() == Some(length) {
+            content.resume(&rest);
+        }
+    }
+}
+
+/// Whether a file begins with random bytes rather than text in any encoding.
+fn is_random(file: &impl File) -> bool {
+    let mut head = [0; 512];
+    let Ok(length) = file.read_at(&mut head, 0) else {
+        return false;
+    };
+    let head = &head[..length];
+    let is_control = |byte: &&u8| **byte < b'\t' || (0x0e..0x20).contains(*byte);
+    let zeros = head.iter().filter(|byte| **byte == 0).count();
+    let controls = head.iter().filter(is_control).count() - zeros;
+    // One byte of ten in random data is a control character; text in UTF-16 has zeros instead.
+    controls * 20 > length && std::str::from_utf8(head).is_err()
+}
+
+/// Returns when to check a file that last changed at `since_ms`. The longer a file is quiet, the less likely it
+/// is to be written to and emptied between two checks.
+fn next_look(since_ms: u64, looked_ms: u64, now: Now) -> u64 {
+    let quiet_ms = now.ms.saturating_sub(since_ms);
+    if quiet_ms < QUIET_MS {
+        0
+    } else {
+        looked_ms + QUIET_LOOK_MS.min(quiet_ms / QUIET_PART)
+    }
+}
+
+/// Days since the epoch.
+fn day(now: Now) -> u32 {
+    u32::try_from(now.wall_ms / 86_400_000).unwrap_or(u32::MAX)
+}
+
+/// The hour of the day, in UTC.
+fn hour(now: Now) -> u8 {
+    u8::try_from(now.wall_ms / 3_600_000 % 24).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;

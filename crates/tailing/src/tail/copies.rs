@@ -1,0 +1,78 @@
+//! Decides whether a file whose bytes are all in a log may be left out as a copy of that log.
+//!
+//! Two programs may write the same lines, as to `job.log` and `job-retry.log`, so equal bytes and similar names
+//! prove nothing. Rotation shows itself by what happens to the original: soon after the copy is made, the original
+//! is emptied, or deleted in favour of an archive. A file whose original stays as it is gets saved, unless it is a
+//! snapshot as the directive `copy` of logrotate and `cp -p` make them.
+
+use super::identity::{PROOF_BYTES, file_name, numbered_original};
+use super::log::{Log, State};
+use super::unidentified::UnidentifiedFile;
+use super::{Now, Tail};
+use crate::disk::{Disk, File, Stat, Writers};
+
+/// How long after the last write to a copy its original may be emptied or deleted.
+pub(super) const ROTATION_MS: u64 = 10_000;
+
+impl<D: Disk> Tail<D> {
+    /// Whether a file may be left out if all its bytes are in this log, whose own file can still be read.
+    pub(super) fn may_be_left_out(
+        &self,
+        unidentified: &UnidentifiedFile<D::File>,
+        log: &Log<D::File>,
+        now: Now,
+    ) -> bool {
+        if log.is_younger_than(&unidentified.stat) {
+            return false;
+        }
+        match log.state {
+            State::Followed(_) => {
+                self.awaits_rotation(unidentified, now) || is_snapshot(unidentified, log)
+            }
+            _ => log.may_have_moved_to(&unidentified.found.path, &unidentified.stat),
+        }
+    }
+
+    /// Whether a file is so new that its original may be emptied or deleted in a moment.
+    fn awaits_rotation(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> bool {
+        let wait_ms = match self.draining {
+            Some(_) => super::STILL_MS,
+            None => ROTATION_MS,
+        };
+        now.ms < unidentified.since_ms + wait_ms
+    }
+}
+
+/// Whether a file with bytes of this log is a copy, although the log stays as it is.
+pub(super) fn is_snapshot<F: File>(unidentified: &UnidentifiedFile<F>, log: &Log<F>) -> bool {
+    let Some(followed) = log.state.followed() else {
+        return false;
+    };
+    let original = &followed.stat;
+    let copy = &unidentified.stat;
+    if has_time_of(copy, original) {
+        return true;
+    }
+
+    let original_name = file_name(&log.generation.path);
+    let copy_name = file_name(&unidentified.found.path);
+    let has_snapshot_name = numbered_original(copy_name).any(|name| name == original_name);
+    let is_born_later = original.inode.born_ns == 0 || copy.inode.born_ns > original.inode.born_ns;
+    // If the original got the last of these bytes after the other file, it cannot be their source.
+    let was_written_later = original.size == copy.size
+        && original.modified_ns > copy.modified_ns
+        && !original.is_touched;
+    // Two short logs are often equal. Saving a short copy twice costs little.
+    let has_outgrown_copy = original.size > copy.size && original.modified_ns >= copy.modified_ns;
+    let has_enough_bytes = copy.size >= PROOF_BYTES || has_outgrown_copy;
+    has_snapshot_name
+        && is_born_later
+        && has_enough_bytes
+        && !was_written_later
+        && unidentified.file.writers() != Writers::Present
+}
+
+/// Whether a program has given the copy the time at which the original was really written.
+fn has_time_of(copy: &Stat, original: &Stat) -> bool {
+    copy.modified_ns == original.modified_ns && copy.has_kept_time() && !original.has_kept_time()
+}

@@ -1,0 +1,508 @@
+//! One log: what is saved of it, and the state of its file.
+
+use std::sync::Arc;
+
+use super::recent::Recent;
+use crate::disk::{Source, Stat, Window};
+use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS};
+use crate::prefix::Prefix;
+
+/// A log from its first line until it is rotated, emptied or deleted.
+pub(super) struct Log<F> {
+    /// The log's record in the journal: which content is saved, and how the file is found again.
+    pub(super) generation: Generation,
+    pub(super) state: State<F>,
+    /// The last bytes of the log, if they are in memory.
+    pub(super) recent: Option<Box<Recent>>,
+    pub(super) upload: Upload,
+    /// The last time at which the file was seen to have grown.
+    pub(super) grown_ms: u64,
+    /// Since when the oldest unsaved bytes have been waiting.
+    pub(super) due_since: Option<u64>,
+    /// Whether a change during an upload still has to be written to the journal.
+    pub(super) is_unwritten: bool,
+    /// Progress of the check that the log is complete in the store, which precedes deleting the file.
+    pub(super) proof: Proof,
+    /// How rotation has replaced the log, according to the last search.
+    pub(super) rotation: Rotation,
+    /// Whether the file stays only for a program that may write to it: it is held open after its deletion, or
+    /// `delete-after` has spared it.
+    pub(super) is_kept: bool,
+}
+
+/// The signs that an application has moved from a log to another file.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Rotation {
+    None,
+    /// The name of the file looks like that of a rotated log, which may be a coincidence.
+    Suspected,
+    /// The file was deleted, and a new file at its path has later lines.
+    Replaced,
+    /// The file was renamed or copied, and a file with its former name has later lines.
+    Superseded,
+}
+
+/// The state of a log's file.
+#[derive(Debug)]
+pub(super) enum State<F> {
+    /// log-sidecar has not found the file since it started, or has given it up.
+    Missing(Ended),
+    /// The file exists, perhaps under a new name, and may grow.
+    Followed(Followed<F>),
+    /// The file was deleted. Its content can be read for as long as log-sidecar has it open, and rotation
+    /// may have left a packed copy.
+    Deleted(Followed<F>, Ended),
+    /// The file was emptied or rewritten. The unsaved lines may be in memory or in a copy that rotation has
+    /// made.
+    Replaced(Ended),
+    /// The configuration excludes the file by now. If it is included again, saving continues.
+    Excluded,
+    /// Another log continues in the file. This log only needs its seal.
+    Succeeded,
+}
+
+/// A change of a log's file.
+#[derive(Debug)]
+pub(super) enum Event<F> {
+    /// The log's content was found in a file: its own after a restart, or a copy.
+    Found(Followed<F>),
+    /// A check has shown that the file was deleted.
+    Unlinked,
+    /// A check has shown that the file has different content.
+    Replaced,
+    /// The deleted file was closed because deleted files hold too many unsaved bytes.
+    GivenUp,
+    /// The configuration has changed, and excludes the file.
+    Excluded,
+}
+
+/// An open file.
+#[derive(Debug)]
+pub(super) struct Followed<F> {
+    pub(super) file: Arc<F>,
+    /// Size and times of the file at the last check.
+    pub(super) stat: Stat,
+    /// The window at the end of the file at the last check.
+    pub(super) edge: Window,
+    pub(super) looked_ms: u64,
+    pub(super) trust: Trust,
+    /// Whether a later modification time proves nothing: the file was written to while it was compared, or its
+    /// application truncates the preallocated zeros when it exits.
+    pub(super) has_vague_time: bool,
+}
+
+/// Whether the file is known to have the content that was saved.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Trust {
+    /// The file has not been checked since it was found.
+    Unseen,
+    /// The file is being compared with all saved content. Nothing is uploaded until the comparison ends.
+    Comparing,
+    /// The file has the saved content, but was written to without getting longer. If it stays like this,
+    /// the same lines were written again, which is a new log.
+    WrittenAgain {
+        /// When a check first found the file in this state.
+        since_ms: u64,
+    },
+    /// The file is shorter than before, and has the same lines up to its end. On network file systems, the rest
+    /// is back a moment later.
+    Shorter {
+        /// When a check first found the file in this state.
+        since_ms: u64,
+    },
+    /// The file has all of the saved content.
+    Known,
+}
+
+/// When and how a log has lost its file.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Ended {
+    pub(super) since_ms: u64,
+    /// The number of scans when the file was lost, or when the last unsaved byte was saved.
+    pub(super) scans: u64,
+    /// The cause of the loss, if unsaved lines are found nowhere.
+    pub(super) cause: Cause,
+}
+
+/// The state of a log's current and last upload.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Upload {
+    /// When the running upload began, if there is one.
+    pub(super) running: Option<u64>,
+    /// After a failure, the next upload does not begin before this time.
+    pub(super) retry_ms: u64,
+    /// End offset of the part that was tried last.
+    pub(super) tried: u64,
+    /// Whether the file had been quiet for a while when the last part was tried.
+    pub(super) tried_settled: bool,
+    /// End offset of the last part that contained no whole line.
+    pub(super) unfinished: u64,
+    /// Whether the first upload waits for a search, because the file may have a copy with earlier lines; see `order`.
+    pub(super) awaits_search: bool,
+}
+
+/// Whether the store was asked for the seal of a log that is to be deleted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Proof {
+    Unasked,
+    Wanted,
+    Found,
+}
+
+// === impl State ===
+
+impl<F> State<F> {
+    /// Returns the state after an event. An empty cell means that the state does not change: the file of a log
+    /// that was succeeded, for example, belongs to its successor ([`State::hand_over`]).
+    ///
+    /// | | `Found` | `Unlinked` | `Replaced` | `GivenUp` | `Excluded` |
+    /// | --- | --- | --- | --- | --- | --- |
+    /// | `Missing` | `Followed` | | | | `Excluded` |
+    /// | `Followed` | | `Deleted` | `Replaced` | | `Excluded` |
+    /// | `Deleted` | `Followed` | | `Replaced` | `Missing` | |
+    /// | `Replaced` | `Followed` | | | | |
+    /// | `Excluded` | `Followed` | | | | |
+    /// | `Succeeded` | | | | | |
+    pub(super) fn next(self, event: Event<F>, now_ms: u64, scans: u64) -> Self {
+        let ended = |cause| Ended {
+            since_ms: now_ms,
+            scans,
+            cause,
+        };
+        match (self, event) {
+            (Self::Succeeded, _) => Self::Succeeded,
+            (Self::Followed(followed), Event::Found(_)) => Self::Followed(followed),
+            (_, Event::Found(followed)) => Self::Followed(followed),
+            (Self::Followed(followed), Event::Unlinked) => {
+                Self::Deleted(followed, ended(Cause::Gone))
+            }
+            (Self::Followed(_) | Self::Deleted(..), Event::Replaced) => {
+                Self::Replaced(ended(Cause::Overwritten))
+            }
+            (Self::Deleted(_, deletion), Event::GivenUp) => Self::Missing(Ended {
+                cause: Cause::Pinned,
+                ..deletion
+            }),
+            (Self::Missing(_) | Self::Followed(_), Event::Excluded) => Self::Excluded,
+            (state, _) => state,
+        }
+    }
+
+    /// Gives the state to another log that continues in the file.
+    pub(super) fn hand_over(&mut self) -> Self {
+        std::mem::replace(self, Self::Succeeded)
+    }
+
+    pub(super) fn followed(&self) -> Option<&Followed<F>> {
+        match self {
+            Self::Followed(followed) | Self::Deleted(followed, _) => Some(followed),
+            Self::Missing(_) | Self::Replaced(_) | Self::Excluded | Self::Succeeded => None,
+        }
+    }
+
+    pub(super) fn followed_mut(&mut self) -> Option<&mut Followed<F>> {
+        match self {
+            Self::Followed(followed) | Self::Deleted(followed, _) => Some(followed),
+            Self::Missing(_) | Self::Replaced(_) | Self::Excluded | Self::Succeeded => None,
+        }
+    }
+
+    /// When and how the file was lost, if it was.
+    pub(super) fn ended(&self) -> Option<&Ended> {
+        match self {
+            Self::Missing(ended) | Self::Deleted(_, ended) | Self::Replaced(ended) => Some(ended),
+            Self::Followed(_) | Self::Excluded | Self::Succeeded => None,
+        }
+    }
+
+    pub(super) fn ended_mut(&mut self) -> Option<&mut Ended> {
+        match self {
+            Self::Missing(ended) | Self::Deleted(_, ended) | Self::Replaced(ended) => Some(ended),
+            Self::Followed(_) | Self::Excluded | Self::Succeeded => None,
+        }
+    }
+
+    /// Whether a file may be found that continues this log.
+    pub(super) fn is_searched(&self) -> bool {
+        self.ended().is_some()
+    }
+}
+
+// === impl Followed ===
+
+impl<F> Followed<F> {
+    /// Follows a file whose content is known up to offset `end`.
+    pub(super) fn new(file: Arc<F>, end: u64, edge: Window) -> Self {
+        let stat = Stat {
+            size: end,
+            links: 1,
+            ..Stat::default()
+        };
+        Self {
+            file,
+            stat,
+            edge,
+            looked_ms: 0,
+            trust: Trust::Unseen,
+            has_vague_time: false,
+        }
+    }
+}
+
+// === impl Log ===
+
+impl<F> Log<F> {
+    pub(super) fn new(generation: Generation, state: State<F>, now_ms: u64) -> Self {
+        Self {
+            generation,
+            state,
+            recent: None,
+            upload: Upload::default(),
+            grown_ms: now_ms,
+            due_since: None,
+            is_unwritten: false,
+            proof: Proof::Unasked,
+            rotation: Rotation::None,
+            is_kept: false,
+        }
+    }
+
+    pub(super) fn apply(&mut self, event: Event<F>, now_ms: u64, scans: u64) {
+        self.state = self.state.hand_over().next(event, now_ms, scans);
+    }
+
+    /// Restarts the count of scans that must pass before a log without a file is given up.
+    pub(super) fn wait_for_search(&mut self, scans: u64) {
+        if let Some(ended) = self.state.ended_mut() {
+            ended.scans = scans;
+        }
+    }
+
+    /// End offset of the log's content, as far as it is known and can still be read.
+    pub(super) fn end(&self) -> u64 {
+        let saved = self.generation.saved;
+        match &self.state {
+            State::Followed(followed) | State::Deleted(followed, _) => {
+                followed.stat.size.max(saved)
+            }
+            State::Replaced(_) => self
+                .recent
+                .as_ref()
+                .map_or(saved, |recent| recent.end().max(saved)),
+            State::Missing(_) | State::Excluded | State::Succeeded => saved,
+        }
+    }
+
+    /// Bytes that the store has not acknowledged, and that can still be read.
+    pub(super) fn unsaved(&self) -> u64 {
+        self.end() - self.generation.saved
+    }
+
+    /// Whether bytes that were seen cannot be read any more, and the store does not have the seal that says so.
+    pub(super) fn has_unrecorded_loss(&self) -> bool {
+        match self.generation.phase {
+            Phase::Open => self.state.is_searched() && self.generation.seen > self.end(),
+            Phase::Ending => !self.generation.gaps.is_empty(),
+            Phase::Sealed => false,
+        }
+    }
+
+    /// Unsaved bytes of a deleted file. They take space on the disk only because this process has it open.
+    pub(super) fn pinned(&self) -> u64 {
+        match self.state {
+            State::Deleted(..) => self.unsaved(),
+            _ => 0,
+        }
+    }
+
+    /// Size of a deleted file that is saved, and stays open for a program that may write to it.
+    pub(super) fn held(&self) -> u64 {
+        match &self.state {
+            State::Deleted(followed, _) if self.is_kept && self.unsaved() == 0 => {
+                followed.stat.size
+            }
+            _ => 0,
+        }
+    }
+
+    /// Whether the file may have unknown content, because it was not checked yet or is being compared.
+    pub(super) fn is_unseen(&self) -> bool {
+        let followed = self.state.followed();
+        followed.is_some_and(|followed| followed.trust != Trust::Known)
+    }
+
+    pub(super) fn is_uploading(&self) -> bool {
+        self.upload.running.is_some()
+    }
+
+    /// Where the next part is read from.
+    pub(super) fn source(&self) -> Source<F> {
+        match &self.state {
+            State::Followed(followed) | State::Deleted(followed, _) => {
+                Source::File(Arc::clone(&followed.file))
+            }
+            State::Replaced(_) => match &self.recent {
+                Some(recent) => Source::Memory(recent.start, recent.bytes.as_slice().into()),
+                None => Source::Missing,
+            },
+            State::Missing(_) | State::Excluded | State::Succeeded => Source::Missing,
+        }
+    }
+
+    /// Bytes in memory that are not saved.
+    pub(super) fn unsaved_bytes(&self) -> &[u8] {
+        let recent = self.recent.as_ref();
+        recent.map_or(&[], |recent| recent.from(self.generation.saved))
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.recent.as_ref().map_or(0, |recent| recent.bytes.len())
+    }
+
+    /// The fingerprint of the log's first `end` bytes, if it is known without reading the file.
+    pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
+        if let Some(saved) = &self.generation.content
+            && saved.end == end
+        {
+            return Some(saved.clone());
+        }
+        self.recent.as_ref()?.content_at(end)
+    }
+
+    /// Suspends uploads until a check has compared the file with all saved content.
+    pub(super) fn doubt(&mut self) {
+        if self.generation.saved == 0 || self.generation.content.is_none() {
+            return;
+        }
+        if let Some(followed) = self.state.followed_mut() {
+            followed.trust = Trust::Comparing;
+            followed.stat.modified_ns = UNCERTAIN_NS;
+            self.generation.modified_ns = UNCERTAIN_NS;
+        }
+    }
+
+    /// Whether the file is missing and nothing was saved or sent, so that at most the log's first kilobyte is
+    /// known.
+    pub(super) fn is_barely_known(&self) -> bool {
+        let is_sent = self.generation.intent.is_some();
+        matches!(self.state, State::Missing(_)) && self.generation.saved == 0 && !is_sent
+    }
+
+    /// Whether the log may still receive lines.
+    pub(super) fn is_open(&self) -> bool {
+        self.generation.phase == Phase::Open
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn followed() -> Followed<()> {
+        Followed::new(Arc::new(()), 10, Window::default())
+    }
+
+    fn ended(cause: Cause) -> Ended {
+        Ended {
+            since_ms: 1,
+            scans: 1,
+            cause,
+        }
+    }
+
+    fn states() -> [(&'static str, State<()>); 6] {
+        [
+            ("missing", State::Missing(ended(Cause::Gone))),
+            ("followed", State::Followed(followed())),
+            ("deleted", State::Deleted(followed(), ended(Cause::Gone))),
+            ("replaced", State::Replaced(ended(Cause::Overwritten))),
+            ("excluded", State::Excluded),
+            ("succeeded", State::Succeeded),
+        ]
+    }
+
+    fn name(state: &State<()>) -> &'static str {
+        match state {
+            State::Missing(_) => "missing",
+            State::Followed(_) => "followed",
+            State::Deleted(..) => "deleted",
+            State::Replaced(_) => "replaced",
+            State::Excluded => "excluded",
+            State::Succeeded => "succeeded",
+        }
+    }
+
+    #[test]
+    fn each_event_leads_from_each_state_to_one_other() {
+        let after =
+            |event: fn() -> Event<()>| states().map(|(_, state)| name(&state.next(event(), 2, 2)));
+        assert_eq!(
+            after(|| Event::Found(followed())),
+            [
+                "followed",
+                "followed",
+                "followed",
+                "followed",
+                "followed",
+                "succeeded"
+            ]
+        );
+        assert_eq!(
+            after(|| Event::Unlinked),
+            [
+                "missing",
+                "deleted",
+                "deleted",
+                "replaced",
+                "excluded",
+                "succeeded"
+            ]
+        );
+        assert_eq!(
+            after(|| Event::Replaced),
+            [
+                "missing",
+                "replaced",
+                "replaced",
+                "replaced",
+                "excluded",
+                "succeeded"
+            ]
+        );
+        assert_eq!(
+            after(|| Event::GivenUp),
+            [
+                "missing",
+                "followed",
+                "missing",
+                "replaced",
+                "excluded",
+                "succeeded"
+            ]
+        );
+        assert_eq!(
+            after(|| Event::Excluded),
+            [
+                "excluded",
+                "excluded",
+                "deleted",
+                "replaced",
+                "excluded",
+                "succeeded"
+            ]
+        );
+    }
+
+    #[test]
+    fn a_loss_has_the_cause_for_which_its_file_is_missing() {
+        let deleted = State::Followed(followed()).next(Event::Unlinked, 5, 3);
+        assert_eq!(deleted.ended().unwrap().cause, Cause::Gone);
+        let given_up = deleted.next(Event::GivenUp, 9, 9);
+        let expected = Ended {
+            since_ms: 5,
+            scans: 3,
+            cause: Cause::Pinned,
+        };
+        assert_eq!(given_up.ended(), Some(&expected));
+    }
+}

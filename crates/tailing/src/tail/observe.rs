@@ -1,0 +1,241 @@
+//! Looks at the file of a log, and says what has become of it.
+
+use std::io;
+
+use super::log::{Followed, Log, Trust};
+use super::recent::LOG_BYTES_MAX;
+use crate::disk::{File, Stat, WINDOW_BYTES, Window};
+use crate::generation::{Generation, UNCERTAIN_NS};
+use crate::prefix::Prefix;
+
+/// A file that was written to without growing counts as rewritten if it stays unchanged for this long. The
+/// delay is needed because an append changes the time first and the length a moment later.
+const WRITTEN_AGAIN_MS: u64 = 500;
+/// How long to wait for a file that has become shorter to get the same lines back.
+const SHORTER_MS: u64 = 3_000;
+
+/// Result of a look at a file.
+pub(super) enum Observation {
+    /// The state is unknown: the file is being decompressed, is changing at this moment, or cannot be read.
+    Unclear,
+    /// The file is being compared with the saved content, which may take minutes.
+    Comparing,
+    /// The file was not written to since the last check.
+    Unchanged,
+    /// The file has the known content, and perhaps more.
+    Known(Box<Seen>),
+    /// The file has the known content, and was written to without getting longer.
+    WrittenAgain,
+    /// The file has lost its last lines. They may come back.
+    Shorter,
+    /// The file has other content.
+    Replaced,
+}
+
+/// The data that a check has read from a file.
+pub(super) struct Seen {
+    /// The window at the beginning of the file.
+    pub(super) head: Window,
+    /// The window at the end of the file.
+    pub(super) edge: Window,
+    /// Bytes that were added since the last look, if there is room for them in memory.
+    pub(super) added: Option<Vec<u8>>,
+    /// If the saved content was read again: its fingerprint, and the modification time before the read.
+    pub(super) compared: Option<(Prefix, u64)>,
+    /// Whether the file was written to while it was read, so that the time of the last write may be older than
+    /// the content.
+    pub(super) has_changed: bool,
+}
+
+impl<F: File> Log<F> {
+    /// Checks the file against its fresh `stat`. New bytes are returned if they fit into `budget_bytes` of
+    /// memory.
+    pub(super) fn observe(
+        &self,
+        followed: &Followed<F>,
+        stat: &Stat,
+        budget_bytes: usize,
+        now_ms: u64,
+    ) -> Observation {
+        let is_as_written = stat.is_as_written(&followed.stat);
+        match followed.trust {
+            Trust::Known if is_as_written => return Observation::Unchanged,
+            Trust::WrittenAgain { since_ms } if is_as_written => {
+                return if since_ms + WRITTEN_AGAIN_MS <= now_ms {
+                    Observation::Replaced
+                } else {
+                    Observation::Unclear
+                };
+            }
+            _ => {}
+        }
+        if stat.size < followed.stat.size {
+            let is_waiting = match followed.trust {
+                Trust::Shorter { since_ms } => now_ms < since_ms + SHORTER_MS,
+                _ => true,
+            };
+            return if is_waiting && self.begins_with(followed.file.as_ref(), stat.size) {
+                Observation::Shorter
+            } else {
+                Observation::Replaced
+            };
+        }
+
+        let file = followed.file.as_ref();
+        // The edge is read first and checked last. So it shows if the file is emptied between any two of these reads.
+        let edge = file.window(stat.size);
+        let head = file.window(stat.size.min(WINDOW_BYTES));
+        let added = self.read_added(followed, stat.size, budget_bytes);
+        // This check comes after the reads, so that their bytes are known to belong to the same content.
+        match self.still_has_known(followed) {
+            Ok(true) => {}
+            Ok(false) => return Observation::Replaced,
+            Err(_) => return Observation::Unclear,
+        }
+
+        let mut compared = None;
+        if self.is_doubtful(followed, stat) {
+            match self.compare(file) {
+                Ok(Some(Compared::Same(content, modified_ns))) => {
+                    compared = Some((content, modified_ns));
+                }
+                Ok(Some(Compared::Different)) => return Observation::Replaced,
+                Ok(None) => return Observation::Comparing,
+                Err(_) => return Observation::Unclear,
+            }
+        }
+        if self.is_written_again(followed, stat) {
+            return Observation::WrittenAgain;
+        }
+
+        let (Ok(Some(head)), Ok(Some(edge))) = (head, edge) else {
+            return Observation::Unclear;
+        };
+        if !edge.is_in(file).unwrap_or(false) {
+            return Observation::Unclear;
+        }
+
+        let has_changed = file
+            .stat()
+            .is_ok_and(|later_stat| later_stat.modified_ns != stat.modified_ns);
+        Observation::Known(Box::new(Seen {
+            head,
+            edge,
+            added,
+            compared,
+            has_changed,
+        }))
+    }
+
+    /// Whether this log begins with all lines of a shorter file.
+    fn begins_with(&self, file: &F, size: u64) -> bool {
+        let log_content = self.content_at(size).filter(|_| size > 0);
+        let file_content = file.beginning(size).ok().flatten();
+        let file_content = file_content.and_then(|beginning| beginning.prefix);
+        log_content
+            .zip(file_content)
+            .is_some_and(|(log_content, file_content)| log_content.is_same(&file_content))
+    }
+
+    /// Whether the file still has the remembered windows and unsaved bytes of the last check.
+    fn still_has_known(&self, followed: &Followed<F>) -> io::Result<bool> {
+        let file = followed.file.as_ref();
+        if !self.generation.head.is_in(file)? || !followed.edge.is_in(file)? {
+            return Ok(false);
+        }
+        let unsaved = self.unsaved_bytes();
+        let mut file_bytes = vec![0; unsaved.len()];
+        let length = file.read_at(&mut file_bytes, self.generation.saved)?;
+        Ok(length == unsaved.len() && file_bytes == unsaved)
+    }
+
+    /// Reads the bytes that were added since the last look. `None` if there is no room for them, or if bytes
+    /// are missing before them.
+    fn read_added(
+        &self,
+        followed: &Followed<F>,
+        size: u64,
+        budget_bytes: usize,
+    ) -> Option<Vec<u8>> {
+        let from = followed.stat.size;
+        let known_end = match &self.recent {
+            Some(recent) => recent.end(),
+            None => self.generation.saved,
+        };
+        let length = usize::try_from(size - from).ok()?;
+        if known_end != from
+            || length > budget_bytes
+            || self.memory_bytes() + length > LOG_BYTES_MAX
+        {
+            return None;
+        }
+        let mut added = vec![0; length];
+        let read_bytes = followed.file.read_at(&mut added, from).ok()?;
+        (read_bytes == length).then_some(added)
+    }
+
+    /// Whether the file may have other content between its ends: it was written to without getting longer,
+    /// or while log-sidecar was not running.
+    fn is_doubtful(&self, followed: &Followed<F>, stat: &Stat) -> bool {
+        let Generation {
+            saved,
+            content,
+            modified_ns,
+            ..
+        } = &self.generation;
+        if *saved == 0 || content.is_none() {
+            return false;
+        }
+        match followed.trust {
+            Trust::Unseen | Trust::Comparing => stat.modified_ns != *modified_ns,
+            Trust::Known | Trust::WrittenAgain { .. } | Trust::Shorter { .. } => {
+                stat.size == followed.stat.size
+            }
+        }
+    }
+
+    /// Whether a program has written the same lines again, from the first to the last. `touch` changes the
+    /// time without writing. File systems that know no time of birth are mostly those of networks, whose
+    /// times change by themselves.
+    fn is_written_again(&self, followed: &Followed<F>, stat: &Stat) -> bool {
+        let previous_modified_ns = match followed.trust {
+            Trust::Unseen => self.generation.modified_ns,
+            _ => followed.stat.modified_ns,
+        };
+        let has_reliable_time = previous_modified_ns > 0
+            && previous_modified_ns != UNCERTAIN_NS
+            && stat.inode.born_ns > 0;
+        has_reliable_time
+            && self.generation.objects > 0
+            && stat.size == followed.stat.size
+            && stat.modified_ns > previous_modified_ns
+            && !stat.is_touched
+            && !stat.has_padding
+            && !followed.has_vague_time
+    }
+
+    /// Compares a file with all saved content. Returns `None` while the comparison is running.
+    fn compare(&self, file: &F) -> io::Result<Option<Compared>> {
+        let Generation { content, tail, .. } = &self.generation;
+        let Some(content) = content else {
+            return Ok(Some(Compared::Different));
+        };
+        let Some(beginning) = file.beginning(content.end)? else {
+            return Ok(None);
+        };
+        // After a restart, the last bytes of the content are known by the window alone.
+        let has_tail = tail.end != content.end || tail.is_in(file)?;
+        Ok(Some(match beginning.prefix {
+            Some(found) if has_tail && found.is_same(content) => {
+                Compared::Same(found, beginning.modified_ns)
+            }
+            _ => Compared::Different,
+        }))
+    }
+}
+
+enum Compared {
+    /// The same bytes as were saved, and the time of the last write before they were read.
+    Same(Prefix, u64),
+    Different,
+}

@@ -1,0 +1,81 @@
+//! Numbers the logs of a stream. `cat` and `restore` give them in this order.
+//!
+//! A file gets its number when it is first seen with content. With `copytruncate`, that content may be gone before it
+//! is read: it is in the copy then, and the file gets later lines. So the copy and the file exchange their numbers.
+//! A number cannot change after the first upload, so that upload waits for a search that would find such a copy.
+
+use super::Tail;
+use super::identity::{file_name, is_copy_name};
+use super::log::State;
+use crate::disk::{Disk, File, Found, Stat};
+
+impl<D: Disk> Tail<D> {
+    pub(super) fn next_sequence(&mut self, stream: &str) -> u32 {
+        let last_sequence = self.sequences.entry(stream.to_owned()).or_default();
+        *last_sequence += 1;
+        *last_sequence
+    }
+
+    /// Returns the number for a file that would get `sequence`. If the file may be the copy of one that has a lower
+    /// number and later lines, both exchange their numbers.
+    pub(super) fn order_before_original(&mut self, copy: &Found, sequence: u32) -> u32 {
+        self.exchange_with_log(copy, sequence)
+            .or_else(|| self.exchange_with_unidentified(copy, sequence))
+            .unwrap_or(sequence)
+    }
+
+    /// Lets a new log wait for another search if its file has changed since the last one. The file may have been copied
+    /// and emptied meanwhile.
+    pub(super) fn await_search_if_changed(&mut self, slot: usize, searched_stat: &Stat) {
+        if let Some(log) = self.logs.get_mut(&slot)
+            && let Some(followed) = log.state.followed()
+        {
+            log.upload.awaits_search =
+                followed.has_vague_time || !followed.stat.is_as_written(searched_stat);
+        }
+    }
+
+    fn exchange_with_log(&mut self, copy: &Found, sequence: u32) -> Option<u32> {
+        let (&slot, log) = self.logs.iter_mut().find(|(_, log)| {
+            let State::Followed(followed) = &log.state else {
+                return false;
+            };
+            let generation = &log.generation;
+            // The number is a part of each object, so it cannot change after the first upload has begun.
+            let is_unsent =
+                generation.objects == 0 && generation.intent.is_none() && !log.is_uploading();
+            // A file that changed while it was read may have later lines than its time says.
+            let may_be_later = followed.has_vague_time || has_later_lines(&followed.stat, copy);
+            generation.stream == copy.stream
+                && generation.sequence < sequence
+                && is_unsent
+                && may_be_later
+                && is_copy_name(file_name(&generation.path), file_name(&copy.path), false)
+        })?;
+
+        let earlier = std::mem::replace(&mut log.generation.sequence, sequence);
+        self.write(slot);
+        Some(earlier)
+    }
+
+    fn exchange_with_unidentified(&mut self, copy: &Found, sequence: u32) -> Option<u32> {
+        let original = self.unidentified_files.values_mut().find(|unidentified| {
+            let found = &unidentified.found;
+            found.stream == copy.stream
+                && unidentified.sequence.is_some_and(|own| own < sequence)
+                && !found.stat.is_packed
+                && is_copy_name(file_name(&found.path), file_name(&copy.path), false)
+                && unidentified
+                    .file
+                    .stat()
+                    .is_ok_and(|stat| has_later_lines(&stat, copy))
+        })?;
+        original.sequence.replace(sequence)
+    }
+}
+
+/// Whether the lines of a file are not older than those of the copy. The time of an empty file says nothing: Linux
+/// changes it only a moment after the length, and a file that could not be read yet has none.
+fn has_later_lines(original: &Stat, copy: &Found) -> bool {
+    original.size == 0 || original.modified_ns >= copy.stat.modified_ns
+}

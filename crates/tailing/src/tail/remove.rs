@@ -1,0 +1,140 @@
+//! Deletes rotated logs whose content is in the store.
+
+use super::log::{Proof, Rotation, State};
+use super::{Now, Tail};
+use crate::disk::{Disk, File};
+
+/// The name by which users of log-sidecar select the log lines of this module.
+const LOG_TARGET: &str = "log_sidecar::tail::remove";
+
+impl<D: Disk> Tail<D> {
+    /// Seals a saved log and deletes its file if `delete-after` is set, the application has moved to another file,
+    /// and the whole file is known to be in the store. Each call takes one of these steps.
+    pub(super) fn remove(&mut self, slot: usize, now: Now) {
+        let Some(delete_ms) = self.policy.delete_ms else {
+            return;
+        };
+        self.note_closing(slot);
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        let State::Followed(followed) = &log.state else {
+            return;
+        };
+
+        let is_old = followed.stat.modified_ns / 1_000_000 + delete_ms <= now.wall_ms;
+        if !is_old || log.rotation == Rotation::None || log.generation.objects == 0 {
+            return;
+        }
+        if !self.is_left_by_writers(log, now) {
+            let path = log.generation.path.clone();
+            if self.mark_kept(slot) {
+                tracing::info!(
+                    target: LOG_TARGET,
+                    path = %path.display(),
+                    "keeping a saved log in spite of `delete-after`: a program may still have it open. The file is \
+                     deleted when its writer is seen to close it"
+                );
+            }
+            return;
+        }
+        if log.is_open() {
+            return self.end(slot);
+        }
+        if log.proof != Proof::Found {
+            // The journal says that the log is saved, but the store must confirm it.
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.proof = Proof::Wanted;
+            }
+            return;
+        }
+
+        // The file may have been rewritten in a way that no check has noticed.
+        let content = &log.generation.content;
+        let has_saved_size = content
+            .as_ref()
+            .is_some_and(|content| content.end == followed.stat.size);
+        if !has_saved_size {
+            return self.save_again(slot, now);
+        }
+
+        let Ok(Some(beginning)) = followed.file.beginning(followed.stat.size) else {
+            return;
+        };
+        let is_same = beginning
+            .prefix
+            .zip(content.as_ref())
+            .is_some_and(|(found, saved)| found.is_same(saved));
+        if !is_same {
+            return self.save_again(slot, now);
+        }
+        if beginning.modified_ns != followed.stat.modified_ns {
+            // The next check will find out what was written since.
+            return;
+        }
+
+        let path = &log.generation.path;
+        match self.disk.remove(path, log.generation.inode) {
+            Ok(true) => {
+                tracing::info!(target: LOG_TARGET, path = %path.display(), "deleted a rotated log, because all of it is saved");
+            }
+            Ok(false) => self.find_new_name(slot),
+            // The disk has reported the error, and the next check tries again.
+            Err(_) => {}
+        }
+    }
+
+    /// Writes to the journal that the last writer has closed a log that looks rotated. The process may be restarted
+    /// before the file is old enough to be deleted.
+    fn note_closing(&mut self, slot: usize) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let Some(followed) = log.state.followed() else {
+            return;
+        };
+        let modified_ns = Some(followed.stat.modified_ns);
+        let is_news = log.rotation != Rotation::None && log.generation.closed_ns != modified_ns;
+        if is_news && followed.file.was_closed() {
+            log.generation.closed_ns = modified_ns;
+            self.write(slot);
+        }
+    }
+
+    /// Finds the file of a log that rotation has given a name which no pattern matches.
+    fn find_new_name(&mut self, slot: usize) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let generation = &log.generation;
+        let neighbours = self.disk.neighbours(&generation.path);
+        let renamed = neighbours.into_iter().find(|neighbour| {
+            neighbour.number == generation.inode.number && log.may_be_beside_as(&neighbour.path)
+        });
+        match renamed {
+            Some(renamed) => {
+                log.generation.path = renamed.path;
+                self.write(slot);
+            }
+            // The file was moved for another reason, and stays. The next search decides anew.
+            None => log.rotation = Rotation::None,
+        }
+    }
+
+    /// Saves a whole file again as a new log, because its content may differ from the saved content.
+    fn save_again(&mut self, slot: usize, now: Now) {
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        let Some(followed) = log.state.followed() else {
+            return;
+        };
+        let Ok(stat) = followed.file.stat() else {
+            return;
+        };
+        let path = log.generation.path.display();
+        tracing::info!(target: LOG_TARGET, %path, "saving a file again: it may have other content than what was saved");
+        self.saved_again += 1;
+        self.replace(slot, stat, now);
+    }
+}

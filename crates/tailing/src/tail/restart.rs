@@ -1,0 +1,225 @@
+//! Continues with the logs that the journal or the store knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::log::{Ended, State};
+use super::{Now, Tail};
+use crate::disk::{Disk, Inode};
+use crate::generation::{Cause, Generation, GenerationId, Phase};
+use crate::journal::{Entry, JournalState};
+
+/// Identifies a log by its stream and its id.
+type Key = (Arc<str>, GenerationId);
+
+impl<D: Disk> Tail<D> {
+    /// Resumes the logs of the journal, except those that another log has replaced.
+    pub(super) fn recall(&mut self, mut generations: Vec<Generation>, now: Now) {
+        generations.sort_by_key(|generation| (generation.sequence, generation.id.round));
+        let referenced_ids = |reference: fn(&Generation) -> Option<GenerationId>| -> BTreeSet<_> {
+            generations
+                .iter()
+                .filter_map(|generation| {
+                    Some((Arc::clone(&generation.stream), reference(generation)?))
+                })
+                .collect()
+        };
+        let succeeded_ids = referenced_ids(|generation| generation.follows);
+        let replaced_ids = referenced_ids(|generation| generation.replaces);
+        for generation in generations {
+            let id = key(&generation);
+            if replaced_ids.contains(&id) {
+                self.journal.write(&Entry::Forgotten(generation.folder()));
+                continue;
+            }
+            let Some(slot) = self.remember(generation, now) else {
+                continue;
+            };
+            if succeeded_ids.contains(&id)
+                && let Some(log) = self.logs.get_mut(&slot)
+            {
+                log.state = State::Succeeded;
+            }
+        }
+    }
+
+    /// Adds a log whose file a scan must find. Returns `None` if the log has neither content nor a time of
+    /// birth to recognise the file by.
+    fn remember(&mut self, mut generation: Generation, now: Now) -> Option<usize> {
+        // Bytes that were seen and not saved may be gone after a power failure.
+        let synced_window = match generation.intent {
+            Some(intent) => intent.tail,
+            None => generation.tail,
+        };
+        if (1..generation.head.end).contains(&synced_window.end) {
+            generation.head = synced_window;
+        }
+        if generation.head.end == 0 && generation.inode.born_ns == 0 {
+            return None;
+        }
+
+        let last_sequence = self
+            .sequences
+            .entry(generation.stream.to_string())
+            .or_default();
+        *last_sequence = generation.sequence.max(*last_sequence);
+        let inode = generation.inode;
+        // An interrupted upload has been waiting since its first attempt, for example for a store that did not
+        // answer.
+        let due_since = generation.intent.map(|intent| {
+            let waited_ms = now.wall_ms.saturating_sub(intent.at_ms);
+            now.ms.saturating_sub(waited_ms)
+        });
+        let missing = State::Missing(Ended {
+            since_ms: now.ms,
+            scans: self.scans,
+            cause: Cause::Gone,
+        });
+        let slot = self.add(generation, missing, now);
+        if let Some(log) = self.logs.get_mut(&slot) {
+            log.due_since = due_since;
+        }
+
+        // Without a time of birth, another file may have reused the inode number, so only the content can
+        // identify the file.
+        if inode.born_ns > 0 {
+            self.owners.insert(inode, slot);
+        }
+        Some(slot)
+    }
+
+    /// Adopts the logs that the store has revealed. Their files were treated as new until now, but nothing of them is
+    /// saved yet.
+    pub fn learn(&mut self, found: JournalState, now: Now) {
+        self.number_after(&found);
+
+        let begun_logs = self.logs.values().filter(|log| log.generation.is_begun());
+        let begun_ids: BTreeSet<_> = begun_logs.map(|log| key(&log.generation)).collect();
+        let mut adopted = Vec::new();
+        for generation in found.generations.into_values() {
+            let owner = self.owners.get(&generation.inode);
+            let owner = owner.and_then(|slot| self.logs.get(slot));
+            let has_begun_owner = owner.is_some_and(|log| log.generation.is_begun());
+            if !has_begun_owner && !begun_ids.contains(&key(&generation)) {
+                let file = self.take_file(generation.inode);
+                adopted.push((generation, file));
+            }
+        }
+
+        // The logs that stay must not have the id of an adopted one, as the emptied original of a copy would.
+        let mut last_rounds = BTreeMap::new();
+        for (generation, _) in &adopted {
+            let last_round = last_rounds.entry(first_key(generation)).or_default();
+            *last_round = generation.id.round.max(*last_round);
+        }
+        self.move_rounds_behind(&last_rounds);
+
+        for (generation, file) in adopted {
+            let inode = generation.inode;
+            let Some(slot) = self.remember(generation, now) else {
+                continue;
+            };
+            self.write(slot);
+            // The file stays open, because it may have been deleted since it was compared.
+            if let Some((path, file)) = file {
+                self.owners.insert(inode, slot);
+                self.take_own(slot, &path, file, now);
+            }
+        }
+        self.rescan = true;
+    }
+
+    /// Numbers the logs that this process has found after the logs in the store.
+    fn number_after(&mut self, found: &JournalState) {
+        let mut last_sequences = found.sequences.clone();
+        for generation in found.generations.values() {
+            let last_sequence = last_sequences
+                .entry(generation.stream.to_string())
+                .or_default();
+            *last_sequence = generation.sequence.max(*last_sequence);
+        }
+
+        let recalled = &self.recalled_sequences;
+        let recalled_last = |stream: &str| recalled.get(stream).copied().unwrap_or_default();
+        let shift = |stream: &str| {
+            let stored_last = last_sequences.get(stream).copied().unwrap_or_default();
+            stored_last.saturating_sub(recalled_last(stream))
+        };
+        for unidentified in self.unidentified_files.values_mut() {
+            if let Some(sequence) = &mut unidentified.sequence {
+                *sequence += shift(&unidentified.found.stream);
+            }
+        }
+        for log in self.logs.values_mut() {
+            let generation = &mut log.generation;
+            if generation.sequence > recalled_last(&generation.stream) {
+                generation.sequence += shift(&generation.stream);
+            }
+        }
+        for stream in last_sequences.keys() {
+            *self.sequences.entry(stream.clone()).or_default() += shift(stream);
+        }
+    }
+
+    /// Takes an open file and its path away from the log or the unassigned file that has it, and forgets these.
+    fn take_file(&mut self, inode: Inode) -> Option<(PathBuf, Arc<D::File>)> {
+        if let Some(unidentified) = self.unidentified_files.remove(&inode) {
+            return Some((unidentified.found.path, unidentified.file));
+        }
+        let slot = *self.owners.get(&inode)?;
+        let log = self.logs.get(&slot)?;
+        let followed = log.state.followed();
+        let file = followed.map(|it| (log.generation.path.clone(), Arc::clone(&it.file)));
+        self.forget(slot);
+        file
+    }
+
+    /// Gives the logs of which nothing is saved round numbers above the last ones that the store has for their files.
+    fn move_rounds_behind(&mut self, last_rounds: &BTreeMap<Key, u32>) {
+        let mut moved_slots = Vec::new();
+        for (slot, log) in &mut self.logs {
+            let generation = &mut log.generation;
+            if let Some(last_round) = last_rounds.get(&first_key(generation))
+                && !generation.is_begun()
+            {
+                self.journal.write(&Entry::Forgotten(generation.folder()));
+                generation.id.round += last_round + 1;
+                // The replaced log is forgotten, and its id may be that of an adopted one.
+                generation.replaces = None;
+                moved_slots.push(*slot);
+            }
+        }
+        for slot in moved_slots {
+            self.write(slot);
+        }
+    }
+
+    /// Begins new logs in all files, because these are saved to another store from now on.
+    pub fn begin_anew(&mut self, now: Now) {
+        let unsealed_slots: Vec<usize> = self
+            .logs
+            .iter()
+            .filter(|(_, log)| log.generation.phase != Phase::Sealed)
+            .map(|(slot, _)| *slot)
+            .collect();
+
+        for slot in unsealed_slots {
+            self.succeed(slot, now);
+            self.forget(slot);
+        }
+    }
+}
+
+fn key(generation: &Generation) -> Key {
+    (Arc::clone(&generation.stream), generation.id)
+}
+
+/// The key of the first log that began in the same file.
+fn first_key(generation: &Generation) -> Key {
+    let id = GenerationId {
+        round: 0,
+        ..generation.id
+    };
+    (Arc::clone(&generation.stream), id)
+}

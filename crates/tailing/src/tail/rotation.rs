@@ -1,0 +1,239 @@
+//! Finds the logs that rotation seems to have replaced, and decides whether their writers have left them.
+//!
+//! A name only makes a file a candidate: `worker-1.log` beside `worker-2.log` looks like `report-1.log` beside
+//! `report-2.log`. The decision needs facts:
+//!
+//! | the file | is left if |
+//! | --- | --- |
+//! | any candidate | its last writer has closed it |
+//! | was closed before a restart | it has been quiet for [`Tail::writer_timeout_ms`]: a program may have opened it again |
+//! | is compressed | no program is known to have it open |
+//! | was renamed, and its old name has later lines | no program is known to have it open |
+//! | as before, but seems to be open | it has been quiet for [`Tail::writer_timeout_ms`]: the program may only read |
+//! | is open for writing | never |
+//!
+//! Most of these facts are no proof, so a deleted file stays open for late lines; see [`Tail::must_hold`].
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::identity::{file_name, letters, numbered_original};
+use super::log::{Log, Proof, Rotation, State};
+use super::{Now, Tail};
+use crate::disk::{Disk, File, Stat, Writers};
+use crate::generation::unescaped;
+
+/// Shortest time for which a quiet file is kept if it is not known whether a program will write to it again.
+const WRITER_TIMEOUT_MS: u64 = 86_400_000;
+/// How long a file that another program has deleted stays open although its writers seem to have closed it. A day
+/// would fill the disk of a machine on which logs come and go.
+const CLOSED_TIMEOUT_MS: u64 = 600_000;
+/// A file whose inode has changed this long after its last write was probably renamed.
+const RENAMED_AFTER_NS: u64 = 4_000_000;
+
+type FolderAndName<'t> = (&'t Path, &'t [u8]);
+
+/// The logs that have lines, arranged to find the successor of a log at once.
+#[derive(Default)]
+struct Successors<'t> {
+    /// The time of the last write and the slot of each log, by the folder and the name of its file.
+    files: BTreeMap<FolderAndName<'t>, Vec<(u64, usize)>>,
+    /// The highest sequence number among logs whose first names differ in digits alone.
+    series: BTreeMap<Series<'t>, u32>,
+}
+
+/// Stream, folder, and first name without its digits.
+type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
+
+impl<D: Disk> Tail<D> {
+    /// Notes for each log how rotation has replaced it. Only deleting and closing files depend on that.
+    pub(super) fn mark_rotated(&mut self) {
+        let is_deleted = |log: &Log<_>| matches!(log.state, State::Deleted(..));
+        if self.policy.delete_ms.is_none() && !self.logs.values().any(|log| is_deleted(log)) {
+            return;
+        }
+
+        let mut successors = Successors::default();
+        for (slot, log) in &self.logs {
+            successors.add(*slot, log);
+        }
+        let logs = self.logs.iter();
+        let rotations: Vec<Rotation> = logs
+            .map(|(slot, log)| successors.rotation_of(*slot, log))
+            .collect();
+        for (log, rotation) in self.logs.values_mut().zip(rotations) {
+            log.rotation = rotation;
+        }
+    }
+
+    /// Whether the facts say that no program will write to the file of this log again.
+    pub(super) fn is_left_by_writers(&self, log: &Log<D::File>, now: Now) -> bool {
+        let Some(followed) = log.state.followed() else {
+            return true;
+        };
+        let is_superseded = log.rotation == Rotation::Superseded;
+        let stat = &followed.stat;
+        let is_long_quiet = self.is_long_quiet(stat, now);
+        let was_closed_earlier = log.generation.closed_ns == Some(stat.modified_ns);
+        match log.writers() {
+            Writers::Gone | Writers::Closed => true,
+            Writers::Unknown => {
+                is_superseded || stat.is_packed || was_closed_earlier && is_long_quiet
+            }
+            Writers::Likely => is_superseded && is_long_quiet,
+            Writers::Present => false,
+        }
+    }
+
+    /// Whether a file that has no name any longer must stay open, because its writer may add lines. `since_ms` is
+    /// when the file last grew or lost its name.
+    pub(super) fn may_get_lines(
+        &self,
+        writers: Writers,
+        stat: &Stat,
+        since_ms: u64,
+        now: Now,
+    ) -> bool {
+        match writers {
+            Writers::Gone => false,
+            Writers::Closed => now.ms < since_ms + CLOSED_TIMEOUT_MS,
+            Writers::Unknown => !self.is_long_quiet(stat, now),
+            Writers::Likely => now.ms < since_ms + self.writer_timeout_ms(),
+            Writers::Present => true,
+        }
+    }
+
+    /// Whether the deleted file of this log must stay open. `has_copy` says that rotation has left a copy of it.
+    pub(super) fn must_hold(&self, log: &Log<D::File>, has_copy: bool, now: Now) -> bool {
+        let State::Deleted(followed, ended) = &log.state else {
+            return false;
+        };
+        let writers = log.writers();
+        let is_superseded = log.rotation == Rotation::Superseded;
+        let is_replaced = log.rotation == Rotation::Replaced;
+        let has_moved_on = match writers {
+            Writers::Gone => true,
+            Writers::Closed => is_superseded || has_copy || is_replaced,
+            // A second program may create a deleted log anew, so only a rotation shows that the first one has moved on.
+            Writers::Unknown => is_superseded || has_copy && is_replaced,
+            Writers::Likely | Writers::Present => false,
+        };
+        if has_moved_on {
+            return false;
+        }
+
+        let since_ms = ended.since_ms.max(log.grown_ms);
+        // If `delete-after` has taken a live log for a rotated one, the later lines of that log are still saved.
+        let is_own_deletion = log.proof == Proof::Found;
+        if is_own_deletion && now.ms < since_ms + self.writer_timeout_ms() {
+            return true;
+        }
+        self.may_get_lines(writers, &followed.stat, since_ms, now)
+    }
+
+    /// How long a quiet file is kept for a writer that may exist.
+    fn writer_timeout_ms(&self) -> u64 {
+        self.policy.idle_ms.max(WRITER_TIMEOUT_MS)
+    }
+
+    fn is_long_quiet(&self, stat: &Stat, now: Now) -> bool {
+        stat.modified_ns / 1_000_000 + self.writer_timeout_ms() <= now.wall_ms
+    }
+}
+
+// === impl Log ===
+
+impl<F: File> Log<F> {
+    /// Whether programs have the log's file open.
+    pub(super) fn writers(&self) -> Writers {
+        let Some(followed) = self.state.followed() else {
+            return Writers::Gone;
+        };
+        // A program like gzip gives an archive the time of its original when it has finished.
+        let is_finished_archive = followed.stat.is_packed && followed.stat.has_kept_time();
+        match followed.file.writers() {
+            Writers::Unknown | Writers::Closed if is_finished_archive => Writers::Gone,
+            writers => writers,
+        }
+    }
+}
+
+// === impl Successors ===
+
+impl<'t> Successors<'t> {
+    fn add<F>(&mut self, slot: usize, log: &'t Log<F>) {
+        let State::Followed(followed) = &log.state else {
+            return;
+        };
+        let generation = &log.generation;
+        let Some(folder) = generation.path.parent().filter(|_| followed.stat.size > 0) else {
+            return;
+        };
+        let key = (folder, file_name(&generation.path));
+        let written = (followed.stat.modified_ns, slot);
+        self.files.entry(key).or_default().push(written);
+
+        let last_sequence = self.series.entry(series(log)).or_default();
+        *last_sequence = generation.sequence.max(*last_sequence);
+    }
+
+    fn rotation_of<F>(&self, slot: usize, log: &'t Log<F>) -> Rotation {
+        let Some(followed) = log.state.followed() else {
+            return Rotation::None;
+        };
+        let stat = &followed.stat;
+        let path = &log.generation.path;
+        // Rotation may have moved the file into a folder below that of its successor.
+        let has_later_lines_in = |name: &[u8]| {
+            let folders = path.ancestors().skip(1);
+            let mut others = folders
+                .filter_map(|folder| self.files.get(&(folder, name)))
+                .flatten();
+            others.any(|(written_ns, other)| *other != slot && *written_ns >= stat.modified_ns)
+        };
+
+        let name = file_name(path);
+        let first_name = unescaped(&log.generation.name);
+        if name != first_name {
+            return if has_later_lines_in(&first_name) {
+                Rotation::Superseded
+            } else {
+                Rotation::Suspected
+            };
+        }
+        // Another file has the path. This one was deleted, or has a name that no pattern matches.
+        let same_path = path
+            .parent()
+            .and_then(|folder| self.files.get(&(folder, name)));
+        let is_later =
+            |(written_ns, other): &(u64, usize)| *other > slot && *written_ns >= stat.modified_ns;
+        if same_path.is_some_and(|others| others.iter().any(is_later)) {
+            return match log.state {
+                State::Deleted(..) => Rotation::Replaced,
+                _ => Rotation::Superseded,
+            };
+        }
+        // The file may have been rotated before log-sidecar first started.
+        if numbered_original(name).any(has_later_lines_in) {
+            let was_renamed = stat.changed_ns > stat.modified_ns + RENAMED_AFTER_NS;
+            return if was_renamed && stat.links > 0 {
+                Rotation::Superseded
+            } else {
+                Rotation::Suspected
+            };
+        }
+
+        let last_sequence = self.series.get(&series(log));
+        if last_sequence.is_some_and(|last| *last > log.generation.sequence) {
+            Rotation::Suspected
+        } else {
+            Rotation::None
+        }
+    }
+}
+
+fn series<F>(log: &Log<F>) -> Series<'_> {
+    let generation = &log.generation;
+    let name = letters(&unescaped(&generation.name));
+    (&generation.stream, generation.path.parent(), name)
+}

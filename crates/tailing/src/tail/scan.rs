@@ -1,0 +1,454 @@
+//! Searches for files, and knows those that are followed already under other names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tracing::debug;
+
+use super::identity::{Answer, file_name};
+use super::log::{Event, Followed, Log, State};
+use super::{Now, Tail};
+use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_packed_ending};
+use crate::generation::Cause;
+
+/// The name by which users of log-sidecar select the log lines of this module.
+const LOG_TARGET: &str = "log_sidecar::tail::scan";
+
+/// A file that was written within this time may be a copy whose original is still written to.
+const FRESH_MS: u64 = 10_000;
+
+/// A file beside a log, whose name no pattern matches.
+struct Candidate<F> {
+    path: PathBuf,
+    stat: Stat,
+    file: F,
+}
+
+impl<D: Disk> Tail<D> {
+    /// Searches for files. Known files are looked at first, so that it is known which logs have lost theirs.
+    pub fn scan(&mut self, now: Now) {
+        self.look(now);
+        self.rescan = false;
+        for log in self.logs.values_mut() {
+            log.upload.awaits_search = false;
+        }
+        let (mut found, unread) = self.disk.find();
+        self.unread = unread.into_iter().collect();
+        // Oldest files first, and an original before its copy, which is younger.
+        found.sort_by_cached_key(|found| (found.stat.modified_ns, found.stat.inode.born_ns));
+        let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
+        // At the start all files are new, and a list that grows would take twice the memory.
+        let mut new_files = Vec::with_capacity(found.len().saturating_sub(self.owners.len()));
+        for found in found {
+            if self.is_known(&found, now) {
+                continue;
+            }
+            // Files have their places in the order in which they were written, however long it takes to know
+            // what is in them.
+            let unidentified = self.unidentified_files.get(&found.stat.inode);
+            let mut sequence = unidentified.and_then(|it| it.sequence);
+            if sequence.is_none() && found.stat.size > 0 {
+                // A packed copy takes a while to identify, and its original may be uploaded meanwhile.
+                let next = self.next_sequence(&found.stream);
+                sequence = Some(self.order_before_original(&found, next));
+            }
+            if let Some(unidentified) = self.unidentified_files.get_mut(&found.stat.inode) {
+                // Rotation may have renamed it again.
+                unidentified.found.path = found.path;
+                unidentified.found.stat = found.stat;
+                unidentified.sequence = sequence;
+            } else {
+                new_files.push((found, sequence));
+            }
+        }
+        // The original of a copy may still be written to, and then it has the later time. It must be known first,
+        // so that the copy is recognised. Rotation makes names longer.
+        new_files.sort_by_cached_key(|(found, _)| {
+            let name = file_name(&found.path);
+            let written_ms = found.stat.modified_ns / 1_000_000;
+            let is_fresh = written_ms + FRESH_MS > now.wall_ms;
+            is_fresh.then(|| (has_packed_ending(name), name.len()))
+        });
+        self.leave_excluded(now);
+        self.look_at_vanished(&inodes, now);
+        self.look_at_unseen(now);
+
+        // A file that was deleted meanwhile may be all that is left of a log.
+        let mut unassigned = std::mem::take(&mut self.unidentified_files);
+        unassigned.retain(|inode, unidentified| {
+            unidentified.has_content()
+                || inodes.contains(inode)
+                || self.may_be_filled(unidentified, now)
+        });
+        self.unidentified_files = unassigned;
+        let wants_rescan = std::mem::take(&mut self.rescan);
+        self.is_current = true;
+        self.check_unidentified(now);
+        for (found, sequence) in new_files {
+            self.add_unidentified(found, sequence, now);
+        }
+        self.is_current = false;
+        let are_moving = std::mem::replace(&mut self.rescan, wants_rescan);
+        match are_moving {
+            // Files that have got another name just now are found by the next search.
+            true => self.postpone_search(),
+            false => self.search_beside(now),
+        }
+        self.look_at_unseen(now);
+        self.mark_rotated();
+        self.scans += 1;
+    }
+
+    /// Whether a file belongs to a log that is followed. Notes its name.
+    fn is_known(&mut self, found: &Found, now: Now) -> bool {
+        let inode = found.stat.inode;
+        let Some(slot) = self.owners.get(&inode).copied() else {
+            return false;
+        };
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return false;
+        };
+        if matches!(log.state, State::Missing(_) | State::Excluded) {
+            // The file was not looked at since the start.
+            if let Some(file) = self.open(found) {
+                self.take_own(slot, &found.path, Arc::new(file), now);
+            }
+            return true;
+        }
+        let Some(followed) = log.state.followed_mut() else {
+            return true;
+        };
+        let is_quiet = found.stat.is_as_written(&followed.stat) && !log.is_unseen();
+        let is_renamed = log.generation.path != found.path && {
+            // The file may have a second name, such as a link that leads to the newest log.
+            let own = self.disk.open(&log.generation.path);
+            !own.is_ok_and(|file| file.stat().is_ok_and(|stat| stat.inode == inode))
+        };
+        if is_renamed {
+            log.generation.path.clone_from(&found.path);
+            self.write(slot);
+        }
+        if is_quiet {
+            // The search has just seen its size and time, so the next look can wait.
+            if let Some(followed) = self.followed_mut(slot) {
+                followed.looked_ms = now.ms;
+            }
+        } else {
+            self.look_at(slot, now);
+        }
+        self.settle(slot, now);
+        true
+    }
+
+    fn followed_mut(&mut self, slot: usize) -> Option<&mut Followed<D::File>> {
+        self.logs.get_mut(&slot)?.state.followed_mut()
+    }
+
+    /// Stops following the files that the configuration excludes. The store keeps what was saved of them.
+    fn leave_excluded(&mut self, now: Now) {
+        let slots: Vec<usize> = self.logs.keys().copied().collect();
+        for slot in slots {
+            self.leave_if_excluded(slot, now);
+        }
+    }
+
+    /// Stops following a file if the configuration excludes it. An upload that is on its way is finished first.
+    pub(super) fn leave_if_excluded(&mut self, slot: usize, now: Now) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let is_sent = log.is_uploading() || log.generation.intent.is_some();
+        let may_leave = matches!(log.state, State::Missing(_) | State::Followed(_));
+        if is_sent || !may_leave || !self.disk.is_excluded(&log.generation.path) {
+            return;
+        }
+
+        self.memory_bytes -= log.memory_bytes();
+        log.recent = None;
+        log.due_since = None;
+        log.apply(Event::Excluded, now.ms, self.scans);
+        // Unsaved lines of an excluded file do not count as lost if the file is deleted.
+        log.generation.seen = log.generation.saved;
+        self.write(slot);
+    }
+
+    /// Looks at files that no search has found: they were deleted, or have a name that no pattern matches.
+    fn look_at_vanished(&mut self, inodes: &BTreeSet<Inode>, now: Now) {
+        let is_vanished = |log: &Log<_>| {
+            matches!(log.state, State::Followed(_)) && !inodes.contains(&log.generation.inode)
+        };
+        let vanished = self.logs.iter().filter(|(_, log)| is_vanished(log));
+        let vanished: Vec<usize> = vanished.map(|(slot, _)| *slot).collect();
+        for slot in vanished {
+            self.look_at(slot, now);
+            self.settle(slot, now);
+        }
+    }
+
+    /// Opens a file that was found. Another may have its name by now.
+    pub(super) fn open(&mut self, found: &Found) -> Option<D::File> {
+        let file = match self.disk.open(&found.path) {
+            Ok(file) => file,
+            Err(error) => {
+                self.unread.insert(found.path.clone(), error.to_string());
+                return None;
+            }
+        };
+        match file.stat() {
+            Ok(stat) if stat.inode == found.stat.inode => Some(file),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                self.unread.insert(found.path.clone(), error.to_string());
+                None
+            }
+            _ => {
+                self.rescan = true;
+                None
+            }
+        }
+    }
+
+    /// Logs that have lost their file wait for another search.
+    fn postpone_search(&mut self) {
+        self.rescan = true;
+        for log in self.logs.values_mut() {
+            log.wait_for_search(self.scans);
+        }
+    }
+
+    /// Searches for logs that have lost their file in files whose names no pattern matches: rotation may
+    /// have moved them, also into another folder.
+    fn search_beside(&mut self, now: Now) {
+        let mut searched = Vec::new();
+        for (slot, log) in &mut self.logs {
+            if !log.may_be_beside() {
+                continue;
+            }
+            let path = &log.generation.path;
+            let is_unread = |unread: &PathBuf| path.starts_with(unread);
+            match self.unread.keys().any(is_unread) {
+                // The log may be in a folder that can be read later.
+                true => log.wait_for_search(self.scans),
+                false => searched.push(*slot),
+            }
+        }
+        if searched.is_empty() {
+            return;
+        }
+
+        let mut folders = BTreeMap::<PathBuf, Vec<Neighbour>>::new();
+        for slot in &searched {
+            if let Some(log) = self.logs.get(slot) {
+                let path = &log.generation.path;
+                let neighbours = || self.disk.neighbours(path);
+                folders.entry(folder_of(path)).or_insert_with(neighbours);
+            }
+        }
+        // Asked last: a file that has just got a name that matches is an unidentified file as soon as it is found.
+        let (named, _) = self.disk.find();
+        let named: BTreeSet<PathBuf> = named.into_iter().map(|found| found.path).collect();
+        for neighbours in folders.values_mut() {
+            neighbours.retain(|neighbour| !named.contains(&neighbour.path));
+        }
+        for slot in searched {
+            let folder = self
+                .logs
+                .get(&slot)
+                .map(|log| folder_of(&log.generation.path));
+            let neighbours = folder.and_then(|folder| folders.get(&folder));
+            if let Some(neighbours) = neighbours {
+                self.search_in(slot, neighbours, now);
+            }
+        }
+    }
+
+    /// Searches for a log in these files.
+    fn search_in(&mut self, slot: usize, neighbours: &[Neighbour], now: Now) {
+        let mut best: Option<Candidate<D::File>> = None;
+        let mut is_comparing = false;
+        for neighbour in neighbours {
+            let Some(log) = self.logs.get(&slot) else {
+                return;
+            };
+            let Some(candidate) = self.candidate(slot, log, neighbour) else {
+                continue;
+            };
+            let is_missing = matches!(log.state, State::Missing(_));
+            let is_own = candidate.stat.inode == log.generation.inode;
+            if is_missing && is_own && candidate.stat.inode.born_ns > 0 {
+                return self.take_own(slot, &candidate.path, Arc::new(candidate.file), now);
+            }
+            if candidate.stat.unclear {
+                is_comparing = true;
+                continue;
+            }
+            let mut answer = log.continues_in(&candidate.path, &candidate.file, &candidate.stat);
+            if answer == Answer::Yes && log.is_known_by_head(candidate.stat.size) {
+                answer = self.is_free_copy(slot, &candidate);
+            }
+            match answer {
+                Answer::No => {}
+                Answer::Later | Answer::AfterUpload => is_comparing = true,
+                // If there are several copies, the longest has the last lines.
+                Answer::Yes => {
+                    let is_longer = |best: &Candidate<_>| best.stat.size < candidate.stat.size;
+                    if best.as_ref().is_none_or(is_longer) {
+                        best = Some(candidate);
+                    }
+                }
+            }
+        }
+        if is_comparing {
+            self.rescan = true;
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.wait_for_search(self.scans);
+            }
+        } else if let Some(Candidate { path, file, .. }) = best {
+            self.take_copy(slot, &path, Arc::new(file), now);
+        }
+    }
+
+    /// Whether no other log has the content of this file. Many files may begin with the same lines.
+    fn is_free_copy(&self, slot: usize, candidate: &Candidate<D::File>) -> Answer {
+        let Candidate { path, stat, file } = candidate;
+        let Some(stream) = self.logs.get(&slot).map(|log| &log.generation.stream) else {
+            return Answer::No;
+        };
+        for (other, log) in &self.logs {
+            let may_be_copied = *other != slot
+                && log.generation.stream == *stream
+                && log.may_be_copied_to(path, stat);
+            if !may_be_copied {
+                continue;
+            }
+            match self.has_content_of(*other, file, stat.size) {
+                Answer::Yes => return Answer::No,
+                Answer::Later | Answer::AfterUpload => return Answer::Later,
+                Answer::No => {}
+            }
+        }
+        Answer::Yes
+    }
+
+    /// Opens a file beside a log, if it may have the log's content and belongs to no other.
+    fn candidate(
+        &self,
+        slot: usize,
+        log: &Log<D::File>,
+        neighbour: &Neighbour,
+    ) -> Option<Candidate<D::File>> {
+        let Neighbour { path, number } = neighbour;
+        let is_own = *number == log.generation.inode.number;
+        if !is_own && !log.may_be_beside_as(path) {
+            return None;
+        }
+        let file = self.disk.open(path).ok()?;
+        let stat = file.stat().ok()?;
+        let owner = self.owners.get(&stat.inode);
+        let is_free = owner.is_none_or(|owner| *owner == slot);
+        let is_decided_elsewhere = self.unidentified_files.contains_key(&stat.inode);
+        (is_free && !is_decided_elsewhere).then(|| Candidate {
+            path: path.clone(),
+            stat,
+            file,
+        })
+    }
+
+    /// Continues a log in its own file, which was found again after a restart. The first look tells whether
+    /// the file still has the log's content.
+    pub(super) fn take_own(&mut self, slot: usize, path: &Path, file: Arc<D::File>, now: Now) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let generation = &mut log.generation;
+        // A copy may lack lines that were saved.
+        let content_end = generation.content.as_ref().map(|content| content.end);
+        let known_end = content_end
+            .unwrap_or(generation.saved)
+            .min(generation.saved);
+        let is_renamed = generation.path != path;
+        generation.path = path.to_owned();
+        let edge = match generation.tail.end == known_end {
+            true => generation.tail,
+            false => Window::nothing(),
+        };
+        let followed = Followed::new(file, known_end, edge);
+        log.apply(Event::Found(followed), now.ms, self.scans);
+        if is_renamed {
+            self.write(slot);
+        }
+        self.look_at(slot, now);
+    }
+
+    /// Continues a log in a copy, which has all that was saved, or all of it but the last lines.
+    pub(super) fn take_copy(&mut self, slot: usize, path: &Path, file: Arc<D::File>, now: Now) {
+        let Ok(stat) = file.stat() else { return };
+        self.disown(slot);
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let known_end = stat.size.min(log.generation.saved);
+        let content = log.content_at(known_end).or_else(|| {
+            let beginning = file.beginning(known_end).ok().flatten();
+            beginning.and_then(|it| it.prefix)
+        });
+        let edge = file.window(known_end).ok().flatten();
+        let edge = edge.unwrap_or_else(Window::nothing);
+        let generation = &mut log.generation;
+        if known_end < generation.saved {
+            generation.content = content;
+            generation.tail = edge;
+            if generation.head.end > known_end {
+                generation.head = edge;
+            }
+        }
+        generation.inode = stat.inode;
+        generation.path = path.to_owned();
+        generation.modified_ns = stat.modified_ns;
+        generation.resume_content(file.as_ref());
+        debug!(
+            target: LOG_TARGET,
+            path = %path.display(),
+            folder = generation.folder(),
+            from = generation.saved,
+            "found a known log under a new name"
+        );
+        self.memory_bytes -= log.memory_bytes();
+        log.recent = None;
+        let followed = Followed::new(file, known_end, edge);
+        log.apply(Event::Found(followed), now.ms, self.scans);
+        self.unidentified_files.remove(&stat.inode);
+        self.owners.insert(stat.inode, slot);
+        self.write(slot);
+        self.look_at(slot, now);
+    }
+}
+
+fn folder_of(path: &Path) -> PathBuf {
+    path.parent().unwrap_or(Path::new(".")).to_owned()
+}
+
+// === impl Log ===
+
+impl<F: File> Log<F> {
+    /// Whether lines of this log may be in a file whose name no pattern matches.
+    fn may_be_beside(&self) -> bool {
+        match &self.state {
+            State::Missing(ended) => ended.cause != Cause::Pinned && !self.is_uploading(),
+            // The last lines may have been written after the last look.
+            State::Replaced(_) => !self.is_uploading(),
+            State::Followed(_) | State::Deleted(..) | State::Excluded | State::Succeeded => false,
+        }
+    }
+
+    /// Whether a copy of this log may have such a name.
+    pub(super) fn may_be_beside_as(&self, path: &Path) -> bool {
+        let name = file_name(path);
+        let stat = Stat {
+            is_packed: has_packed_ending(name),
+            ..Stat::default()
+        };
+        self.may_be_copied_to(path, &stat)
+    }
+}

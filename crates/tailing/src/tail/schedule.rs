@@ -1,0 +1,158 @@
+//! Decides which part of which log is uploaded next.
+
+use super::log::{Log, Proof, State, Trust};
+use super::{Job, Now, Tail, day, hour};
+use crate::disk::{Disk, Source};
+use crate::generation::Phase;
+use crate::save::Part;
+
+/// The priority of an upload. Earlier variants are uploaded first; among equals, the upload that has waited
+/// longer comes first.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+enum Urgency {
+    /// An interrupted upload, whose object may have arrived already.
+    Sent,
+    /// Lines of a deleted or overwritten file, which are lost if this process ends.
+    Endangered,
+    /// A log that is complete and needs its seal.
+    Seal,
+    /// Lines that have waited since this time.
+    Lines(u64),
+    /// A file that is to be deleted, if the store has its seal.
+    Proof,
+}
+
+impl<D: Disk> Tail<D> {
+    /// Whether [`Tail::next`] would return a job.
+    pub fn is_due(&self, now: Now) -> bool {
+        self.logs
+            .values()
+            .any(|log| self.urgency(log, now).is_some())
+    }
+
+    /// Returns the most urgent part to upload. The caller must report the outcome to [`Tail::finished`].
+    pub fn next(&mut self, now: Now) -> Option<Job<D::File>> {
+        let slot = loop {
+            let due = self
+                .logs
+                .iter()
+                .filter_map(|(slot, log)| Some((self.urgency(log, now)?, *slot)));
+            let (_, slot) = due.min()?;
+            let log = self.logs.get(&slot)?;
+            let is_of_this_hour = log.generation.is_of_hour(day(now), hour(now));
+            let may_end = log.is_open() && log.generation.intent.is_none();
+            if !self.policy.daily || is_of_this_hour || !may_end {
+                break slot;
+            }
+            self.succeed(slot, now);
+        };
+        let log = self.logs.get(&slot)?;
+        let is_still = self.is_still(log, now);
+        let is_settled = self.is_settled(log, now);
+        let object_bytes_max = self.policy.raw;
+
+        let log = self.logs.get_mut(&slot)?;
+        let end = log.end();
+        let to = end.min(log.generation.saved + object_bytes_max);
+        log.upload.running = Some(now.ms);
+        log.upload.tried = to;
+        log.upload.tried_settled = is_settled;
+        let followed = log.state.followed();
+        let part = Part {
+            generation: log.generation.clone(),
+            source: log.source(),
+            to,
+            whole: is_still && to == end,
+            has_split: is_settled && to == end,
+            edge: followed.map(|followed| followed.edge).unwrap_or_default(),
+            recent: match followed {
+                Some(_) => log.unsaved_bytes().to_vec(),
+                // Bytes in memory do not change.
+                None => Vec::new(),
+            },
+            modified_ns: match followed {
+                Some(followed) => followed.stat.modified_ns,
+                None => log.generation.modified_ns,
+            },
+        };
+        Some(Job { slot, part })
+    }
+
+    /// How urgent the next upload of a log is. `None` if nothing is due.
+    fn urgency(&self, log: &Log<D::File>, now: Now) -> Option<Urgency> {
+        let is_proven = log
+            .state
+            .followed()
+            .is_none_or(|followed| followed.trust == Trust::Known);
+        let is_paused = log.is_uploading() || log.upload.retry_ms > now.ms;
+        // Before the first search, it is unknown which files are copies.
+        if self.scans == 0 || is_paused || !is_proven {
+            return None;
+        }
+
+        match log.generation.phase {
+            Phase::Open => {}
+            Phase::Ending => return Some(Urgency::Seal),
+            Phase::Sealed => return (log.proof == Proof::Wanted).then_some(Urgency::Proof),
+        }
+        if log.generation.intent.is_some() {
+            return Some(Urgency::Sent);
+        }
+
+        let unsaved = log.unsaved();
+        if unsaved == 0 || self.waits_for_line_end(log, now) {
+            return None;
+        }
+        if matches!(log.state, State::Deleted(..) | State::Replaced(_)) {
+            return Some(Urgency::Endangered);
+        }
+
+        if log.upload.awaits_search {
+            return None;
+        }
+
+        let since_ms = log.due_since.unwrap_or(now.ms);
+        let is_due = self.draining.is_some()
+            || unsaved >= self.policy.raw
+            || since_ms + self.policy.age_ms <= now.ms;
+        is_due.then_some(Urgency::Lines(since_ms))
+    }
+
+    /// Whether all unsaved bytes of a log are a line without an end, for which an upload waits.
+    pub(super) fn lacks_line_end(&self, log: &Log<D::File>, now: Now) -> bool {
+        // During a drain, only redaction makes an incomplete line wait after its file has stopped changing.
+        let is_awaited = self.draining.is_none() || self.policy.whole_lines;
+        let was_tried = log.upload.tried_settled || !self.policy.whole_lines;
+        let is_unfinished = log.upload.unfinished == log.end();
+        is_unfinished && is_awaited && was_tried && !self.is_still(log, now)
+    }
+
+    /// Whether the last attempt found no whole line, and another attempt would find none either.
+    fn waits_for_line_end(&self, log: &Log<D::File>, now: Now) -> bool {
+        // A line that the container runtime has split has a shorter timeout than a line without an end.
+        let has_more_to_try = self.is_settled(log, now) && !log.upload.tried_settled;
+        log.upload.unfinished == log.end() && !has_more_to_try && !self.is_still(log, now)
+    }
+
+    /// Whether the log has been quiet for [`Tail::quiet_timeout_ms`], or cannot grow because only its bytes in memory
+    /// remain.
+    fn is_settled(&self, log: &Log<D::File>, now: Now) -> bool {
+        is_in_memory(log) || log.grown_ms + self.quiet_timeout_ms() <= now.ms
+    }
+
+    /// Whether an incomplete last line has waited long enough to be uploaded without its line end.
+    fn is_still(&self, log: &Log<D::File>, now: Now) -> bool {
+        // Half a secret cannot be recognised, so such a line waits also when this process ends.
+        let quiet_timeout_ms = if self.policy.whole_lines && !log.state.is_searched() {
+            self.policy.idle_ms
+        } else {
+            self.quiet_timeout_ms()
+        };
+        is_in_memory(log) || log.grown_ms + quiet_timeout_ms <= now.ms
+    }
+}
+
+/// Whether the rest of a log is in memory, so that nothing can be added to it.
+fn is_in_memory<F>(log: &Log<F>) -> bool {
+    matches!(log.source(), Source::Memory(..))
+}

@@ -1,0 +1,577 @@
+//! Tests how often the disk is asked, which files are deleted, and clocks that jump.
+
+mod copytruncate;
+
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use redaction::Redaction;
+
+use super::*;
+use crate::disk::{File, Inode, Neighbour};
+use crate::generation::Compression;
+use crate::journal::{NullMedium, lock};
+use crate::object::{Label, Packer};
+use crate::save::Saver;
+use crate::store::{Failure, Store, Stored};
+
+const DAY_MS: u64 = 86_400_000;
+/// A file that no configuration names.
+const UNNAMED: &str = "a.log.copy";
+
+/// Files in memory.
+#[derive(Clone, Default)]
+struct Files(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// Text and time of the last write.
+    texts: BTreeMap<PathBuf, (String, u64)>,
+    /// Number of `stat` calls on open files.
+    asked: usize,
+    deleted: Vec<PathBuf>,
+    /// Deleted by others, and still open.
+    unlinked: Vec<PathBuf>,
+    /// A change that another program makes after this many further accesses.
+    interference: Option<(usize, Change)>,
+}
+
+type Change = Box<dyn FnOnce(&Files) + Send>;
+
+struct Open(Files, PathBuf);
+
+/// A store that takes everything.
+#[derive(Default)]
+struct Objects(Mutex<Vec<Bytes>>, Mutex<BTreeSet<String>>);
+
+impl Files {
+    /// Counts an access to the disk, and lets another program change the files if it is its turn.
+    fn count_access(&self) {
+        let interference = lock(&self.0).interference.take();
+        match interference {
+            Some((0, change)) => change(self),
+            Some((left, change)) => lock(&self.0).interference = Some((left - 1, change)),
+            None => {}
+        }
+    }
+
+    fn write(&self, name: &str, text: &str, wall_ms: u64) {
+        let mut state = lock(&self.0);
+        let file = state
+            .texts
+            .entry(Path::new("/logs").join(name))
+            .or_default();
+        file.0.push_str(text);
+        file.1 = wall_ms * 1_000_000;
+    }
+
+    fn copy_and_empty(&self, name: &str, copy: &str, wall_ms: u64) {
+        let text = lock(&self.0)
+            .texts
+            .remove(&Path::new("/logs").join(name))
+            .unwrap_or_default()
+            .0;
+        self.write(copy, &text, wall_ms);
+        self.write(name, "", wall_ms);
+    }
+}
+
+fn stat(path: &Path, (text, modified_ns): &(String, u64)) -> Stat {
+    let number = path
+        .as_os_str()
+        .as_encoded_bytes()
+        .iter()
+        .fold(0, |sum, byte| sum * 31 % 1_000_003 + u64::from(*byte));
+    let inode = Inode {
+        device: 1,
+        number,
+        born_ns: 1,
+    };
+    let size = text.len() as u64;
+    Stat {
+        inode,
+        size,
+        modified_ns: *modified_ns,
+        // Each file looks as if it was renamed a second after its last write.
+        changed_ns: *modified_ns + 1_000_000_000,
+        links: 1,
+        ..Stat::default()
+    }
+}
+
+impl Disk for Files {
+    type File = Open;
+
+    fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>) {
+        self.count_access();
+        let found = |(path, file): (&PathBuf, _)| {
+            let stream = "web".into();
+            let folder = "{date}/web".into();
+            Found {
+                path: path.clone(),
+                stat: stat(path, file),
+                stream,
+                folder,
+            }
+        };
+        let state = lock(&self.0);
+        let texts = &state.texts;
+        let there = |path: &PathBuf| !path.ends_with(UNNAMED) && !state.unlinked.contains(path);
+        let named = texts.iter().filter(|(path, _)| there(path));
+        (named.map(found).collect(), Vec::new())
+    }
+
+    fn neighbours(&self, _: &Path) -> Vec<Neighbour> {
+        let state = lock(&self.0);
+        let there = state.texts.iter();
+        let there = there.filter(|(path, _)| !state.unlinked.contains(path));
+        let neighbour = |(path, file): (&PathBuf, &(String, u64))| Neighbour {
+            path: path.clone(),
+            number: stat(path, file).inode.number,
+        };
+        there.map(neighbour).collect()
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Open> {
+        Ok(Open(self.clone(), path.to_owned()))
+    }
+
+    fn remove(&self, path: &Path, _: Inode) -> io::Result<bool> {
+        let mut state = lock(&self.0);
+        state.texts.remove(path);
+        state.deleted.push(path.to_owned());
+        Ok(true)
+    }
+}
+
+impl File for Open {
+    fn sync(&self) {}
+
+    fn stat(&self) -> io::Result<Stat> {
+        self.0.count_access();
+        let mut state = lock(&self.0.0);
+        state.asked += 1;
+        let there = state.texts.get(&self.1).map(|file| stat(&self.1, file));
+        let links = u32::from(!state.unlinked.contains(&self.1));
+        Ok(Stat {
+            links,
+            ..there.unwrap_or_default()
+        })
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.0.count_access();
+        let state = lock(&self.0.0);
+        let text = state
+            .texts
+            .get(&self.1)
+            .map(|file| file.0.as_bytes())
+            .unwrap_or_default();
+        let rest = text
+            .get(usize::try_from(offset).unwrap()..)
+            .unwrap_or_default();
+        let length = rest.len().min(buffer.len());
+        buffer[..length].copy_from_slice(&rest[..length]);
+        Ok(length)
+    }
+}
+
+impl Store for Objects {
+    fn create(&self, key: &str, object: &Bytes) -> Result<(), Failure> {
+        lock(&self.0).push(object.clone());
+        lock(&self.1).insert(key.to_owned());
+        Ok(())
+    }
+
+    fn find(&self, key: &str) -> Result<Option<Stored>, Failure> {
+        Ok(lock(&self.1).contains(key).then_some(Stored {
+            label: None,
+            bytes: 1,
+        }))
+    }
+}
+
+fn tail(files: &Files, delete_ms: Option<u64>) -> Tail<Files> {
+    let policy = Policy {
+        raw: 1 << 20,
+        age_ms: 1000,
+        idle_ms: DAY_MS,
+        daily: true,
+        delete_ms,
+        pinned_max: None,
+        whole_lines: false,
+    };
+    let journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
+    Tail::new(
+        files.clone(),
+        policy,
+        journal,
+        JournalState::default(),
+        Now::default(),
+    )
+}
+
+/// Looks for files and saves what is due.
+fn save(tail: &mut Tail<Files>, store: &Objects, now: Now) {
+    tail.scan(now);
+    upload(tail, store, now);
+}
+
+/// Saves what is due.
+fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
+    let journal = Arc::clone(&tail.journal);
+    let redaction = Redaction::default();
+    let packer = Packer::new(&redaction, 4096, &|_| ());
+    let compression = Compression::Zstd;
+    let wait = |_, _: &Failure| false;
+    let mut saver = Saver {
+        store,
+        journal: &journal,
+        compression,
+        packer,
+        wait: &wait,
+    };
+    while let Some(job) = tail.next(now) {
+        let outcome = saver.save(&job.part, now.wall_ms);
+        tail.finished(job.slot, outcome, now);
+    }
+}
+
+/// All lines in the store, sorted.
+fn lines(store: &Objects) -> Vec<String> {
+    let mut text = String::new();
+    for object in lock(&store.0)
+        .iter()
+        .filter(|object| Label::parse(object).is_some())
+    {
+        Compression::Zstd
+            .unpack(&object[..])
+            .unwrap()
+            .read_to_string(&mut text)
+            .unwrap();
+    }
+    let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+    lines.sort_unstable();
+    lines
+}
+
+#[test]
+fn quiet_files_are_checked_rarely() {
+    let files = Files::default();
+    let store = Objects::default();
+    for number in 0..100 {
+        files.write(&format!("{number}.log"), "a line\n", 0);
+    }
+    let mut tail = tail(&files, None);
+    let at = |second: u64| Now {
+        ms: DAY_MS + second * 1000,
+        wall_ms: second * 1000,
+    };
+    (0..40).for_each(|second| save(&mut tail, &store, at(second)));
+    assert_eq!(tail.lag(at(40)).unsaved_bytes, 0);
+    let before = lock(&files.0).asked;
+    for second in 40..70 {
+        tail.look(at(second));
+    }
+    let asked = lock(&files.0).asked - before;
+    assert!(asked < 1200, "100 files in 30 seconds: {asked}");
+    // So a line is seen a little later.
+    files.write("7.log", "another\n", 70_000);
+    save(&mut tail, &store, at(70));
+    assert_eq!(lock(&store.0).len(), 101);
+}
+
+/// A search finds most new files while they are still empty.
+#[test]
+fn logs_come_in_the_order_in_which_they_were_written() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    let at = |second: u64| Now {
+        ms: DAY_MS + second * 1000,
+        wall_ms: second * 1000,
+    };
+
+    files.write("12-00-01.log", "", 1000);
+    tail.scan(at(1));
+    files.write("12-00-01.log", "first\n", 1500);
+    files.write("12-00-02.log", "second\n", 2000);
+    (2..10).for_each(|second| save(&mut tail, &store, at(second)));
+
+    let places: BTreeMap<&str, u32> = tail
+        .logs
+        .values()
+        .map(|log| (&*log.generation.name, log.generation.sequence))
+        .collect();
+    assert_eq!(places, [("12-00-01.log", 1), ("12-00-02.log", 2)].into());
+}
+
+#[test]
+fn a_quiet_file_may_be_copied_and_emptied() {
+    for copy in ["a.log.1", UNNAMED] {
+        let files = Files::default();
+        let store = Objects::default();
+        let mut tail = tail(&files, None);
+        let at = |second: u64| Now {
+            ms: DAY_MS + second * 1000,
+            wall_ms: second * 1000,
+        };
+        files.write("a.log", "one\n", 0);
+        for second in 0..80 {
+            if second == 42 {
+                files.write("a.log", "two\n", 42_000);
+                files.copy_and_empty("a.log", copy, 42_000);
+                files.write("a.log", "three, which is longer than all before\n", 42_000);
+            }
+            match second % 10 {
+                0 => save(&mut tail, &store, at(second)),
+                _ => {
+                    tail.look(at(second));
+                }
+            }
+        }
+        assert_eq!(
+            lines(&store),
+            ["one", "three, which is longer than all before", "two"],
+            "{copy}"
+        );
+    }
+}
+
+#[test]
+fn a_drain_waits_for_an_incomplete_line() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    files.write("a.log", "half a line", 0);
+    let at = |ms| Now {
+        ms: DAY_MS + ms,
+        wall_ms: ms,
+    };
+    let waits = |tail: &Tail<Files>, ms| {
+        let lag = tail.lag(at(ms));
+        lag.unsaved_bytes - lag.unfinished_bytes
+    };
+    save(&mut tail, &store, at(0));
+    tail.drain(at(100));
+    save(&mut tail, &store, at(100));
+    assert_eq!(waits(&tail, 999), 11);
+    save(&mut tail, &store, at(1100));
+    assert_eq!((waits(&tail, 1100), lock(&store.0).len()), (0, 1));
+}
+
+#[test]
+fn a_drain_notices_the_first_line_of_a_file_that_was_empty_for_long() {
+    let files = Files::default();
+    let mut tail = tail(&files, None);
+    let at = |second: u64| Now {
+        ms: DAY_MS + second * 1000,
+        wall_ms: second * 1000,
+    };
+    files.write("errors.log", "", 0);
+    tail.scan(at(0));
+    tail.scan(at(600));
+
+    files.write("errors.log", "fatal\n", 601_000);
+    tail.drain(at(601));
+    tail.scan(at(601));
+    assert_eq!(tail.lag(at(601)).unsaved_bytes, 6);
+}
+
+#[test]
+fn a_drain_waits_until_a_loss_is_recorded_in_the_store() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    let at = |ms| Now {
+        ms: DAY_MS + ms,
+        wall_ms: ms,
+    };
+    // The text is too long to be kept in memory, so it is lost when the file is emptied.
+    files.write("a.log", &"a line\n".repeat(100_000), 0);
+    tail.scan(at(0));
+    lock(&files.0).texts.clear();
+    files.write("a.log", "", 100);
+    tail.drain(at(100));
+
+    // No upload runs, as on a busy machine.
+    for ms in (200..20_000).step_by(200) {
+        tail.scan(at(ms));
+        let lag = tail.lag(at(ms));
+        assert!(lag.unsaved_bytes + lag.unrecorded_losses > 0, "at {ms} ms");
+    }
+    let lost_bytes: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
+    assert_eq!(lost_bytes, 700_000);
+    assert_eq!(tail.lag(at(20_000)).unsaved_bytes, 0);
+
+    save(&mut tail, &store, at(20_000));
+    assert_eq!(tail.lag(at(20_000)).unrecorded_losses, 0);
+}
+
+#[test]
+fn a_clock_that_jumps_loses_nothing() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    let mut text = String::new();
+    for (turn, hours) in (0..60).zip([0, 30, 7, 100, 99, 2].into_iter().cycle()) {
+        let now = Now {
+            ms: DAY_MS + turn * 2000,
+            wall_ms: 100 * DAY_MS + hours * 3_600_000,
+        };
+        let line = format!("line {turn}\n");
+        files.write("a.log", &line, now.wall_ms);
+        text.push_str(&line);
+        save(&mut tail, &store, now);
+    }
+    save(
+        &mut tail,
+        &store,
+        Now {
+            ms: 2 * DAY_MS,
+            wall_ms: 0,
+        },
+    );
+    let objects = lock(&store.0);
+    let mut parts: Vec<_> = objects
+        .iter()
+        .filter_map(|object| Some((Label::parse(object)?, object)))
+        .collect();
+    parts.sort_by_key(|(label, _)| label.start);
+    let mut saved = String::new();
+    for (label, object) in &parts {
+        assert_eq!(
+            label.start,
+            saved.len() as u64,
+            "one follows upon the other"
+        );
+        Compression::Zstd
+            .unpack(&object[..])
+            .unwrap()
+            .read_to_string(&mut saved)
+            .unwrap();
+    }
+    assert!(parts.len() > 10 && saved == text, "{saved}");
+}
+
+#[test]
+fn files_rotated_before_the_start_are_deleted_too() {
+    let files = Files::default();
+    let store = Objects::default();
+    // The last two are written to by different applications.
+    let all = [
+        "a.log.1",
+        "b.log-20260101",
+        "c.log.errors",
+        "a.log",
+        "b.log",
+        "c.log",
+        "x/d.log",
+        "y/d.log",
+    ];
+    for (day, name) in (1..).zip(all) {
+        files.write(name, "a line\n", day * DAY_MS);
+    }
+    let mut tail = tail(&files, Some(7 * DAY_MS));
+    for turn in 0..10 {
+        save(
+            &mut tail,
+            &store,
+            Now {
+                ms: (1 + turn) * DAY_MS,
+                wall_ms: (30 + turn) * DAY_MS,
+            },
+        );
+    }
+    let deleted = &lock(&files.0).deleted;
+    assert_eq!(
+        *deleted,
+        ["/logs/a.log.1", "/logs/b.log-20260101"].map(PathBuf::from)
+    );
+}
+
+#[test]
+fn a_file_whose_objects_are_missing_is_not_deleted() {
+    let files = Files::default();
+    let store = Objects::default();
+    files.write("a.log.1", "one\n", DAY_MS);
+    files.write("a.log", "two\n", 2 * DAY_MS);
+    let mut tail = tail(&files, Some(7 * DAY_MS));
+    for turn in 0..10 {
+        save(
+            &mut tail,
+            &store,
+            Now {
+                ms: (1 + turn) * DAY_MS,
+                wall_ms: (30 + turn) * DAY_MS,
+            },
+        );
+        lock(&store.1).clear();
+    }
+    assert!(lock(&files.0).deleted.is_empty());
+}
+
+#[test]
+fn unsaved_deleted_files_stay_within_max_pinned() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    tail.policy.pinned_max = Some(10);
+    let at = |second: u64| Now {
+        ms: DAY_MS + second * 1000,
+        wall_ms: second * 1000,
+    };
+    let names = ["a.log", "b.log", "c.log"];
+    names
+        .iter()
+        .for_each(|name| files.write(name, &format!("{name}\n"), 0));
+    tail.scan(at(0));
+    tail.look(at(0));
+    lock(&files.0).unlinked = names.map(|name| Path::new("/logs").join(name)).into();
+    tail.look(at(1));
+    assert_eq!(
+        (tail.lag(at(1)).pinned_bytes, tail.lost(Cause::Pinned)),
+        (6, 0)
+    );
+    for second in 2..30 {
+        save(&mut tail, &store, at(second));
+        tail.look(at(second));
+    }
+    // The last file was saved; the others are reported.
+    assert_eq!(
+        (tail.lag(at(30)).pinned_bytes, tail.lost(Cause::Pinned)),
+        (0, 12)
+    );
+}
+
+/// Programs that empty a log wait until the copy is on the disk.
+#[test]
+fn lines_written_between_copy_and_truncation_are_saved() {
+    for copy in ["a.log.1", UNNAMED] {
+        let files = Files::default();
+        let store = Objects::default();
+        let mut tail = tail(&files, None);
+        let at = |second: u64| Now {
+            ms: DAY_MS + second * 1000,
+            wall_ms: second * 1000,
+        };
+        files.write("a.log", "one\n", 0);
+        for second in 0..60 {
+            match second {
+                10 => files.write(copy, "one\n", 10_000),
+                12 => files.write("a.log", "two\n", 12_000),
+                16 => {
+                    lock(&files.0).texts.remove(Path::new("/logs/a.log"));
+                    files.write("a.log", "three\n", 16_000);
+                }
+                _ => {}
+            }
+            save(&mut tail, &store, at(second));
+        }
+        assert_eq!(lines(&store), ["one", "three", "two"], "{copy}");
+    }
+}

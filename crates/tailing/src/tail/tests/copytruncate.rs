@@ -1,0 +1,136 @@
+//! A log is copied and emptied at each possible moment: between any two accesses of log-sidecar to the disk.
+
+use super::*;
+
+const OLD_LINE: &str = "a line from before the rotation\n";
+const NEW_LINE: &str = "a longer line, which was written after the rotation\n";
+/// The log is emptied before one of this many accesses. That is more than a search and a look need.
+const ACCESSES_MAX: usize = 60;
+
+/// How log-sidecar knows the log when the application writes the old line.
+#[derive(Clone, Copy, Debug)]
+enum Known {
+    NotAtAll,
+    AsEmptyFile,
+    /// The file was emptied by an earlier rotation, so a log has begun in it.
+    AsEmptyLog,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    known: Known,
+    /// Whether the copy is made before the first access, or just before the log is emptied.
+    is_copied_early: bool,
+    /// Whether the application writes the new line before the next access.
+    is_refilled_at_once: bool,
+    accesses_before: usize,
+}
+
+fn at(second: u64) -> Now {
+    Now {
+        ms: DAY_MS + second * 1000,
+        wall_ms: second * 1000,
+    }
+}
+
+/// Empties the log. Linux changes the length first and the time of the last write a moment later, so that stays.
+fn truncate(files: &Files) {
+    let mut state = lock(&files.0);
+    let (text, _) = state.texts.get_mut(Path::new("/logs/a.log")).unwrap();
+    text.clear();
+}
+
+/// The content of the store, in the order in which `restore` and `cat` give it.
+fn restored(store: &Objects) -> String {
+    let mut parts = BTreeMap::new();
+    for object in lock(&store.0).iter() {
+        if let Some(label) = Label::parse(object) {
+            let mut text = String::new();
+            let mut content = Compression::Zstd.unpack(&object[..]).unwrap();
+            content.read_to_string(&mut text).unwrap();
+            parts.insert((label.origin.sequence, label.start), text);
+        }
+    }
+    parts.into_values().collect()
+}
+
+/// Lets log-sidecar know the log as the case says. Returns the lines that were written for that.
+fn prepare(known: Known, files: &Files, tail: &mut Tail<Files>, store: &Objects) -> &'static str {
+    match known {
+        Known::NotAtAll => "",
+        Known::AsEmptyFile => {
+            files.write("a.log", "", 0);
+            save(tail, store, at(0));
+            ""
+        }
+        Known::AsEmptyLog => {
+            files.write("a.log", "first\n", 0);
+            (0..3).for_each(|second| save(tail, store, at(second)));
+            truncate(files);
+            (3..30).for_each(|second| save(tail, store, at(second)));
+            "first\n"
+        }
+    }
+}
+
+/// Acts as the thread that watches files: it searches if it is told of a new file, or if a look asks for a search.
+/// Returns a description of the result if it is wrong.
+fn play(case: Case) -> Option<String> {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    let earlier_lines = prepare(case.known, &files, &mut tail, &store);
+
+    files.write("a.log", OLD_LINE, 30_000);
+    if case.is_copied_early {
+        files.write("a.log.1", OLD_LINE, 30_100);
+    }
+    let rotate = move |files: &Files| {
+        if !case.is_copied_early {
+            files.write("a.log.1", OLD_LINE, 30_100);
+        }
+        truncate(files);
+        if case.is_refilled_at_once {
+            files.write("a.log", NEW_LINE, 30_100);
+        }
+    };
+    lock(&files.0).interference = Some((case.accesses_before, Box::new(rotate)));
+
+    tail.look(at(31));
+    if case.is_copied_early || tail.wants_scan() {
+        tail.scan(at(31));
+    }
+    upload(&mut tail, &store, at(31));
+
+    while lock(&files.0).interference.is_some() {
+        files.count_access();
+    }
+    if !case.is_refilled_at_once {
+        files.write("a.log", NEW_LINE, 31_500);
+    }
+    (32..37).for_each(|second| save(&mut tail, &store, at(second)));
+
+    let expected = [earlier_lines, OLD_LINE, NEW_LINE].concat();
+    let saved = restored(&store);
+    (saved != expected).then(|| format!("{case:?}: {saved:?}"))
+}
+
+#[test]
+fn lines_are_saved_once_and_in_order_whenever_the_log_is_emptied() {
+    let mut wrong = Vec::new();
+    for known in [Known::NotAtAll, Known::AsEmptyFile, Known::AsEmptyLog] {
+        for is_copied_early in [true, false] {
+            for is_refilled_at_once in [true, false] {
+                for accesses_before in 0..ACCESSES_MAX {
+                    wrong.extend(play(Case {
+                        known,
+                        is_copied_early,
+                        is_refilled_at_once,
+                        accesses_before,
+                    }));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

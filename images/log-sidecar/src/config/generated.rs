@@ -1,0 +1,21 @@
+//! Keeps the files up to date that are generated from the keys of the configuration file.
+
+use config_docs::{FileSchema, Table};
+use object_storage::StoreKeys;
+
+use super::command;
+use super::keys::{CutKeys, FileKeys, LogKeys, SpareKeys};
+use crate::IMAGE;
+
+#[test]
+fn generated_files_are_current() {
+    FileSchema::of::<FileKeys>()
+        .with_flags(&command())
+        .assert_current(IMAGE.name);
+    Table::of::<FileKeys>()
+        .below::<LogKeys>("logs[]")
+        .below::<StoreKeys>("store")
+        .below::<CutKeys>("cut")
+        .below::<SpareKeys>("spare")
+        .assert_current(IMAGE.name, "keys");
+}

@@ -1,0 +1,6 @@
+//! Tests the core with the files of a real folder: their times, their inode numbers and their writers.
+
+mod copies;
+mod deleting;
+mod objects;
+mod volume;

@@ -1,0 +1,127 @@
+//! Tests which files with the lines of another log are left out as copies.
+
+use std::fs;
+
+use super::volume::Volume;
+
+const TEXT: &str = "started\n";
+
+#[test]
+fn logs_with_similar_names_and_the_same_lines_are_all_saved() {
+    for name in ["app-error.log", "app-2.log", "app.log.stderr", "myapp.log"] {
+        for is_first_deleted in [false, true] {
+            let mut volume = Volume::new("*.log*", "");
+            volume.append("app.log", TEXT);
+            volume.run(3);
+            if is_first_deleted {
+                volume.remove("app.log");
+            }
+            volume.append(name, TEXT);
+            volume.run(1);
+            assert!(volume.saved().len() == 2 || volume.lag().unsaved_bytes > 0);
+            volume.run(15);
+            assert_eq!(volume.saved().len(), 2, "{name} {is_first_deleted}");
+        }
+    }
+}
+
+#[test]
+fn rotated_logs_with_the_lines_of_the_current_one_are_saved() {
+    let mut renamed = Volume::new("*.log*", "");
+    renamed.append("app.log", TEXT);
+    renamed.rename("app.log", "app.log.1");
+    renamed.append("app.log", TEXT);
+
+    let mut copied = Volume::new("*.log*", "");
+    copied.append("app.log", TEXT);
+    copied.append("app.log.1", TEXT);
+    fs::write(copied.path("app.log"), "").unwrap();
+    copied.append("app.log", TEXT);
+
+    for volume in [&mut renamed, &mut copied] {
+        volume.run(15);
+        assert_eq!(volume.saved().len(), 2);
+    }
+}
+
+#[test]
+fn a_copy_whose_original_is_emptied_is_left_out() {
+    for name in ["app.log.1", "app-2026-01-31.log", "app.log.old"] {
+        let mut volume = Volume::new("*.log*", "");
+        volume.append("app.log", TEXT);
+        volume.run(3);
+        volume.append(name, TEXT);
+        volume.run(3);
+        fs::write(volume.path("app.log"), "next\n").unwrap();
+        volume.run(20);
+        assert_eq!(volume.saved(), ["next", "started"], "{name}");
+    }
+}
+
+#[test]
+fn a_log_that_is_created_again_between_two_starts_is_saved_again() {
+    for name in ["backup.log", "backup-2.log", "backup.log.2"] {
+        let mut volume = Volume::new("*.log*", "");
+        volume.append("backup.log", TEXT);
+        volume.run(3);
+        volume.stop();
+        volume.remove("backup.log");
+        volume.append(name, TEXT);
+        volume.run(3);
+        assert_eq!(volume.saved().len(), 2, "{name}");
+    }
+}
+
+#[test]
+fn a_numbered_file_beside_its_unchanged_original_is_a_copy_only_if_it_is_long() {
+    for (line_count, saved_count) in [(1, 2), (200, 200)] {
+        let mut volume = Volume::new("*.log*", "");
+        volume.append("app.log", &TEXT.repeat(line_count));
+        volume.append("app.log.1", &TEXT.repeat(line_count));
+        volume.run(15);
+        assert_eq!(volume.saved().len(), saved_count);
+        assert_eq!(volume.lag().unsaved_bytes, 0);
+    }
+}
+
+#[test]
+fn the_log_of_another_program_is_saved_although_an_equal_log_is_emptied() {
+    let mut volume = Volume::new("*.log*", "");
+    volume.append("app.log", TEXT);
+    volume.run(3);
+    volume.append("app-worker.log", TEXT);
+    volume.run(3);
+    fs::write(volume.path("app.log"), "next\n").unwrap();
+    volume.run(20);
+    assert_eq!(volume.saved(), ["next", "started", "started"]);
+}
+
+#[test]
+fn an_archive_is_a_copy_only_by_its_name_or_by_the_deletion_that_follows_it() {
+    let cases = [
+        ("web.log.zst", true, 2),
+        ("db2.log.zst", true, 2),
+        ("db1-2026-01-31.log.zst", true, 1),
+        ("backup.log.zst", false, 1),
+    ];
+    // All archives are written first, so that the test waits for them only once.
+    let volumes = cases.map(|(name, is_deleted_first, _)| {
+        let mut volume = Volume::new("*.log*", "");
+        volume.append("db1.log", TEXT);
+        volume.run(3);
+        if is_deleted_first {
+            volume.stop();
+            volume.remove("db1.log");
+        }
+        volume.open_packed(name, TEXT);
+        if !is_deleted_first {
+            volume.remove("db1.log");
+        }
+        volume
+    });
+    for (mut volume, (name, _, saved_count)) in volumes.into_iter().zip(cases) {
+        volume.run_until_unpacked();
+        volume.run(30);
+        assert_eq!(volume.saved().len(), saved_count, "{name}");
+    }
+}

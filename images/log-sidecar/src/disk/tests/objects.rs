@@ -1,0 +1,51 @@
+//! A store in memory that accepts every object.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use management::lock;
+use tailing::generation::Compression;
+use tailing::object::Label;
+use tailing::store::{Failure, Store, Stored};
+
+/// A key that is created twice keeps both objects, so tests notice lines that are saved twice.
+#[derive(Default)]
+pub(super) struct Objects {
+    contents: Mutex<Vec<Bytes>>,
+    keys: Mutex<BTreeSet<String>>,
+}
+
+impl Objects {
+    /// All lines in the store, sorted.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut text = String::new();
+        for object in lock(&self.contents).iter() {
+            if Label::parse(object).is_some() {
+                let mut reader = Compression::Zstd.unpack(&object[..]).unwrap();
+                reader.read_to_string(&mut text).unwrap();
+            }
+        }
+
+        let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+        lines.sort_unstable();
+        lines
+    }
+}
+
+impl Store for Objects {
+    fn create(&self, key: &str, object: &Bytes) -> Result<(), Failure> {
+        lock(&self.contents).push(object.clone());
+        lock(&self.keys).insert(key.to_owned());
+        Ok(())
+    }
+
+    fn find(&self, key: &str) -> Result<Option<Stored>, Failure> {
+        let stored = Stored {
+            label: None,
+            bytes: 1,
+        };
+        Ok(lock(&self.keys).contains(key).then_some(stored))
+    }
+}

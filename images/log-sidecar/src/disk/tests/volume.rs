@@ -1,0 +1,194 @@
+//! A real folder with logs, followed by a core whose clock the test advances.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use redaction::Redaction;
+use tailing::generation::Compression;
+use tailing::journal::Journal;
+use tailing::object::Packer;
+use tailing::save::Saver;
+use tailing::tail::{Lag, Now, Tail};
+use tempfile::TempDir;
+
+use super::objects::Objects;
+use crate::clock::wall_ms;
+use crate::config::Config;
+use crate::disk::local::Local;
+use crate::journal::Folder;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The test plays the application, whose process the core cannot see.
+pub(super) struct Volume {
+    folder: TempDir,
+    config: Config,
+    /// `None` while log-sidecar is stopped.
+    process: Option<Process>,
+    store: Objects,
+    /// Simulated time that has passed.
+    passed_ms: u64,
+}
+
+/// The state of a running log-sidecar.
+struct Process {
+    tail: Tail<Local>,
+    journal: Arc<Journal>,
+}
+
+impl Volume {
+    /// Creates an empty folder. `settings` are further lines of the configuration.
+    pub(super) fn new(pattern: &str, settings: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let top = folder.path().display();
+        let text = format!(
+            "logs: [{{stream: web, path: '{top}/logs/{pattern}'}}]\nstore: {{url: 'file://{top}/store'}}\n\
+             cut: {{age: 1s}}\n{settings}"
+        );
+        let config_path = folder.path().join("config.yml");
+        fs::write(&config_path, text).unwrap();
+        fs::create_dir(folder.path().join("logs")).unwrap();
+        Self {
+            config: Config::load(Some(&config_path)).unwrap(),
+            folder,
+            process: None,
+            store: Objects::default(),
+            passed_ms: 0,
+        }
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join("logs").join(name)
+    }
+
+    /// Opens a log, adds text, and leaves the file open.
+    pub(super) fn open(&self, name: &str, text: &str) -> fs::File {
+        self.await_file_clock();
+        let mut options = fs::File::options();
+        options.create(true).append(true);
+        let mut file = options.open(self.path(name)).unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        file
+    }
+
+    pub(super) fn append(&self, name: &str, text: &str) {
+        self.open(name, text);
+    }
+
+    /// Creates a compressed log, and leaves the file open.
+    pub(super) fn open_packed(&self, name: &str, text: &str) -> fs::File {
+        let mut file = self.open(name, "");
+        let packed = zstd::encode_all(text.as_bytes(), 1).unwrap();
+        file.write_all(&packed).unwrap();
+        file
+    }
+
+    pub(super) fn rename(&self, name: &str, new_name: &str) {
+        self.await_file_clock();
+        fs::rename(self.path(name), self.path(new_name)).unwrap();
+    }
+
+    pub(super) fn remove(&self, name: &str) {
+        fs::remove_file(self.path(name)).unwrap();
+    }
+
+    /// Waits until files get clearly later times than before. Their clock advances in steps of milliseconds.
+    fn await_file_clock(&self) {
+        let later = SystemTime::now() + Duration::from_millis(5);
+        testing::wait::until("the clock of files advances", || {
+            let file = tempfile::tempfile_in(self.folder.path()).unwrap();
+            file.metadata().unwrap().modified().unwrap() > later
+        });
+    }
+
+    fn now(&self) -> Now {
+        Now {
+            ms: DAY_MS + self.passed_ms,
+            wall_ms: wall_ms() + self.passed_ms,
+        }
+    }
+
+    /// Runs log-sidecar until it has read all compressed files, which takes real time.
+    pub(super) fn run_until_unpacked(&mut self) {
+        testing::wait::until("the compressed files are read", || {
+            self.run(1);
+            !self.tail().is_unclear()
+        });
+    }
+
+    /// Runs log-sidecar for this many simulated seconds, and starts it first if it is stopped.
+    pub(super) fn run(&mut self, seconds: u64) {
+        let mut process = self.process.take().unwrap_or_else(|| self.start());
+        for _ in 0..seconds {
+            self.passed_ms += 1000;
+            process.tail.scan(self.now());
+            self.upload(&mut process);
+        }
+        self.process = Some(process);
+    }
+
+    fn start(&self) -> Process {
+        let disk = Local::new(self.config.logs.clone()).with_hidden_writers();
+        let state_path = self.folder.path().join("state");
+        let (folder, recorded) = Folder::open(&state_path).unwrap().unwrap();
+        let journal = Arc::new(Journal::new(Box::new(folder), recorded.entries()));
+        let tail = Tail::new(
+            disk,
+            self.config.policy,
+            Arc::clone(&journal),
+            recorded,
+            self.now(),
+        );
+        Process { tail, journal }
+    }
+
+    /// Saves the lines that are due.
+    fn upload(&self, process: &mut Process) {
+        let now = self.now();
+        let redaction = Redaction::default();
+        let mut saver = Saver {
+            store: &self.store,
+            journal: &process.journal,
+            compression: Compression::Zstd,
+            packer: Packer::new(&redaction, 4096, &|_| ()),
+            wait: &|_, _| false,
+        };
+        while let Some(job) = process.tail.next(now) {
+            let outcome = saver.save(&job.part, now.wall_ms);
+            process.tail.finished(job.slot, outcome, now);
+        }
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.process = None;
+    }
+
+    fn tail(&self) -> &Tail<Local> {
+        &self.process.as_ref().unwrap().tail
+    }
+
+    pub(super) fn skip_days(&mut self, days: u64) {
+        self.passed_ms += days * DAY_MS;
+    }
+
+    pub(super) fn lag(&self) -> Lag {
+        self.tail().lag(self.now())
+    }
+
+    /// All lines in the store, sorted.
+    pub(super) fn saved(&self) -> Vec<String> {
+        self.store.lines()
+    }
+
+    /// The names of all files, sorted.
+    pub(super) fn names(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.path("")).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let sorted: BTreeSet<String> = names.collect();
+        sorted.into_iter().collect()
+    }
+}

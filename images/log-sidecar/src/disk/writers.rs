@@ -1,0 +1,113 @@
+//! Finds out whether a program has a log open, and may therefore write to it again.
+//!
+//! Neither the name nor the age of a file answers that question. Two sources do, each of them in part:
+//!
+//! - `openings` counts how often files are opened and closed. The kernel reports this for all containers, but only
+//!   while log-sidecar runs.
+//! - `processes` reads the open files in `/proc`, where the processes of other containers are usually missing.
+
+mod openings;
+mod processes;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use management::lock;
+use tailing::disk::{Stat, Writers};
+
+use openings::Openings;
+use processes::Processes;
+
+/// Observes which programs have the logs open.
+pub(super) struct WriterWatch {
+    /// `None` if the kernel refuses inotify.
+    openings: Option<Mutex<Openings>>,
+    /// `None` in tests whose application is the test's own process, which the list leaves out.
+    processes: Option<Mutex<Processes>>,
+}
+
+/// The observation of one open file, which ends when this value is dropped.
+pub(super) struct WatchedFile {
+    watch: Arc<WriterWatch>,
+    /// The file's inotify watch; `None` if the file could not get one.
+    number: Option<i32>,
+}
+
+// === impl WriterWatch ===
+
+impl WriterWatch {
+    pub(super) fn new() -> Self {
+        Self {
+            openings: Openings::new().map(Mutex::new),
+            processes: Some(Mutex::default()),
+        }
+    }
+
+    /// Observes files as in a container that sees no other process.
+    #[cfg(test)]
+    pub(super) fn without_processes() -> Self {
+        Self {
+            processes: None,
+            ..Self::new()
+        }
+    }
+
+    /// Notices the files that are created in these folders after this call.
+    pub(super) fn watch_folders(&self, folders: &[PathBuf]) {
+        if let Some(openings) = &self.openings {
+            lock(openings).watch_folders(folders);
+        }
+    }
+
+    /// Reads the events that the kernel has queued.
+    pub(super) fn read_events(&self) {
+        if let Some(openings) = &self.openings {
+            lock(openings).read_events();
+        }
+    }
+
+    /// Begins to observe a file that this process has just opened at `path`.
+    pub(super) fn watch_file(self: &Arc<Self>, path: &Path, file: &fs::File) -> WatchedFile {
+        let openings = self.openings.as_ref();
+        WatchedFile {
+            watch: Arc::clone(self),
+            number: openings.and_then(|openings| lock(openings).watch_file(path, file)),
+        }
+    }
+}
+
+// === impl WatchedFile ===
+
+impl WatchedFile {
+    /// Returns what the events of the kernel say about the writers of the file.
+    pub(super) fn counted_writers(&self, file: &fs::File) -> Writers {
+        match (&self.watch.openings, self.number) {
+            (Some(openings), Some(number)) => lock(openings).writers(number, file),
+            _ => Writers::Unknown,
+        }
+    }
+
+    /// Returns what the events of the kernel and the visible processes say about the writers of the file.
+    pub(super) fn writers(&self, file: &fs::File, stat: &Stat) -> Writers {
+        let counted = self.counted_writers(file);
+        let Some(processes) = &self.watch.processes else {
+            return counted;
+        };
+        let listed = lock(processes).writers(file, stat);
+        // The list of processes may be some seconds old, so a counted opening outweighs it.
+        if listed == Writers::Unknown || (listed, counted) == (Writers::Gone, Writers::Likely) {
+            counted
+        } else {
+            listed
+        }
+    }
+}
+
+impl Drop for WatchedFile {
+    fn drop(&mut self) {
+        if let (Some(openings), Some(number)) = (&self.watch.openings, self.number) {
+            lock(openings).release(number);
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Counts with inotify how often a file is opened and closed.
+//!
+//! Each log has a watch of its own, which follows the file when it is renamed or deleted. The time before that watch
+//! is covered by the watch of the folder, which reports files by their names. Writes are not watched, because a busy
+//! application would fill the kernel's queue with them.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags};
+use tailing::disk::Writers;
+
+/// Most files with a watch. All processes of a user share the kernel's limit, which may be as low as 8,192.
+const WATCHES_MAX: usize = 4096;
+/// Most new files that are remembered by their names.
+const NAMES_MAX: usize = 20_000;
+/// Most events that are read in one call. The kernel's queue holds half as many by default.
+const EVENTS_MAX: usize = 32_768;
+
+const FILE_EVENTS: WatchFlags = WatchFlags::OPEN.union(WatchFlags::CLOSE);
+/// Without `EXCL_UNLINK`, the events of a deleted file would count for the next file of its name.
+const FOLDER_EVENTS: WatchFlags = FILE_EVENTS
+    .union(WatchFlags::CREATE)
+    .union(WatchFlags::MOVE)
+    .union(WatchFlags::DELETE)
+    .union(WatchFlags::EXCL_UNLINK);
+
+/// The inotify instance, and what its events have said so far.
+pub(super) struct Openings {
+    events: OwnedFd,
+    /// The watches of folders.
+    folders: BTreeMap<PathBuf, i32>,
+    counts: Counts,
+}
+
+#[derive(Default)]
+struct Counts {
+    /// Files that were created in a watched folder, by the folder's watch and their current names.
+    created: BTreeMap<(i32, OsString), Count>,
+    /// A file between the two events of a rename, with the cookie that connects these events.
+    renamed: Option<(u32, Count)>,
+    /// Files that this process has open, by their watches.
+    files: BTreeMap<i32, Count>,
+}
+
+/// The openings of one file.
+#[derive(Clone, Copy, Default)]
+struct Count {
+    /// Counted openings that were not closed yet, including those of this process.
+    open: u32,
+    /// Number of openings by which this process follows the file.
+    own: u32,
+    /// Whether writers may have opened the file before the counting began. Their number is never known.
+    is_incomplete: bool,
+    /// Whether any writer has closed the file.
+    was_closed: bool,
+    /// The size at the first question after the last writer closed the file. A later change proves another writer.
+    closed_size: Option<u64>,
+}
+
+// === impl Openings ===
+
+impl Openings {
+    /// Returns `None` if the kernel refuses inotify.
+    pub(super) fn new() -> Option<Self> {
+        Some(Self {
+            events: inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok()?,
+            folders: BTreeMap::new(),
+            counts: Counts::default(),
+        })
+    }
+
+    pub(super) fn watch_folders(&mut self, folders: &[PathBuf]) {
+        self.folders.clear();
+        for folder in folders {
+            if let Ok(number) = inotify::add_watch(&self.events, folder, FOLDER_EVENTS) {
+                self.folders.insert(folder.clone(), number);
+            }
+        }
+    }
+
+    /// Watches a file that this process has just opened at `path`. Returns the number of the watch.
+    pub(super) fn watch_file(&mut self, path: &Path, file: &fs::File) -> Option<i32> {
+        if self.counts.files.len() >= WATCHES_MAX {
+            return None;
+        }
+        let open_file = format!("/proc/self/fd/{}", file.as_raw_fd());
+        let number = inotify::add_watch(&self.events, open_file, FILE_EVENTS).ok()?;
+        self.read_events();
+
+        let earlier_count = self.count_by_name(path).unwrap_or(Count {
+            is_incomplete: true,
+            closed_size: size(file),
+            ..Count::default()
+        });
+        let count = self.counts.files.entry(number).or_insert(earlier_count);
+        count.own += 1;
+        count.open = count.open.max(count.own);
+        Some(number)
+    }
+
+    fn count_by_name(&self, path: &Path) -> Option<Count> {
+        let folder = *self.folders.get(path.parent()?)?;
+        let name = path.file_name()?.to_owned();
+        self.counts.created.get(&(folder, name)).copied()
+    }
+
+    /// Undoes one call of [`Openings::watch_file`].
+    pub(super) fn release(&mut self, number: i32) {
+        let Some(count) = self.counts.files.get_mut(&number) else {
+            return;
+        };
+        count.own -= 1;
+        if count.own == 0 {
+            self.counts.files.remove(&number);
+            // The kernel has removed the watch already if the file is gone.
+            let _ = inotify::remove_watch(&self.events, number);
+        }
+    }
+
+    pub(super) fn writers(&mut self, number: i32, file: &fs::File) -> Writers {
+        self.read_events();
+        match (self.counts.files.get_mut(&number), size(file)) {
+            (Some(count), Some(size)) => count.writers(size),
+            _ => Writers::Unknown,
+        }
+    }
+
+    pub(super) fn read_events(&mut self) {
+        let mut buffer = [MaybeUninit::uninit(); 4096];
+        let mut reader = Reader::new(&self.events, &mut buffer);
+        let mut event_count = 0;
+        while let Ok(event) = reader.next() {
+            self.counts.add(&event);
+            event_count += 1;
+            if event_count >= EVENTS_MAX && reader.is_buffer_empty() {
+                return;
+            }
+        }
+    }
+}
+
+fn size(file: &fs::File) -> Option<u64> {
+    file.metadata().ok().map(|metadata| metadata.len())
+}
+
+// === impl Counts ===
+
+impl Counts {
+    fn add(&mut self, event: &inotify::Event<'_>) {
+        let flags = event.events();
+        if flags.contains(ReadFlags::QUEUE_OVERFLOW) {
+            return self.begin_again();
+        }
+        if flags.contains(ReadFlags::ISDIR) {
+            return;
+        }
+        let Some(name) = event.file_name() else {
+            if let Some(count) = self.files.get_mut(&event.wd()) {
+                count.add(flags);
+            }
+            return;
+        };
+
+        let key = (event.wd(), OsStr::from_bytes(name.to_bytes()).to_owned());
+        if flags.contains(ReadFlags::CREATE) && self.created.len() < NAMES_MAX {
+            self.created.insert(key, Count::default());
+        } else if flags.contains(ReadFlags::MOVED_FROM) {
+            let count = self.created.remove(&key);
+            self.renamed = count.map(|count| (event.cookie(), count));
+        } else if flags.contains(ReadFlags::MOVED_TO) {
+            self.created.remove(&key);
+            let renamed = self
+                .renamed
+                .take_if(|(cookie, _)| *cookie == event.cookie());
+            if let Some((_, count)) = renamed {
+                self.created.insert(key, count);
+            }
+        } else if flags.contains(ReadFlags::DELETE) {
+            self.created.remove(&key);
+        } else if let Some(count) = self.created.get_mut(&key) {
+            count.add(flags);
+        }
+    }
+
+    /// Forgets all counts, because the kernel has dropped events.
+    fn begin_again(&mut self) {
+        self.created.clear();
+        self.renamed = None;
+        for count in self.files.values_mut() {
+            count.open = count.own;
+            count.is_incomplete = true;
+        }
+    }
+}
+
+// === impl Count ===
+
+impl Count {
+    fn add(&mut self, flags: ReadFlags) {
+        if flags.contains(ReadFlags::OPEN) {
+            self.open = self.open.saturating_add(1);
+        }
+        if flags.contains(ReadFlags::CLOSE_WRITE) {
+            self.was_closed = true;
+            self.closed_size = None;
+        }
+        let is_closed = flags.intersects(ReadFlags::CLOSE_WRITE | ReadFlags::CLOSE_NOWRITE);
+        if is_closed && self.open > self.own {
+            self.open -= 1;
+        }
+    }
+
+    fn writers(&mut self, size: u64) -> Writers {
+        let has_changed = *self.closed_size.get_or_insert(size) != size;
+        if self.open > self.own || has_changed {
+            Writers::Likely
+        } else if self.was_closed && !self.is_incomplete {
+            Writers::Closed
+        } else {
+            Writers::Unknown
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! Lists the files that visible processes have open for writing.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::fs::{AtFlags, CWD, StatxFlags, fstatfs, statx};
+use rustix::time::{ClockId, clock_gettime};
+use tailing::disk::{Stat, Writers};
+
+use crate::clock::wall_ms;
+use crate::disk::local::device;
+
+/// A list is used for at least this long.
+const LIFETIME_MIN: Duration = Duration::from_secs(1);
+/// A list is used for this multiple of the CPU time that making it took, which keeps the cost at 1% of a CPU.
+const LIFETIME_FACTOR: u32 = 100;
+/// The PID namespace of the machine itself. Linux gives it the same number everywhere.
+const HOST_NAMESPACE: &str = "pid:[4026531836]";
+/// File systems to which no other machine writes: ext4, XFS, Btrfs, ZFS, F2FS and tmpfs.
+const LOCAL_FILE_SYSTEMS: [u32; 6] = [
+    0xef53,
+    0x5846_5342,
+    0x9123_683e,
+    0x2fc1_2fc1,
+    0xf2f5_2010,
+    0x0102_1994,
+];
+
+/// The last list of open files, which is made anew when it is needed and too old.
+#[derive(Default)]
+pub(super) struct Processes {
+    /// Device and inode number of each file that is open for writing.
+    written_files: BTreeSet<(u64, u64)>,
+    /// Whether the list covers all processes of the machine.
+    is_complete: bool,
+    /// When the list was begun, in milliseconds since the epoch.
+    listed_ms: u64,
+    expires: Option<Instant>,
+}
+
+impl Processes {
+    pub(super) fn writers(&mut self, file: &fs::File, stat: &Stat) -> Writers {
+        if self.expires.is_none_or(|expires| expires <= Instant::now()) {
+            self.list();
+        }
+        let key = (stat.inode.device, stat.inode.number);
+        if self.written_files.contains(&key) {
+            return Writers::Present;
+        }
+
+        let is_older_than_list = stat.changed_ns / 1_000_000 < self.listed_ms;
+        // A file with zeros at its end may be written to through a memory mapping, which needs no descriptor.
+        if self.is_complete && is_older_than_list && !stat.has_padding && is_local(file) {
+            Writers::Gone
+        } else {
+            Writers::Unknown
+        }
+    }
+
+    fn list(&mut self) {
+        let started = cpu_time();
+        self.listed_ms = wall_ms();
+        self.written_files.clear();
+
+        // With the mount option `hidepid`, process 1 and those of other users are missing.
+        let first_namespace = fs::read_link("/proc/1/ns/pid");
+        self.is_complete = first_namespace.is_ok_and(|link| link == Path::new(HOST_NAMESPACE));
+        for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let process_id: Option<u32> = entry.file_name().to_str().and_then(|id| id.parse().ok());
+            if process_id.is_some_and(|id| id != std::process::id()) {
+                let result = self.add_process(&entry.path());
+                self.is_complete &= result.err().is_none_or(|error| has_vanished(&error));
+            }
+        }
+
+        let lifetime = LIFETIME_MIN.max(cpu_time().saturating_sub(started) * LIFETIME_FACTOR);
+        self.expires = Some(Instant::now() + lifetime);
+    }
+
+    fn add_process(&mut self, process: &Path) -> io::Result<()> {
+        for descriptor in fs::read_dir(process.join("fd"))? {
+            match written_file(&descriptor?.path()) {
+                Ok(file) => self.written_files.extend(file),
+                Err(error) if has_vanished(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns device and inode number of the file behind a descriptor, if the descriptor allows writing.
+fn written_file(descriptor: &Path) -> io::Result<Option<(u64, u64)>> {
+    // The rights of the link say how the file was opened.
+    if fs::symlink_metadata(descriptor)?.mode() & 0o200 == 0 {
+        return Ok(None);
+    }
+    // The file may be on a network file system whose server does not answer.
+    let raw = statx(CWD, descriptor, AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
+    Ok(Some((device(&raw), raw.stx_ino)))
+}
+
+/// The CPU time that this thread has used.
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+/// Whether a process has ended, or has closed a descriptor, while it was listed.
+fn has_vanished(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound
+        || error.raw_os_error() == Some(rustix::io::Errno::SRCH.raw_os_error())
+}
+
+fn is_local(file: &fs::File) -> bool {
+    let kind = fstatfs(file)
+        .ok()
+        .and_then(|system| u32::try_from(system.f_type).ok());
+    kind.is_some_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind))
+}

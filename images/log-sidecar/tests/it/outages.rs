@@ -1,0 +1,140 @@
+//! Starts and stops while the store is away. The store is a real server behind a proxy.
+
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use testing::server::{Server, respond};
+use testing::{Signal, free_address, http, seaweed, wait};
+
+use crate::harness::{Rig, lines};
+
+/// How the store fails.
+#[derive(Clone, Copy)]
+enum Failure {
+    /// The store asks for a pause that is longer than the grace.
+    Busy,
+    /// Requests never get an answer, not even when the store is back.
+    Silent,
+}
+
+/// A proxy that lets requests fail until the outage is over.
+struct Outage {
+    proxy: Server,
+    failure: Arc<Mutex<Option<Failure>>>,
+    failed_requests: Arc<AtomicUsize>,
+}
+
+impl Outage {
+    fn new(store: SocketAddr) -> Self {
+        let failure = Arc::new(Mutex::new(None));
+        let failed_requests = Arc::new(AtomicUsize::new(0));
+        let proxy_failure = Arc::clone(&failure);
+        let proxy_count = Arc::clone(&failed_requests);
+        let proxy = Server::streaming(move |request, client| {
+            let Some(failure) = *proxy_failure.lock().unwrap() else {
+                return request.forward(store, client);
+            };
+            proxy_count.fetch_add(1, Ordering::Relaxed);
+            match failure {
+                Failure::Busy => respond(client, 503, "Retry-After: 60\r\n", ""),
+                Failure::Silent => io::copy(client, &mut io::sink()).map(drop),
+            }
+        });
+        Self {
+            proxy,
+            failure,
+            failed_requests,
+        }
+    }
+
+    fn rig(&self, folder: &str) -> Rig {
+        let endpoint = format!("http://{}", self.proxy.address);
+        let settings = "cut: {age: 100ms}\ngrace: 20s";
+        Rig::s3(&endpoint, &format!("bucket/{folder}"), settings).with_store_keys("timeout: 10m")
+    }
+
+    fn begin(&self, failure: Failure) {
+        *self.failure.lock().unwrap() = Some(failure);
+    }
+
+    fn end_after_a_failure(&self) {
+        wait::until("a request fails", || {
+            self.failed_requests.load(Ordering::Relaxed) > 0
+        });
+        *self.failure.lock().unwrap() = None;
+    }
+}
+
+#[test]
+fn no_line_is_lost_at_a_start_or_a_stop_around_an_outage() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(folder.path()) else {
+        return;
+    };
+    let store = SocketAddr::from(([127, 0, 0, 1], port));
+    stop_in_a_long_pause(&Outage::new(store));
+    start_with_a_silent_store(&Outage::new(store));
+    stop_as_a_sidecar_of_a_pod(&Outage::new(store));
+}
+
+/// The kubelet may kill a sidecar at any moment of its stop, so the termination message must be true all the time.
+fn stop_as_a_sidecar_of_a_pod(outage: &Outage) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    let rig = outage
+        .rig("pod")
+        .with_variable("TEST_TERMINATION_LOG", path);
+    let message = || fs::read_to_string(path).unwrap();
+    rig.write("a.log", &lines(0..5));
+    let probe = free_address();
+    let child = rig.start_at(probe);
+    rig.until_saved(1);
+
+    outage.begin(Failure::Busy);
+    rig.write("a.log", &lines(5..10));
+    wait::until("the process is ready, and shows the outage", || {
+        let answer = http::get(probe, "/readyz").unwrap();
+        answer.status == 200 && answer.json()["checks"]["store"]["status"] == "fail"
+    });
+
+    child.signal(Signal::SIGTERM);
+    let loss = format!(
+        "log-sidecar: {} bytes of logs are not saved",
+        lines(5..10).len()
+    );
+    wait::until("the message names the loss", || {
+        message().starts_with(&loss)
+    });
+
+    outage.end_after_a_failure();
+    rig.finish(child, 10);
+    assert_eq!(message(), "");
+}
+
+fn stop_in_a_long_pause(outage: &Outage) {
+    let rig = outage.rig("stop");
+    rig.write("a.log", &lines(0..5));
+    let child = rig.start();
+    rig.until_saved(1);
+
+    outage.begin(Failure::Busy);
+    rig.write("a.log", &lines(5..10));
+    outage.end_after_a_failure();
+    rig.finish(child, 10);
+}
+
+/// The first request is never answered, so the lines are saved only if the stop sends another one.
+fn start_with_a_silent_store(outage: &Outage) {
+    let rig = outage.rig("start");
+    outage.begin(Failure::Silent);
+    rig.write("a.log", &lines(0..5));
+    let child = rig.start();
+
+    fs::remove_file(rig.logs().join("a.log")).unwrap();
+    rig.write("a.log", &lines(5..10));
+    outage.end_after_a_failure();
+    rig.finish(child, 10);
+}
