@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_to_many_leaves_meet_a_slow_one() {
+    fn the_latency_of_a_request_grows_with_its_number_of_leaves() {
         let is_close = |found: f64, expected: f64| (found / expected - 1.0).abs() < 0.01;
         assert!(is_close(request_latency(5.0, 40.0, 1, 0.5), 5.0));
         assert!(is_close(request_latency(5.0, 40.0, 1, 0.99), 40.0));

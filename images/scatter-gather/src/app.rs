@@ -2,6 +2,8 @@
 //! endpoints. Also stops and reloads it.
 
 mod calls;
+mod certificate;
+mod status;
 mod work;
 
 use std::io::Write;
@@ -17,15 +19,13 @@ use management::{
     Subcommand, docs,
 };
 use serde_json::json;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::warn;
 
 use self::calls::CALLS;
+use self::certificate::Certificate;
 use self::work::Work;
 use crate::config::{self, Args, Config, Route};
-use crate::room::Room;
+use crate::load_budget::LoadBudget;
 use crate::root::{Root, reply_without_room};
 use crate::trace::Exporter;
 use crate::{IMAGE, advise, leaves, metrics, missing_shards};
@@ -72,7 +72,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
 /// Checks the routes, and the files that they and the flags name.
 fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let config = Config::load(loaded.shared.config.as_deref())?;
-    tls(loaded)?;
+    Certificate::load(loaded)?;
     let summary = summary(&config.routes)?;
 
     let mut out = std::io::stdout().lock();
@@ -103,7 +103,7 @@ fn summary(routes: &[Route]) -> Result<String, ConfigError> {
 fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let args = &loaded.args;
     let config = Config::load(loaded.shared.config.as_deref())?;
-    let tls = tls(loaded)?;
+    let certificate = Certificate::load(loaded)?;
 
     let handle = Builder::new(IMAGE, &loaded.shared)?
         .effective(loaded.effective.clone())
@@ -113,17 +113,18 @@ fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let _entered = runtime.enter();
 
     let exporter = start_exporter(&handle, args)?;
-    let room = room(args, &config.routes);
-    let root = Arc::new(Root::new(args.in_flight_max, room, exporter));
+    let load_budget = load_budget(args, &config.routes);
+    let root = Arc::new(Root::new(args.in_flight_max, load_budget, exporter));
     root.serve(config.routes)?;
 
     let mut listener = Listener::bind("requests", &args.listen.to_string(), connections_max())?;
-    if tls.is_none() {
+    if certificate.is_none() {
         listener = listener.with_refusal(reply_without_room());
     }
     tracing::info!(listen = %listener.addr(), "accepting requests");
     handle.add_listener(&listener);
     let listener = Arc::new(listener);
+    add_reload(&handle, &root, certificate.clone());
     add_management(&handle, &root, &listener);
 
     let work = Arc::new(Work {
@@ -135,9 +136,8 @@ fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
         async move { root.answer(request).await }
     });
     handle.spawn("requests", async move {
-        listener
-            .serve_http(router, CONNECTION_LIFE_MAX, || tls.clone())
-            .await;
+        let tls = || certificate.as_deref().map(Certificate::current);
+        listener.serve_http(router, CONNECTION_LIFE_MAX, tls).await;
     });
     handle.set_ready(true);
     Ok(handle.run(work).into())
@@ -156,7 +156,7 @@ fn start_exporter(handle: &Handle, args: &Args) -> Result<Option<Exporter>> {
 
 /// Limits for the calls in progress and for the memory of their answers, from the flags or from the memory of the
 /// container.
-fn room(args: &Args, routes: &[Route]) -> Room {
+fn load_budget(args: &Args, routes: &[Route]) -> LoadBudget {
     let memory = management::memory_bytes();
     let calls_that_fit = u32::try_from(memory / MEMORY_PARTS / CALL_BYTES).unwrap_or(u32::MAX);
     let default_calls = calls_that_fit.clamp(1, CALLS_MAX);
@@ -166,7 +166,7 @@ fn room(args: &Args, routes: &[Route]) -> Room {
     let wanted_bytes = largest_answer.unwrap_or_default().max(ANSWERS_BYTES);
     let default_bytes = wanted_bytes.min(memory / MEMORY_PARTS);
 
-    Room::new(
+    LoadBudget::new(
         args.calls_max.unwrap_or(default_calls),
         args.answers_max.unwrap_or(default_bytes),
     )
@@ -181,37 +181,6 @@ fn connections_max() -> usize {
     }
 }
 
-/// Settings for clients that send their requests over TLS; `None` without `--tls-cert`.
-fn tls(loaded: &Loaded<Args>) -> Result<Option<Arc<ServerConfig>>> {
-    let (Some(cert), Some(key)) = (&loaded.args.tls_cert, &loaded.args.tls_key) else {
-        return Ok(None);
-    };
-    let unreadable = |flag: &str, what: &str, file: &Path, error: pem::Error| {
-        let message = format!("reading the {what} from {} failed: {error}", file.display());
-        ConfigError::message(loaded.effective.location(flag), message)
-    };
-    let certificates = CertificateDer::pem_file_iter(cert)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|error| unreadable("tls-cert", "certificate", cert, error))?;
-    let private_key = PrivateKeyDer::from_pem_file(key)
-        .map_err(|error| unreadable("tls-key", "private key", key, error))?;
-
-    let provider = tokio_rustls::rustls::crypto::ring::default_provider();
-    let builder = ServerConfig::builder_with_provider(Arc::new(provider));
-    let builder = builder
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth();
-    let config = builder.with_single_cert(certificates, private_key);
-    let config = config.map_err(|error| {
-        let (cert, key) = (cert.display(), key.display());
-        let message = format!(
-            "the certificate in {cert} cannot be used with the private key in {key}: {error}"
-        );
-        ConfigError::message(loaded.effective.location("tls-cert"), message)
-    })?;
-    Ok(Some(Arc::new(config)))
-}
-
 fn log_warnings(warnings: &[String]) {
     for warning in warnings {
         warn!(
@@ -221,31 +190,51 @@ fn log_warnings(warnings: &[String]) {
     }
 }
 
-/// Reads the routes from the configuration file again, and serves them instead of the previous ones.
-fn reload(root: &Root, config: Option<&Path>) -> Result<Reloaded, String> {
-    let config = Config::load(config).map_err(|error| error.to_string())?;
+/// Reads the routes and the certificate again, and uses them instead of the previous ones.
+fn reload(
+    root: &Root,
+    certificate: Option<&Certificate>,
+    config: Option<&Path>,
+) -> Result<Reloaded> {
+    // The certificate comes first, so that a mistake in the routes cannot make it expire.
+    if let Some(certificate) = certificate {
+        certificate.reload()?;
+    }
+
+    let config = Config::load(config)?;
     log_warnings(&config.warnings);
     let count = config.routes.len();
-    root.serve(config.routes)
-        .map_err(|error| format!("{error:#}"))?;
+    root.serve(config.routes)?;
     Ok(Reloaded {
         report: json!({ "routes": count }),
         needs_restart: Vec::new(),
     })
 }
 
-/// Adds what operators use: reload, metrics, the health check `leaves`, and the admin endpoints.
-fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
+fn add_reload(handle: &Handle, root: &Arc<Root>, certificate: Option<Arc<Certificate>>) {
     let runtime = tokio::runtime::Handle::current();
-    let reloaded_root = Arc::clone(root);
+    let root = Arc::clone(root);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let _entered = runtime.enter();
-        std::future::ready(reload(&reloaded_root, loaded.shared.config.as_deref()))
+        let result = reload(
+            &root,
+            certificate.as_deref(),
+            loaded.shared.config.as_deref(),
+        );
+        std::future::ready(result.map_err(|error| format!("{error:#}")))
     });
+}
 
+/// Adds what operators use: metrics, the health check `leaves`, and the admin endpoints.
+fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
     let measured_root = Arc::clone(root);
     handle.set_metrics(move |families| metrics::read(&measured_root, families));
     handle.set_charts(metrics::CHARTS);
+    handle.set_trouble_charts(metrics::TROUBLE_CHARTS);
+    let described_root = Arc::clone(root);
+    handle.add_facts(move |facts| status::describe(&described_root, facts));
+    let configured_root = Arc::clone(root);
+    handle.show("routes", move || status::routes_json(&configured_root));
     handle.set_network(Arc::new(metrics::Network {
         root: Arc::clone(root),
         listener: Arc::clone(listener),
@@ -263,8 +252,8 @@ fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
         missing_shards::CHECK_EVERY,
         missing_shards::CHECKED_WITHIN,
         move || {
-            let sites = checked_root.sites();
-            async move { missing_shards::check(&sites).await }
+            let served_routes = checked_root.served_routes();
+            async move { missing_shards::check(&served_routes).await }
         },
     );
 

@@ -48,14 +48,14 @@ pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     protocol: Protocol,
     tls: Option<Tls>,
-    idle: NamedMutex<VecDeque<Idle>>,
+    idle: NamedMutex<VecDeque<IdleConnection>>,
     /// One connection serves all requests.
     shared: tokio::sync::Mutex<Option<http2::SendRequest<Body>>>,
     pub(crate) counters: Counters,
 }
 
 /// A connection that has nothing to do.
-struct Idle {
+struct IdleConnection {
     sender: http1::SendRequest<Body>,
     since: Instant,
     /// The leaf may close it afterwards.
@@ -81,7 +81,7 @@ pub(crate) struct Counters {
 pub(crate) enum Error {
     /// This process cannot open further connections.
     #[error("{0}")]
-    NoRoom(String),
+    Overloaded(String),
     /// The request never left.
     #[error("{0}")]
     Unreached(String),
@@ -158,7 +158,7 @@ impl Peer {
         self.counters.sent.fetch_add(1, Relaxed);
         let sent = match self.protocol {
             Protocol::H2c => {
-                let answer = Box::pin(self.send_shared(make(), connect_within)).await;
+                let answer = Box::pin(self.send_shared(make, connect_within)).await;
                 answer.map(|answer| (answer, Lease(None)))
             }
             Protocol::Http1 => self.send_alone(make, idempotent, connect_within).await,
@@ -183,27 +183,26 @@ impl Peer {
         idempotent: bool,
         connect_within: Duration,
     ) -> Result<(Response<Incoming>, Lease), Error> {
-        let mut request = make();
+        // The request is made as late as possible, because its body may be a stream that another leaf must get.
+        let mut unsent = None;
         let idle_for = match idempotent {
             true => IDLE_FOR,
             false => FRESH_FOR,
         };
         while let Some(mut sender) = self.idle(idle_for) {
+            let request = unsent.take().unwrap_or_else(&make);
             match sender.try_send_request(request).await {
                 Ok(answer) => return Ok(leased(answer, sender)),
                 Err(mut error) => match error.take_message() {
-                    Some(unsent) => request = unsent,
-                    None if idempotent => {
-                        request = make();
-                        break;
-                    }
+                    Some(request) => unsent = Some(request),
+                    None if idempotent => break,
                     None => return Err(self.lost(&error.into_error())),
                 },
             }
         }
         // Boxed, because it is large and seldom needed.
         let mut sender = Box::pin(self.connect(connect_within)).await?;
-        match sender.try_send_request(request).await {
+        match sender.try_send_request(unsent.unwrap_or_else(make)).await {
             Ok(answer) => Ok(leased(answer, sender)),
             Err(error) => Err(self.lost(error.error())),
         }
@@ -214,12 +213,12 @@ impl Peer {
         let mut idle = self.idle.lock();
         // The first ones were unused for longest.
         let now = Instant::now();
-        let is_over = |idle: &Idle| idle.sender.is_closed() || idle.until <= now;
+        let is_over = |idle: &IdleConnection| idle.sender.is_closed() || idle.until <= now;
         while idle.front().is_some_and(is_over) {
             idle.pop_front();
         }
         // One whose last answer is still being put away is left for others.
-        let is_ready = |idle: &Idle| {
+        let is_ready = |idle: &IdleConnection| {
             let is_fresh = now < idle.until && now.duration_since(idle.since) < idle_for;
             is_fresh && idle.sender.is_ready()
         };
@@ -232,7 +231,7 @@ impl Peer {
         let mut idle = self.idle.lock();
         if let Some(leased) = leased.filter(|_| idle.len() < IDLE_MAX) {
             let now = Instant::now();
-            idle.push_back(Idle {
+            idle.push_back(IdleConnection {
                 sender: leased.sender,
                 since: now,
                 until: now + leased.idle_for,
@@ -242,7 +241,7 @@ impl Peer {
 
     async fn send_shared(
         &self,
-        request: Request<Body>,
+        make: impl Fn() -> Request<Body>,
         connect_within: Duration,
     ) -> Result<Response<Incoming>, Error> {
         let mut shared = self.shared.lock().await;
@@ -265,7 +264,7 @@ impl Peer {
         drop(shared);
         let mut sender = sender;
         sender
-            .send_request(request)
+            .send_request(make())
             .await
             .map_err(|error| self.lost(&error))
     }
@@ -307,7 +306,7 @@ impl Peer {
                 .raw_os_error()
                 .is_some_and(|code| NO_ROOM.contains(&code));
             match has_no_room {
-                true => Error::NoRoom(format!(
+                true => Error::Overloaded(format!(
                     "scatter-gather cannot open further connections ({error}); raise its limit with \
                      `ulimit -n`, or `--ulimit nofile=65536` with docker run"
                 )),
@@ -333,10 +332,10 @@ impl Peer {
         let connected = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
         let stream = connected.await.map_err(|error| {
             let host = &self.target.authority;
-            if http_client::speaks_no_tls(&error) {
+            if tls::speaks_no_tls(&error) {
                 format!("{host} does not speak TLS, it seems; use http:// instead of https://")
             } else {
-                format!("the TLS handshake with {host} failed: {error}")
+                tls::in_words(format!("the TLS handshake with {host} failed: {error}"))
             }
         })?;
         let (_, session) = stream.get_ref();
@@ -400,5 +399,5 @@ pub(crate) fn describe(error: &hyper::Error) -> String {
         text = format!("{text}: {error}");
         cause = error.source();
     }
-    text
+    tls::in_words(text)
 }

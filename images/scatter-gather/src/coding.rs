@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, header};
 use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 
 /// Why an answer cannot be read.
-pub(crate) enum Unreadable {
+pub(crate) enum DecodeError {
     /// Decompressed, it is longer than allowed.
     TooLong,
     /// The reason, for people.
@@ -34,7 +34,7 @@ pub(crate) fn decoded(
     mut body: Bytes,
     codings: &[String],
     bytes_max: u64,
-) -> Result<Bytes, Unreadable> {
+) -> Result<Bytes, DecodeError> {
     for coding in codings {
         let is_zlib = body.first().is_some_and(|byte| byte & 0x0f == 8);
         let packed = &body[..];
@@ -44,18 +44,18 @@ pub(crate) fn decoded(
             "deflate" if is_zlib => read(ZlibDecoder::new(packed), bytes_max),
             "deflate" => read(DeflateDecoder::new(packed), bytes_max),
             _ => {
-                return Err(Unreadable::Other(format!(
+                return Err(DecodeError::Other(format!(
                     "the leaf's answer is compressed with `{coding}`, which is not supported; let the \
                      leaf use gzip or no compression"
                 )));
             }
         };
         let unpacked = unpacked.map_err(|error| {
-            Unreadable::Other(format!(
+            DecodeError::Other(format!(
                 "decompressing the leaf's answer ({coding}) failed: {error}"
             ))
         })?;
-        body = unpacked.ok_or(Unreadable::TooLong)?;
+        body = unpacked.ok_or(DecodeError::TooLong)?;
     }
     Ok(body)
 }
@@ -82,8 +82,8 @@ mod tests {
         let codings: Vec<String> = codings.iter().map(|it| (*it).to_owned()).collect();
         match decoded(body.into(), &codings, bytes_max) {
             Ok(text) => Ok(String::from_utf8(text.to_vec()).unwrap()),
-            Err(Unreadable::TooLong) => Err("too long".to_owned()),
-            Err(Unreadable::Other(error)) => Err(error),
+            Err(DecodeError::TooLong) => Err("too long".to_owned()),
+            Err(DecodeError::Other(error)) => Err(error),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Reads the configuration: the flags, and the file with the routes.
 
 mod args;
+#[cfg(test)]
+mod generated;
 mod leaf;
 mod merge;
 mod route;
@@ -12,9 +14,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Arg, Command};
+use management::settings::values::Deferred;
 use management::settings::yaml::{Node, read_file};
-use management::settings::{Field, ProcessEnvironment, yaml_settings_beside};
+use management::settings::{Field, ProcessEnvironment, key_names, yaml_settings_beside};
 use management::{ConfigError, FileSettings, Invocation, LoadError, Location, docs};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use crate::IMAGE;
 pub(crate) use args::Args;
@@ -22,8 +27,13 @@ pub(crate) use leaf::{Leaf, Protocol};
 pub(crate) use route::{Format, MergeConfig, Route};
 pub(crate) use url::Target;
 
-/// Keys of the configuration file that are not also flags.
-const SECTIONS: [&str; 1] = ["routes"];
+/// The configuration file of scatter-gather.
+#[derive(Deserialize, JsonSchema)]
+struct FileKeys {
+    /// The routes. Each answers the requests to one path.
+    #[schemars(length(min = 1))]
+    routes: Deferred<Vec<route::RouteKeys>>,
+}
 
 /// All commands and flags.
 pub(crate) fn command() -> Command {
@@ -47,7 +57,7 @@ pub(crate) fn command() -> Command {
         );
     management::command::<Args>(&IMAGE)
         .subcommand(run)
-        .subcommand(advise)
+        .subcommand(advise.defer(|advise| management::help::show_only(advise, &[])))
         .subcommand(docs::subcommand())
 }
 
@@ -67,14 +77,15 @@ pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
 }
 
 fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
-    yaml_settings_beside(path, &SECTIONS)
+    yaml_settings_beside(path, key_names::<FileKeys>())
 }
 
 /// The routes of a configuration file.
 #[derive(Debug, Default)]
 pub(crate) struct Config {
     pub(crate) routes: Vec<Route>,
-    /// Warnings about settings that are valid but have no effect. Each warning names the file and the line.
+    /// Warnings about settings that are valid but have no effect, or two possible meanings. Each warning names the
+    /// file and the line.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -96,7 +107,9 @@ impl Config {
 fn read(path: &Path, text: &str) -> Result<Config, ConfigError> {
     let root = Node::parse(path, text)?;
     let top = Field::top(path, &root);
-    let fields = top.required("routes", "a list of routes", Field::items)?;
+    top.require("routes", "a list of routes")?;
+    let keys: FileKeys = top.deserialize()?;
+    let fields = keys.routes.field(&top).items()?;
     if fields.is_empty() {
         return Err(top.odd("an empty list of routes", "at least one route"));
     }

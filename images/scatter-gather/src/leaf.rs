@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Request, Response, StatusCode, header};
+use gathering::fields::is_true;
+use gathering::gather::Answer;
+use gathering::json::without_bom;
+use gathering::media::{essence, is_json_lines};
+use gathering::record::check_json;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::sync::Semaphore;
 
 use crate::client::{Error, Peer, describe, may_be_cut};
-use crate::coding::{Unreadable, codings, decoded};
-use crate::fields::is_true;
-use crate::gather::Answer;
-use crate::json::without_mark;
-use crate::media::{essence, is_json_lines};
-use crate::record::check_json;
-use crate::room::Held;
+use crate::coding::{DecodeError, codings, decoded};
+use crate::load_budget::AnswerMemory;
 
-/// Bytes that a turn to read has room for.
+/// Bytes of an answer that one turn to read allows.
 pub(crate) const TURN_BYTES: u64 = 64 * 1024;
 /// Longer answers are decompressed by another thread, so that other requests go on.
 const DECODED_HERE_BYTES: usize = 64 * 1024;
@@ -32,7 +32,7 @@ pub(crate) struct Reply {
     pub(crate) body: Bytes,
     pub(crate) json: bool,
     pub(crate) error: Option<String>,
-    /// See [`crate::record::Record`].
+    /// See [`gathering::record::Record`].
     pub(crate) uncached: bool,
     pub(crate) headers: HeaderMap,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Limits<'a> {
     pub(crate) leaf_bytes_max: u64,
     pub(crate) gather_bytes_max: u64,
     /// The answers that this request holds in memory. `None` if each is handed on at once.
-    pub(crate) held: Option<&'a Held>,
+    pub(crate) answer_memory: Option<&'a AnswerMemory>,
     /// Bytes of all answers to this request.
     pub(crate) gathered: &'a AtomicU64,
     /// Bodies that are read at the same time take so many of these as they have times [`TURN_BYTES`].
@@ -52,7 +52,7 @@ pub(crate) struct Limits<'a> {
 
 /// The meaning of a leaf's status and headers, before its body is read.
 #[must_use]
-pub fn judge(status: StatusCode, headers: &HeaderMap) -> Answer {
+pub(crate) fn judge(status: StatusCode, headers: &HeaderMap) -> Answer {
     let is_set = |name| {
         headers
             .get(name)
@@ -121,7 +121,7 @@ pub(crate) async fn ask(
 ) -> Reply {
     let (answer, lease) = match peer.send(make, idempotent, connect_within).await {
         Ok(answered) => answered,
-        Err(Error::NoRoom(error)) => return Reply::failed(Answer::NoRoom, error),
+        Err(Error::Overloaded(error)) => return Reply::failed(Answer::Overloaded, error),
         Err(Error::Unreached(error)) => return Reply::failed(Answer::Unreached, error),
         Err(Error::Lost(error)) => return Reply::failed(Answer::Failed, error),
     };
@@ -184,7 +184,7 @@ pub(crate) async fn ask(
 
     let is_json = is_json(&reply.kind, &reply.body);
     if is_json && status != StatusCode::NO_CONTENT {
-        reply.body = without_mark(&reply.body);
+        reply.body = without_bom(&reply.body);
         match check_json(&reply.body) {
             Ok(()) => reply.json = true,
             // `application/stream+json` may have several values, and is then a text for the mergers.
@@ -224,8 +224,8 @@ fn is_uncached(headers: &HeaderMap) -> bool {
 fn is_json(kind: &str, body: &Bytes) -> bool {
     let media = essence(kind);
     if media.is_empty() {
-        return without_mark(body).trim_ascii().starts_with(b"{")
-            || without_mark(body).trim_ascii().starts_with(b"[");
+        return without_bom(body).trim_ascii().starts_with(b"{")
+            || without_bom(body).trim_ascii().starts_with(b"[");
     }
     media.ends_with("/json") || media.ends_with("+json")
 }
@@ -247,14 +247,14 @@ async fn unpacked(
     };
     match decoded {
         Ok(Ok(body)) => Ok(body),
-        Ok(Err(Unreadable::TooLong)) => {
+        Ok(Err(DecodeError::TooLong)) => {
             let error = format!(
                 "the leaf's answer has more than {bytes_max} bytes when it is decompressed, and \
                  `leaf-max` does not allow that"
             );
             Err((Answer::TooLarge, error))
         }
-        Ok(Err(Unreadable::Other(error))) => Err((Answer::Failed, error)),
+        Ok(Err(DecodeError::Other(error))) => Err((Answer::Failed, error)),
         Err(error) => Err((Answer::Failed, error.to_string())),
     }
 }
@@ -312,8 +312,10 @@ async fn read(answer: Response<Incoming>, limits: &Limits<'_>) -> Result<Bytes, 
                 limits.gather_bytes_max,
             ));
         }
-        if let Some(held) = limits.held {
-            held.add(length).map_err(|error| (Answer::NoRoom, error))?;
+        if let Some(answer_memory) = limits.answer_memory {
+            answer_memory
+                .add(length)
+                .map_err(|error| (Answer::Overloaded, error))?;
         }
         // Most answers come in one piece, which need not be copied.
         if first.is_empty() && whole.is_empty() {

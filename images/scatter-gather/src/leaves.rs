@@ -6,24 +6,26 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use gathering::balance::{Endpoint, Fleet};
+use gathering::hedge::{HedgeConfig, Hedging};
 use management::{NamedMutex, lock};
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tracing::info;
 
-use crate::balance::{Endpoint, Fleet};
-use crate::client::{Peer, Tls};
+use crate::client::{CONNECTED_WITHIN, Peer, Tls};
 use crate::config::{Leaf, Protocol, Target};
-use crate::hedge::{HedgeConfig, Hedging};
-use crate::service;
+use name::Name;
 
 pub(crate) mod file;
+mod name;
 
-/// Pause between two lookups of a host name. After a failed connection, the name is looked up sooner.
-const LOOKUP_EVERY: Duration = Duration::from_secs(30);
+/// Lower limit of [`short_timeout`]. A connection to another continent can take this time (RFC 8305, 5).
+const SHORT_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// Places of disappeared endpoints are reused only when the list is this much longer than twice the configured
 /// leaves.
 const PLACES_SPARE: usize = 64;
@@ -33,9 +35,6 @@ pub(crate) struct Leaves {
     protocol: Protocol,
     tls: Option<Tls>,
     state: NamedMutex<State>,
-    /// Notified when a leaf could not be reached. The names of all leaves are then looked up again, because an
-    /// address may have changed.
-    pub(crate) lookup_wanted: Arc<Notify>,
     /// Tasks that look up names or read the file of leaves. They end when this value is dropped.
     followers: Mutex<JoinSet<()>>,
 }
@@ -48,8 +47,10 @@ struct State {
     places: HashMap<(Target, SocketAddr), usize>,
     /// The configured replicas of each shard.
     targets: Vec<Vec<Target>>,
-    /// The addresses of each host name. The list is empty until the first lookup has succeeded.
+    /// The addresses of each host name. A name is missing until its first lookup has succeeded.
     addresses: BTreeMap<String, Vec<SocketAddr>>,
+    /// The host names that are being looked up.
+    names: BTreeMap<String, Arc<Name>>,
 }
 
 // === impl Leaves ===
@@ -70,17 +71,17 @@ impl Leaves {
             places: HashMap::new(),
             targets: Vec::new(),
             addresses: BTreeMap::new(),
+            names: BTreeMap::new(),
         };
         let leaves = Arc::new(Self {
             protocol: leaf.protocol,
             tls,
             state: NamedMutex::new("leaves", state),
-            lookup_wanted: Arc::default(),
             followers: Mutex::default(),
         });
         match &leaf.file {
             Some(file) => {
-                let following = file::follow(Arc::downgrade(&leaves), file.clone(), shards);
+                let following = file::follow(&leaves, file.clone(), shards);
                 lock(&leaves.followers).spawn(following);
             }
             None => leaves.set_targets(leaf.targets.clone()),
@@ -111,12 +112,54 @@ impl Leaves {
         names.into_iter().cloned().collect()
     }
 
-    /// Whether the first shard has a replica that is not in `tried`.
-    pub(crate) fn has_other(&self, tried: &[usize]) -> bool {
+    /// Whether a shard has a replica that is not in `tried`.
+    pub(crate) fn has_other(&self, shard: usize, tried: &[usize]) -> bool {
         self.with(|fleet| {
-            let mut replicas = fleet.shards[0].iter();
+            let mut replicas = fleet.shards[shard].iter();
             replicas.any(|replica| !tried.contains(replica))
         })
+    }
+
+    /// Whether a shard has a replica that is not in `tried`, or a host name whose lookup may bring one.
+    pub(crate) fn may_have_other(&self, shard: usize, tried: &[usize]) -> bool {
+        self.has_other(shard, tried) || self.state.lock().names_of(shard).next().is_some()
+    }
+
+    /// Looks up the names of a shard after a failed call, because its leaves may have moved. If the request has tried
+    /// all known replicas, waits for the result, so that the request can call a new one.
+    pub(crate) async fn look_up_after_failure(
+        &self,
+        shard: usize,
+        tried: &[usize],
+        time_left: Duration,
+    ) {
+        let names: Vec<Arc<Name>> = self.state.lock().names_of(shard).cloned().collect();
+        if self.has_other(shard, tried) {
+            for name in names {
+                name.lookup_wanted.notify_one();
+            }
+            return;
+        }
+        for name in &names {
+            name.begin_lookup();
+        }
+        wait_for_lookups(&names, time_left).await;
+    }
+
+    /// Waits for the first addresses of shards that have none yet, as after a start or a reload.
+    pub(crate) async fn first_lookups(&self, shards: &[usize], time_left: Duration) {
+        let mut names = Vec::new();
+        {
+            let state = self.state.lock();
+            for &shard in shards {
+                if state.fleet.shards[shard].is_empty() {
+                    names.extend(state.names_of(shard).filter(|it| it.is_new()).cloned());
+                }
+            }
+        }
+        if !names.is_empty() {
+            wait_for_lookups(&names, time_left).await;
+        }
     }
 
     /// Whether a shard has more than one replica.
@@ -157,10 +200,11 @@ impl Leaves {
         for name in names {
             if let Ok(address) = name.parse() {
                 self.set_addresses(&name, vec![address]);
-            } else if !self.state.lock().addresses.contains_key(&name) {
-                self.state.lock().addresses.insert(name.clone(), Vec::new());
-                let lookup_wanted = Arc::clone(&self.lookup_wanted);
-                followers.spawn(follow_name(Arc::downgrade(self), name, lookup_wanted));
+            } else if !self.state.lock().names.contains_key(&name) {
+                let lookups = Arc::new(Name::default());
+                let following = Arc::clone(&lookups).follow(name.clone(), Arc::downgrade(self));
+                followers.spawn(following);
+                self.state.lock().names.insert(name, lookups);
             }
         }
         drop(followers);
@@ -177,9 +221,10 @@ impl Leaves {
         if state.addresses.get(name) == Some(&addresses) {
             return;
         }
+        let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         info!(
             name,
-            ?addresses,
+            addresses = %texts.join(","),
             "found the addresses of a leaf or merge container"
         );
         state.addresses.insert(name.to_owned(), addresses);
@@ -187,28 +232,27 @@ impl Leaves {
     }
 }
 
-/// Looks up a name again and again, and stores its addresses.
-async fn follow_name(leaves: Weak<Leaves>, name: String, lookup_wanted: Arc<Notify>) {
-    let found = |addresses| {
-        if let Some(leaves) = leaves.upgrade() {
-            leaves.set_addresses(&name, addresses);
-        }
-    };
-    let is_service = name.starts_with('_');
-    if is_service {
-        let look_up = async || {
-            let addresses = service::look_up(&name).await;
-            addresses.map_err(|error| format!("{error:#}"))
-        };
-        resolver::follow_by(look_up, &name, LOOKUP_EVERY, &lookup_wanted, found).await;
-    } else {
-        resolver::follow(&name, LOOKUP_EVERY, &lookup_wanted, found).await;
-    }
+/// How long a request waits for a connection or for a lookup, if there may be another leaf to call afterwards.
+pub(crate) fn short_timeout(time_left: Duration) -> Duration {
+    (time_left / 3).clamp(SHORT_TIMEOUT_MIN, CONNECTED_WITHIN)
+}
+
+/// Waits for the lookups that are under way, and leaves the request time for its calls.
+async fn wait_for_lookups(names: &[Arc<Name>], time_left: Duration) {
+    let lookups = join_all(names.iter().map(|name| name.lookup_ended()));
+    // If DNS is slow, the request goes on with the known addresses.
+    let _ = timeout(short_timeout(time_left).min(time_left / 2), lookups).await;
 }
 
 // === impl State ===
 
 impl State {
+    /// The host names of the replicas of a shard.
+    fn names_of(&self, shard: usize) -> impl Iterator<Item = &Arc<Name>> {
+        let targets = self.targets.get(shard).into_iter().flatten();
+        targets.filter_map(|target| self.names.get(&target.authority))
+    }
+
     /// Assigns to each shard the endpoints of its replicas, by the addresses that are known.
     fn update_shards(&mut self, protocol: Protocol, tls: Option<&Tls>) {
         let mut shards = Vec::with_capacity(self.targets.len());
@@ -285,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_with_new_addresses_all_have_a_place_of_their_own() {
+    fn replicas_with_new_addresses_get_distinct_endpoints() {
         let target = Target::parse("http://leaf:80/").unwrap();
         let mut state = State {
             fleet: Fleet::new(1, Hedging::default(), 1),
@@ -293,6 +337,7 @@ mod tests {
             places: HashMap::new(),
             targets: vec![vec![target]],
             addresses: BTreeMap::new(),
+            names: BTreeMap::new(),
         };
         for change in 0..200_u16 {
             let ports = [1000 + 2 * change, 1001 + 2 * change];

@@ -6,39 +6,26 @@
 //! The modules, in the order in which they are easiest to read:
 //!
 //! - `config` reads the flags and the routes.
-//! - [`policy`], [`balance`], [`hedge`] and [`gather`] decide which leaves are called, and when there are enough answers.
-//!   These modules do no I/O and get the time as an argument, so tests can replay every situation.
+//! - The crate [`gathering`] decides which leaves are called and when there are enough answers, and merges them.
 //! - `leaves`, `connection`, `client`, `coding` and `leaf` look up the leaves and call them.
-//! - `json`, `decimal`, `media`, `record` and `merge` make one answer of many.
-//! - `room` limits the load, and `root` handles a request from its arrival to its answer.
+//! - `merge_container` lets a container of the user merge the answers instead.
+//! - `load_budget` limits the load, and `root` handles a request from its arrival to its answer.
 //! - [`app`] starts the process.
 
 pub mod app;
 mod config;
 
-pub mod balance;
-pub mod gather;
-pub mod hedge;
-pub mod policy;
-
 mod client;
 mod coding;
 mod connection;
-pub mod fields;
-pub mod leaf;
+mod leaf;
 mod leaves;
+mod merge_container;
 mod missing_shards;
 mod service;
 
-mod decimal;
-mod json;
-mod media;
-mod merge;
-mod query;
-mod record;
-
+mod load_budget;
 mod metrics;
-mod room;
 mod root;
 mod trace;
 

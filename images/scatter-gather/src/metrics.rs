@@ -3,32 +3,37 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use gathering::policy::OUTCOMES;
 use management::{Chart, Families, Listener, Metric, Traffic, TrafficKind, TrafficSource};
 
 use crate::client::Peer;
-use crate::policy::OUTCOMES;
-use crate::room::Room;
-use crate::root::{Root, ShardCounters, Site};
+use crate::load_budget::LoadBudget;
+use crate::root::{Root, ServedRoute, ShardCounters};
 
-type Sites = [Arc<Site>];
+type ServedRoutes = [Arc<ServedRoute>];
 
 /// The metrics that the page on the admin port shows as charts.
 pub(crate) const CHARTS: &[Chart] = &[
     Chart::new("Requests", "scatter_gather_requests_total"),
     Chart::new("Requests in progress", "scatter_gather_in_flight"),
-    Chart::new("Refused as busy", "scatter_gather_refused_total"),
     Chart::new("Retries", "scatter_gather_retries_total"),
 ];
+
+/// The charts that are red while requests are refused.
+pub(crate) const TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+    "Refused as busy",
+    "scatter_gather_refused_total",
+)];
 
 /// Adds the current values of all metrics.
 pub(crate) fn read(root: &Root, families: &mut Families) {
     add_process(root, families);
-    let sites = root.sites();
-    add_requests(&sites, families);
-    add_leaves(&sites, families);
-    add_slowest_shards(&sites, families);
-    add_hedges(&sites, families);
-    add_merging(&sites, families);
+    let served_routes = root.served_routes();
+    add_requests(&served_routes, families);
+    add_leaves(&served_routes, families);
+    add_slowest_shards(&served_routes, families);
+    add_hedges(&served_routes, families);
+    add_merging(&served_routes, families);
 }
 
 /// Metrics of all routes together.
@@ -53,29 +58,29 @@ fn add_process(root: &Root, families: &mut Families) {
 }
 
 /// Results of requests, and of the shards in them.
-fn add_requests(sites: &Sites, families: &mut Families) {
-    let outcomes = sites.iter().flat_map(|site| {
-        let counters = &site.counters;
+fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
+    let outcomes = served_routes.iter().flat_map(|served| {
+        let counters = &served.counters;
         [
-            ([path(site), "ok".to_owned()], &counters.answered),
-            ([path(site), "degraded".to_owned()], &counters.degraded),
-            ([path(site), "failed".to_owned()], &counters.failed),
+            ([path(served), "ok".to_owned()], &counters.answered),
+            ([path(served), "degraded".to_owned()], &counters.degraded),
+            ([path(served), "failed".to_owned()], &counters.failed),
         ]
     });
     families.counters(
         "scatter_gather_requests_total",
         &["route", "outcome"],
         "Requests of clients for which leaves were called, by outcome: `ok` (all shards \
-        answered), `degraded` (enough shards answered, but not all, or not completely) or \
-        `failed` (too few shards answered, or all refused the request). Errors while merging are \
-        not counted here",
+        answered), `degraded` (enough shards answered, but not all, or not completely, or the \
+        merged result may be wrong) or `failed` (too few shards answered, or all refused the \
+        request). Errors while merging are not counted here",
         outcomes,
     );
 
-    let statuses = sites.iter().flat_map(|site| {
+    let statuses = served_routes.iter().flat_map(|served| {
         OUTCOMES.map(|(name, status)| {
-            let count = &site.counters.statuses[status as usize];
-            ([path(site), name.to_owned()], count)
+            let count = &served.counters.statuses[status as usize];
+            ([path(served), name.to_owned()], count)
         })
     });
     families.counters(
@@ -89,47 +94,47 @@ fn add_requests(sites: &Sites, families: &mut Families) {
 }
 
 /// Answers and latency of each shard.
-fn add_leaves(sites: &Sites, families: &mut Families) {
+fn add_leaves(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_leaf_answers_total",
         &["route", "shard"],
         "Successful answers of leaves, by shard",
-        shards(sites).map(|(labels, shard)| (labels, &shard.answers)),
+        shards(served_routes).map(|(labels, shard)| (labels, &shard.answers)),
     );
     families.counters(
         "scatter_gather_leaf_seconds_total",
         &["route", "shard"],
         "Total time from the first call for a shard to its successful answer, in seconds. Divide \
          it by scatter_gather_leaf_answers_total for the average latency",
-        shards(sites).map(|(labels, shard)| (labels, seconds(&shard.took_us))),
+        shards(served_routes).map(|(labels, shard)| (labels, seconds(&shard.took_us))),
     );
 }
 
 /// How often each shard was the last one to answer, and how much time this took.
-fn add_slowest_shards(sites: &Sites, families: &mut Families) {
+fn add_slowest_shards(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_slowest_total",
         &["route", "shard"],
         "Requests in which this shard was the last one to answer",
-        shards(sites).map(|(labels, shard)| (labels, &shard.last)),
+        shards(served_routes).map(|(labels, shard)| (labels, &shard.last)),
     );
     families.counters(
         "scatter_gather_slowest_excess_seconds_total",
         &["route", "shard"],
         "Total delay of this shard behind the median shard of the same request, in seconds. \
         Only requests in which this shard was the last one to answer count",
-        shards(sites).map(|(labels, shard)| (labels, seconds(&shard.excess_us))),
+        shards(served_routes).map(|(labels, shard)| (labels, seconds(&shard.excess_us))),
     );
 }
 
 /// Hedges and retries.
-fn add_hedges(sites: &Sites, families: &mut Families) {
-    let hedges = sites.iter().flat_map(|site| {
-        let counters = site.leaves.with(|fleet| fleet.hedging.counters);
+fn add_hedges(served_routes: &ServedRoutes, families: &mut Families) {
+    let hedges = served_routes.iter().flat_map(|served| {
+        let counters = served.leaves.with(|fleet| fleet.hedging.counters);
         [
-            ([path(site), "won".to_owned()], counters.won),
-            ([path(site), "lost".to_owned()], counters.lost),
-            ([path(site), "denied".to_owned()], counters.denied),
+            ([path(served), "won".to_owned()], counters.won),
+            ([path(served), "lost".to_owned()], counters.lost),
+            ([path(served), "denied".to_owned()], counters.denied),
         ]
     });
     families.counters(
@@ -141,9 +146,9 @@ fn add_hedges(sites: &Sites, families: &mut Families) {
         hedges,
     );
 
-    let retries = sites.iter().map(|site| {
-        let counters = site.leaves.with(|fleet| fleet.hedging.counters);
-        ([path(site)], counters.retries)
+    let retries = served_routes.iter().map(|served| {
+        let counters = served.leaves.with(|fleet| fleet.hedging.counters);
+        ([path(served)], counters.retries)
     });
     families.counters(
         "scatter_gather_retries_total",
@@ -154,19 +159,19 @@ fn add_hedges(sites: &Sites, families: &mut Families) {
 }
 
 /// Size of the merged answers, and the time for merging them.
-fn add_merging(sites: &Sites, families: &mut Families) {
-    let bytes = sites
+fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
+    let bytes = served_routes
         .iter()
-        .map(|site| ([path(site)], &site.counters.bytes));
+        .map(|served| ([path(served)], &served.counters.bytes));
     families.counters(
         "scatter_gather_gathered_bytes_total",
         &["route"],
         "Bytes in the successful answers of leaves. Routes with `format: ndjson` are not counted",
         bytes,
     );
-    let merging = sites
+    let merging = served_routes
         .iter()
-        .map(|site| ([path(site)], seconds(&site.counters.merge_us)));
+        .map(|served| ([path(served)], seconds(&served.counters.merge_us)));
     families.counters(
         "scatter_gather_merge_seconds_total",
         &["route"],
@@ -176,15 +181,15 @@ fn add_merging(sites: &Sites, families: &mut Families) {
 }
 
 /// The value of the label `route`.
-fn path(site: &Site) -> String {
-    site.route.path.clone()
+fn path(served: &ServedRoute) -> String {
+    served.route.path.clone()
 }
 
 /// The counters of all shards, with their values for the labels `route` and `shard`.
-fn shards(sites: &Sites) -> impl Iterator<Item = ([String; 2], &ShardCounters)> {
-    sites.iter().flat_map(|site| {
-        let shards = site.counters.shards.iter().enumerate();
-        shards.map(|(number, shard)| ([path(site), number.to_string()], shard))
+fn shards(served_routes: &ServedRoutes) -> impl Iterator<Item = ([String; 2], &ShardCounters)> {
+    served_routes.iter().flat_map(|served| {
+        let shards = served.counters.shards.iter().enumerate();
+        shards.map(|(number, shard)| ([path(served), number.to_string()], shard))
     })
 }
 
@@ -195,7 +200,7 @@ fn seconds(us: &AtomicU64) -> f64 {
 /// Names and help texts of all metrics, for the README.
 pub(crate) fn declared() -> Vec<Metric> {
     let mut families = Families::default();
-    read(&Root::new(1, Room::new(1, 1), None), &mut families);
+    read(&Root::new(1, LoadBudget::new(1, 1), None), &mut families);
     families.declared()
 }
 
@@ -229,9 +234,9 @@ impl Network {
 impl TrafficSource for Network {
     fn snapshot(&self) -> Vec<Traffic> {
         let mut traffic = vec![self.clients()];
-        for site in self.root.sites().iter() {
-            traffic.extend(site.leaves.peers().iter().map(|peer| read_traffic(peer)));
-            if let Some(container) = &site.merge {
+        for served in self.root.served_routes().iter() {
+            traffic.extend(served.leaves.peers().iter().map(|peer| read_traffic(peer)));
+            if let Some(container) = &served.merge {
                 traffic.extend(container.peers().iter().map(|peer| read_traffic(peer)));
             }
         }

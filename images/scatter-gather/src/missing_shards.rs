@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::client::CONNECTED_WITHIN;
-use crate::root::Site;
+use crate::root::ServedRoute;
 
 /// Pause between two checks.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ pub(crate) const CHECKED_WITHIN: Duration = Duration::from_secs(2);
 const SHARDS_MAX: usize = 16;
 
 /// A shard whose leaves have all failed.
-struct Suspect {
+struct SuspectShard {
     /// Names the shard and its route in the error.
     name: String,
     leaves: Vec<SocketAddr>,
@@ -34,17 +34,20 @@ struct Suspect {
 ///
 /// # Errors
 /// A shard has no leaf with a known address, or no leaf that accepts connections. The error names the shard.
-pub(crate) async fn check(sites: &[Arc<Site>]) -> Result<(), String> {
-    for site in sites {
-        if let Some(shard) = site.leaves.shard_without_address() {
-            let path = &site.route.path;
+pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), String> {
+    for served in served_routes {
+        if let Some(shard) = served.leaves.shard_without_address() {
+            let path = &served.route.path;
             return Err(format!(
                 "no address is known for shard {shard} of the route {path}"
             ));
         }
     }
 
-    let mut suspects: Vec<Suspect> = sites.iter().flat_map(|site| suspects(site)).collect();
+    let mut suspects: Vec<SuspectShard> = served_routes
+        .iter()
+        .flat_map(|served| suspects(served))
+        .collect();
     suspects.truncate(SHARDS_MAX);
     let are_missing = join_all(suspects.iter().map(is_missing)).await;
     let mut missing = Vec::new();
@@ -63,18 +66,18 @@ pub(crate) async fn check(sites: &[Arc<Site>]) -> Result<(), String> {
 }
 
 /// The shards of a route for which the last call to each leaf has failed.
-fn suspects(site: &Site) -> Vec<Suspect> {
-    let path = &site.route.path;
+fn suspects(served: &ServedRoute) -> Vec<SuspectShard> {
+    let path = &served.route.path;
     let mut suspects = Vec::new();
-    for (shard, leaves) in site.leaves.failing_shards() {
+    for (shard, leaves) in served.leaves.failing_shards() {
         let name = format!("shard {shard} of the route {path}");
-        suspects.push(Suspect { name, leaves });
+        suspects.push(SuspectShard { name, leaves });
     }
     suspects
 }
 
 /// Whether no leaf of the shard accepts a connection.
-async fn is_missing(suspect: &Suspect) -> bool {
+async fn is_missing(suspect: &SuspectShard) -> bool {
     let connections = suspect.leaves.iter().map(|&leaf| async move {
         let connection = timeout(CONNECTED_WITHIN, TcpStream::connect(leaf)).await;
         matches!(connection, Ok(Ok(_)))

@@ -1,18 +1,18 @@
 //! The root calls the leaves for a client's request and sends back one answer.
 //!
 //! This module finds the route of a request and limits how many requests are in progress. Then `request`
-//! checks the request, `gathering` calls the leaves, and `merging` makes one answer from the answers of the leaves.
+//! checks the request, `fan_out` calls the leaves, and `merging` makes one answer from the answers of the leaves.
 
 pub(crate) mod cors;
 mod counters;
-mod gathering;
+mod fan_out;
 mod leaf_call;
 mod leaf_request;
 mod merging;
 mod refusal;
 mod request;
 mod request_body;
-mod site;
+mod served_route;
 mod tls;
 
 use std::pin::Pin;
@@ -28,7 +28,7 @@ use hyper::body::{Frame, SizeHint};
 use management::NamedMutex;
 
 use crate::config::Route;
-use crate::room::{Held, Room};
+use crate::load_budget::{AnswerMemory, LoadBudget};
 use crate::trace::{Context, Exporter, Ids, Span};
 use cors::Cors;
 pub(crate) use counters::ShardCounters;
@@ -36,17 +36,17 @@ use leaf_request::Plan;
 use merging::TimeLimit;
 use refusal::Refusal;
 pub(crate) use refusal::reply_without_room;
-pub(crate) use site::Site;
+pub(crate) use served_route::ServedRoute;
 
 /// Share of the remaining time that a request may wait until other requests have finished their calls to leaves.
 const WAITING_SHARE: f64 = 0.5;
 
 /// All routes, and the limits that they share.
 pub(crate) struct Root {
-    sites: NamedMutex<Arc<Vec<Arc<Site>>>>,
+    served_routes: NamedMutex<Arc<Vec<Arc<ServedRoute>>>>,
     pub(crate) in_flight: Arc<AtomicU64>,
     in_flight_max: u64,
-    room: Room,
+    load_budget: LoadBudget,
     /// Requests that were refused because the root was busy.
     pub(crate) refused: AtomicU64,
     /// Bytes in the bodies of the requests that were accepted.
@@ -64,7 +64,7 @@ struct Admitted {
     in_flight: Arc<AtomicU64>,
     /// Memory for the answers of the leaves. The body for the client may share that memory, so it stays reserved
     /// until the body was sent.
-    held: OnceLock<Held>,
+    answer_memory: OnceLock<AnswerMemory>,
 }
 
 impl Drop for Admitted {
@@ -109,12 +109,16 @@ impl HttpBody for AdmittedBody {
 // === impl Root ===
 
 impl Root {
-    pub(crate) fn new(in_flight_max: u64, room: Room, exporter: Option<Exporter>) -> Self {
+    pub(crate) fn new(
+        in_flight_max: u64,
+        load_budget: LoadBudget,
+        exporter: Option<Exporter>,
+    ) -> Self {
         Self {
-            sites: NamedMutex::new("routes", Arc::default()),
+            served_routes: NamedMutex::new("routes", Arc::default()),
             in_flight: Arc::default(),
             in_flight_max,
-            room,
+            load_budget,
             refused: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: Arc::default(),
@@ -131,22 +135,22 @@ impl Root {
     /// # Errors
     /// The CA certificates of a route cannot be read.
     pub(crate) fn serve(&self, routes: Vec<Route>) -> anyhow::Result<()> {
-        let previous_sites = self.sites();
-        let mut sites = Vec::with_capacity(routes.len());
+        let previous_routes = self.served_routes();
+        let mut served_routes = Vec::with_capacity(routes.len());
         for route in routes {
-            let unchanged = previous_sites.iter().find(|site| site.route == route);
-            let site = match unchanged {
-                Some(site) => Arc::clone(site),
-                None => Arc::new(Site::start(route)?),
+            let unchanged = previous_routes.iter().find(|served| served.route == route);
+            let served = match unchanged {
+                Some(served) => Arc::clone(served),
+                None => Arc::new(ServedRoute::start(route)?),
             };
-            sites.push(site);
+            served_routes.push(served);
         }
-        *self.sites.lock() = Arc::new(sites);
+        *self.served_routes.lock() = Arc::new(served_routes);
         Ok(())
     }
 
-    pub(crate) fn sites(&self) -> Arc<Vec<Arc<Site>>> {
-        Arc::clone(&self.sites.lock())
+    pub(crate) fn served_routes(&self) -> Arc<Vec<Arc<ServedRoute>>> {
+        Arc::clone(&self.served_routes.lock())
     }
 
     /// Refuses new requests with status 503, or ends that. Requests in progress finish.
@@ -162,10 +166,10 @@ impl Root {
     /// Answers a client's request.
     pub(crate) async fn answer(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path();
-        let sites = self.sites();
+        let served_routes = self.served_routes();
         // Routes may overlap, such as `/` and `/search`. The longest path is the most specific one.
-        let matching = sites.iter().filter(|site| site.takes(path));
-        let Some(site) = matching.max_by_key(|site| site.route.path_length()) else {
+        let matching = served_routes.iter().filter(|served| served.takes(path));
+        let Some(served) = matching.max_by_key(|served| served.route.path_length()) else {
             if self.is_paused.load(Relaxed) {
                 return Refusal::paused().into_response();
             }
@@ -173,11 +177,11 @@ impl Root {
             return Refusal::new(StatusCode::NOT_FOUND, "no_route", detail).into_response();
         };
 
-        let cors = Cors::of(&site.route.cors, request.headers());
+        let cors = Cors::of(&served.route.cors, request.headers());
         if let Some(answer) = cors.as_ref().and_then(|cors| cors.preflight(&request)) {
             return answer;
         }
-        let mut answer = self.admit(site, request).await;
+        let mut answer = self.admit(served, request).await;
         if let Some(cors) = cors {
             cors.allow(answer.headers_mut());
         }
@@ -185,7 +189,7 @@ impl Root {
     }
 
     /// Answers a request, unless the process is paused or too many others are in progress.
-    async fn admit(&self, site: &Site, request: Request<Body>) -> Response<Body> {
+    async fn admit(&self, served: &ServedRoute, request: Request<Body>) -> Response<Body> {
         if self.is_paused.load(Relaxed) {
             return Refusal::paused().into_response();
         }
@@ -201,16 +205,22 @@ impl Root {
         }
         let admitted = Arc::new(Admitted {
             in_flight: Arc::clone(&self.in_flight),
-            held: OnceLock::new(),
+            answer_memory: OnceLock::new(),
         });
 
         let begun = Instant::now();
         let trace = Context::of(request.headers(), &self.ids, self.exporter.is_some());
         // In a box, because otherwise each calling function would reserve memory for this large future.
-        let answering = Box::pin(self.answer_for_site(site, request, begun, &trace, &admitted));
+        let answering = Box::pin(self.answer_for_route(served, request, begun, &trace, &admitted));
         let answer = answering.await.unwrap_or_else(IntoResponse::into_response);
         if trace.is_sampled() {
-            self.export(|| trace.root(&site.route.path, begun.elapsed(), answer.status().as_u16()));
+            self.export(|| {
+                trace.root(
+                    &served.route.path,
+                    begun.elapsed(),
+                    answer.status().as_u16(),
+                )
+            });
         }
 
         answer.map(|body| {
@@ -234,16 +244,16 @@ impl Root {
         }
     }
 
-    /// Checks a request, waits until there is room for its calls, and calls the leaves.
-    async fn answer_for_site(
+    /// Checks a request, waits until the budget allows its calls, and calls the leaves.
+    async fn answer_for_route(
         &self,
-        site: &Site,
+        served: &ServedRoute,
         request: Request<Body>,
         begun: Instant,
         trace: &Context,
         admitted: &Admitted,
     ) -> Result<Response<Body>, Refusal> {
-        let checked = request::check(site, request, trace).await?;
+        let checked = request::check(served, request, trace).await?;
         self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
         let time = TimeLimit {
             begun,
@@ -251,18 +261,18 @@ impl Root {
         };
 
         let waiting_max = time.left().mul_f64(WAITING_SHARE);
-        let room = self
-            .room
-            .take(checked.shards.len(), site.usual_bytes(), waiting_max);
-        let (calls, held) = room.await.map_err(|detail| {
+        let reserving =
+            self.load_budget
+                .take(checked.shards.len(), served.usual_bytes(), waiting_max);
+        let (calls, answer_memory) = reserving.await.map_err(|detail| {
             self.refused.fetch_add(1, Relaxed);
             Refusal::busy(detail)
         })?;
 
         let has_own_scope =
-            checked.shards.len() < site.route.shards || checked.policy != site.route.policy;
+            checked.shards.len() < served.route.shards || checked.policy != served.route.policy;
         let plan = Plan {
-            site,
+            served,
             request: &checked.request,
             // The headers of the merged answer depend on the bodies of the leaves, so HEAD needs them too.
             method: match checked.request.method {
@@ -276,7 +286,7 @@ impl Root {
             bodies: checked.bodies,
             path: checked.path,
             trace,
-            held: admitted.held.get_or_init(|| held),
+            answer_memory: admitted.answer_memory.get_or_init(|| answer_memory),
         };
         let merging = self.gather_and_merge(plan, checked.page_merger, time);
         let mut answer = Box::pin(merging).await?;

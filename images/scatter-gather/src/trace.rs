@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use axum::http::{HeaderMap, HeaderValue};
-use http_client::Patience;
 use reqwest::Url;
+use retry_policy::RetryPolicy;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::warn;
@@ -21,8 +21,9 @@ const SEND_EVERY: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Statuses after which OTLP wants a message to be sent again.
 const TRANSIENT: [u16; 4] = [429, 502, 503, 504];
-const PATIENCE: Patience = Patience {
-    limit: Duration::from_mins(5),
+/// For how long a message is sent again.
+const RETRY_TIME: Duration = Duration::from_mins(5);
+const RETRY_POLICY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_secs(1),
     pause_max: Duration::from_secs(30),
 };
@@ -252,7 +253,8 @@ impl Exporter {
 async fn deliver(client: &reqwest::Client, url: &Url, message: &Value) -> bool {
     let delivered = http_client::deliver(
         || client.post(url.clone()).json(message),
-        PATIENCE,
+        RETRY_POLICY,
+        RETRY_TIME,
         |status| TRANSIENT.contains(&status.as_u16()),
         |error| {
             warn!(
@@ -332,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_goes_on_if_there_is_one() {
+    fn a_valid_traceparent_is_continued() {
         let ids = Ids::new();
         let header = |text: &str| {
             let value = HeaderValue::from_str(text).unwrap();
@@ -359,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_decide_alone_if_nobody_else_records() {
+    fn no_trace_is_started_without_a_collector() {
         let ids = Ids::new();
         let new = Context::of(&HeaderMap::new(), &ids, false);
         assert_eq!(new.header(7), None);

@@ -1,8 +1,8 @@
 //! Headers that anybody may have sent.
 #![no_main]
 
+use gathering::fields;
 use libfuzzer_sys::fuzz_target;
-use scatter_gather::fields;
 
 const SHARDS: usize = 16;
 

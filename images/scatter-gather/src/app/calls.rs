@@ -43,7 +43,10 @@ pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
 /// The answer of `/mgmt/v1/shards`.
 fn shards_json(root: &Root) -> Value {
     let now_us = root.now_us();
-    let sites = root.sites();
-    let routes: Vec<Value> = sites.iter().map(|site| site.to_json(now_us)).collect();
+    let served_routes = root.served_routes();
+    let routes: Vec<Value> = served_routes
+        .iter()
+        .map(|served| served.to_json(now_us))
+        .collect();
     json!({ "routes": routes })
 }

@@ -1,21 +1,58 @@
 //! Reads the key `leaf` of a route: the URLs of the leaves, and how they are called.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::http::HeaderName;
+use gathering::json::Pointer;
 use management::ConfigError;
-use management::settings::Field;
+use management::settings::values::{Deferred, FilePath, Number, OneOrList};
+use management::settings::{Field, scalar};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 
-use super::merge::pointer;
+use super::merge::Place;
 use super::url::{Target, Template, URL};
-use crate::json::Pointer;
 
 /// Describes the value of `leaf`, for error messages.
 pub(super) const LEAF: &str = "the URL of the leaves, such as {url: \"http://leaf-{shard}:8000/\"}";
-const REPLICAS_MAX: usize = 64;
+const HEADER: &str = "the name of an HTTP header, such as x-tenant";
+
+/// The leaves of a route are named by one of `url`, `shard-urls`, `replica-urls` and `file`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct LeafKeys {
+    /// URL of the leaves, which may have `{shard}`, `{shards}` and `{replica}`, or a list of URLs.
+    url: Option<Urls>,
+    /// A URL, or a list of replicas, for each shard.
+    shard_urls: Option<Urls>,
+    /// URLs of replicas, each of which can answer for every shard.
+    replica_urls: Option<Urls>,
+    /// File with a line for each shard. The file is read again when it changes.
+    file: Option<FilePath>,
+    /// Number of replicas of each shard, for `{replica}` in a URL.
+    #[serde(default = "Replicas::of::<1>")]
+    replicas: Replicas,
+    /// PEM file with the authorities that sign the leaves' certificates. The default is the list of the system.
+    ca: Option<FilePath>,
+    /// `h2c` calls the leaves over HTTP/2 instead of HTTP/1.1: without TLS for `http://`, and over TLS for `https://`,
+    /// where the leaf must offer `h2` by ALPN.
+    #[serde(default)]
+    protocol: Protocol,
+    /// Further headers of the client that leaves get, such as `[x-tenant]`.
+    #[serde(default)]
+    headers: Vec<Header>,
+    /// Place in a leaf's JSON answer that says whether something is missing in it, such as `/timed_out`, or a list of
+    /// such places. Anything but `false`, `null`, 0 and an empty value means yes.
+    #[serde(default)]
+    partial: OneOrList<Place>,
+}
+
+type Urls = Deferred<OneOrList<OneOrList<String>>>;
+type Replicas = Number<1, 64>;
+
+scalar!(Header(HeaderName), HEADER, |text| text.parse().ok());
 
 /// The leaves of a route: where they are, and how they are called.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,8 +71,10 @@ pub(crate) struct Leaf {
 }
 
 /// The protocol for calls to leaves.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Protocol {
+    /// HTTP/1.1.
     #[default]
     Http1,
     /// HTTP/2 without an upgrade from HTTP/1.1. An `https:` URL uses it over TLS.
@@ -68,83 +107,108 @@ impl Leaf {
         shards: Option<usize>,
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
-        let field = field.map().map_err(|_| field.wrong(LEAF))?;
-        let file = field.read("file", Field::path)?;
-        let replicas = field.read("replicas", |field| field.number(1..=REPLICAS_MAX))?;
-        let replicas = replicas.unwrap_or(1);
-        let targets = if file.is_none() {
-            field.required("url", URL, |urls| targets(&field, urls, shards, replicas))?
+        if !field.is_mapping() {
+            return Err(field.wrong(LEAF));
+        }
+        let keys: LeafKeys = field.deserialize()?;
+        let url_keys = [
+            ("url", keys.url),
+            ("shard-urls", keys.shard_urls),
+            ("replica-urls", keys.replica_urls),
+        ];
+        let mut lists = Vec::new();
+        for (key, urls) in url_keys {
+            lists.extend(urls.map(|urls| (key, urls.field(field))));
+        }
+
+        let replicas = keys.replicas.0;
+        let targets = if keys.file.is_none() {
+            targets(field, &lists, shards, replicas, warnings)?
         } else if replicas > 1 {
             return Err(field.odd(
                 "`replicas` beside `file`",
                 "`file` without `replicas`, because the file lists the URL of each replica",
             ));
         } else {
-            if let Some(url) = field.get("url") {
-                let warning = url.error("has no effect, because `file` lists the leaves");
+            for (_, list) in lists {
+                let warning = list.error("has no effect, because `file` lists the leaves");
                 warnings.push(warning.to_string());
             }
             Vec::new()
         };
 
-        let headers = field.read("headers", header_names)?;
-        let protocols = [("http1", Protocol::Http1), ("h2c", Protocol::H2c)];
-        let protocol = field.read("protocol", |field| field.choice(&protocols))?;
-        let ca = field.read("ca", certificates)?;
-        let partial = field.read("partial", pointers)?;
-        field.finish()?;
+        let ca = keys.ca.map(|path| certificates(&path.0)).transpose();
+        let partial = keys.partial.into_vec();
         Ok(Self {
             targets,
-            file,
-            protocol: protocol.unwrap_or_default(),
-            ca,
-            headers: headers.unwrap_or_default(),
-            partial: partial.unwrap_or_default(),
+            file: keys.file.map(|path| path.0),
+            protocol: keys.protocol,
+            ca: ca.map_err(|message| field.at("ca").error(message))?,
+            headers: keys.headers.into_iter().map(|name| name.0).collect(),
+            partial: partial.into_iter().map(|place| place.0).collect(),
         })
     }
 }
 
-fn header_names(field: &Field<'_>) -> Result<Vec<HeaderName>, ConfigError> {
-    let parse = |text: &str| HeaderName::from_bytes(text.as_bytes()).ok();
-    let mut names = Vec::new();
-    for item in field.items()? {
-        names.push(item.value("the name of an HTTP header, such as x-tenant", parse)?);
-    }
-    Ok(names)
-}
-
-/// Reads one JSON pointer or a list of them.
-fn pointers(field: &Field<'_>) -> Result<Vec<Pointer>, ConfigError> {
-    one_or_more(field)?.iter().map(pointer).collect()
-}
-
 /// The items of a list. A single value counts as a list with one item.
-pub(super) fn one_or_more<'f>(field: &Field<'f>) -> Result<Vec<Field<'f>>, ConfigError> {
+fn one_or_more<'f>(field: &Field<'f>) -> Result<Vec<Field<'f>>, ConfigError> {
     match field.written() {
         Some(_) => Ok(vec![field.clone()]),
         None => field.items(),
     }
 }
 
-/// The replicas of each shard, from the value of `url`.
+/// The replicas of each shard, from the keys of `leaf` that list URLs. There must be exactly one such key.
 fn targets(
     leaf: &Field<'_>,
-    urls: &Field<'_>,
+    lists: &[(&str, Field<'_>)],
     shards: Option<usize>,
     replicas: usize,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<Vec<Target>>, ConfigError> {
-    let urls = one_or_more(urls)?;
+    let (key, list) = match lists {
+        [] => ("url", leaf.require("url", URL)?),
+        [only] => only.clone(),
+        [(key, _), (other_key, _), ..] => {
+            let found = format!("`{other_key}` beside `{key}`");
+            return Err(leaf.odd(found, "only one of them"));
+        }
+    };
+    let urls = one_or_more(&list)?;
     if urls.is_empty() {
         return Err(leaf.odd("an empty list of URLs", URL));
     }
-    if let Some(shards) = shards
-        && has_item_for_each_shard(&urls, shards)
-    {
-        return targets_by_shard(leaf, &urls, shards);
-    }
 
+    match (key, shards) {
+        ("shard-urls", _) if replicas > 1 => Err(leaf.odd(
+            "`replicas` beside `shard-urls`",
+            "`shard-urls` without `replicas`, with a list of URLs for each shard",
+        )),
+        ("shard-urls", _) => targets_by_shard(leaf, &urls, shards.unwrap_or(1)),
+        ("url", Some(shards)) if has_item_for_each_shard(&urls, shards) => {
+            if urls.iter().all(|url| url.written().is_some()) {
+                let warning = leaf.error(format!(
+                    "`url` has as many URLs as the route has shards, so each URL is the only leaf \
+                     of one shard; write `shard-urls` instead of `url` if that is meant, or \
+                     `replica-urls` if each URL can answer for all {shards} shards"
+                ));
+                warnings.push(warning.to_string());
+            }
+            targets_by_shard(leaf, &urls, shards)
+        }
+        _ => targets_of_all_shards(leaf, &urls, shards, replicas),
+    }
+}
+
+/// The replicas of each shard, from URLs that each name a replica of every shard.
+fn targets_of_all_shards(
+    leaf: &Field<'_>,
+    urls: &[Field<'_>],
+    shards: Option<usize>,
+    replicas: usize,
+) -> Result<Vec<Vec<Target>>, ConfigError> {
     let mut templates = Vec::with_capacity(urls.len());
-    for url in &urls {
+    for url in urls {
         templates.push(url.parse(Template::parse)?);
     }
     let has = |placeholder| templates.iter().any(|url| url.has(placeholder));
@@ -216,14 +280,12 @@ fn targets_by_shard(
     Ok(targets)
 }
 
-/// The certificates in the PEM file that a field names.
-fn certificates(field: &Field<'_>) -> Result<Arc<[CertificateDer<'static>]>, ConfigError> {
-    let path = field.path()?;
-    let certificates = CertificateDer::pem_file_iter(&path).and_then(Iterator::collect);
+/// The certificates in a PEM file.
+fn certificates(path: &Path) -> Result<Arc<[CertificateDer<'static>]>, String> {
+    management::reload_on_change(path);
+    let certificates = tls::read_certificates(path).map(Arc::from);
     certificates.map_err(|error| {
         let file = path.display();
-        field.error(format!(
-            "reading the CA certificates in {file} failed: {error}"
-        ))
+        format!("reading the CA certificates in {file} failed: {error}")
     })
 }

@@ -1,57 +1,177 @@
 //! Reads the key `merge` of a route.
 
+use gathering::json::Pointer;
+use gathering::merge::builtin::{Builtin, EqualLists, Order};
+use gathering::merge::page::Page;
+use gathering::merge::topk::TopK;
+use gathering::merge::total::Total;
 use management::ConfigError;
-use management::settings::Field;
+use management::settings::values::Number;
+use management::settings::{Field, key_names, scalar, schema, words};
+use schemars::{JsonSchema, json_schema};
+use serde::Deserialize;
 
 use super::route::{Format, MergeConfig};
 use super::url::Target;
-use crate::json::Pointer;
-use crate::merge::builtin::{Builtin, EqualLists, Order};
-use crate::merge::page::Page;
 
 /// Describes the values of `merge`, for error messages.
 pub(super) const MERGE: &str = "a merger such as `concat` or {topk: {at: /hits, by: /score, n: 10}}, or \
     {url: http://merge:8000/}";
 /// Describes a place in a JSON document, for error messages.
-pub(super) const POINTER: &str = "a JSON pointer such as /hits";
+const POINTER: &str = "a JSON pointer such as /hits";
 
 /// Describes a list of mergers, for error messages.
 const MERGERS: &str =
     "mergers with a place in the answer, such as [{topk: …}, {sum: {at: /total}}]";
+const TOTAL: &str = "a JSON pointer such as /total, or `unchecked`";
+const PARAMETER: &str = "the name of a parameter in the URL, such as size";
 /// Highest value for `n`, `offset` and `max`.
 const N_MAX: usize = 1_000_000;
-/// Default for `max` of `page`: the last entry that clients can get.
-const PAGE_END: usize = 1000;
+
+/// Stands for the value of `merge` in the schema. [`merge`] reads the value.
+pub(super) enum MergeValue {}
+
+schema!(MergeValue, |generator| json_schema!({"anyOf": [
+    generator.subschema_for::<MergeWord>(),
+    generator.subschema_for::<Merger>(),
+    generator.subschema_for::<Vec<Merger>>(),
+    generator.subschema_for::<ContainerKeys>(),
+]}));
+
+/// A merge container merges the answers.
+#[derive(Deserialize, JsonSchema)]
+struct ContainerKeys {
+    /// URL of the merge container.
+    url: Url,
+    /// Format in which the merge container gets the answers.
+    #[serde(default)]
+    format: Format,
+}
+
+/// A merger with options.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Merger {
+    /// The entries with the highest values.
+    Topk(TopKKeys),
+    /// The sum of the numbers at a place.
+    Sum(PlaceKeys),
+    /// The lowest of the numbers at a place.
+    Min(PlaceKeys),
+    /// The highest of the numbers at a place.
+    Max(PlaceKeys),
+    /// The number of entries in the lists at a place.
+    Count(PlaceKeys),
+    /// The average over all shards, from their sums and counts.
+    Avg(AverageKeys),
+    /// One entry for each key, with the sums of some numbers.
+    Group(GroupKeys),
+    /// One object, with the sum of the numbers for each name.
+    Histogram(PlaceKeys),
+    /// Each entry of the lists once.
+    SetUnion(PlaceKeys),
+    /// The value that most shards have.
+    Vote(PlaceKeys),
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct PlaceKeys {
+    /// Place in the answer of a leaf, as a JSON pointer such as `/total`.
+    at: Place,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct TopKKeys {
+    /// Place of the list in the answer of a leaf, such as `/hits`.
+    at: Place,
+    /// Place of the value by which an entry is sorted, such as `/score`.
+    by: Place,
+    /// Number of entries in the answer.
+    n: Number<0, N_MAX>,
+    /// Number of entries to skip.
+    #[serde(default = "Number::<0, N_MAX>::of::<0>")]
+    offset: Number<0, N_MAX>,
+    /// `desc` chooses the highest values, and `asc` the lowest.
+    #[serde(default = "OrderWord::descending")]
+    order: OrderWord,
+    /// Place in an entry, such as `/id`. Entries that repeat a value there are dropped.
+    unique: Option<Place>,
+    /// Parameters in the URL with which clients choose a page of the result.
+    page: Option<PageKeys>,
+    /// Place where a leaf says how many entries it has, or `unchecked`.
+    total: Option<TotalPlace>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct PageKeys {
+    /// Name of the parameter for the number of entries, such as `size`.
+    n: Parameter,
+    /// Name of the parameter for the number of entries to skip, such as `from`.
+    offset: Option<Parameter>,
+    /// Position of the last entry that clients can get.
+    #[serde(default = "Number::<1, N_MAX>::of::<1000>")]
+    max: Number<1, N_MAX>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct AverageKeys {
+    /// Place of the sum in the answer of a leaf.
+    sum: Place,
+    /// Place of the count in the answer of a leaf.
+    count: Place,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct GroupKeys {
+    /// Place of the list in the answer of a leaf, such as `/rows`.
+    at: Place,
+    /// Place of the key in an entry, such as `/name`.
+    key: Place,
+    /// Places of the numbers in an entry that are added up, such as `[/count]`.
+    sum: Vec<Place>,
+}
+
+scalar!(pub(super) Place(Pointer), POINTER, Pointer::parse);
+scalar!(Url(Target), Target::parse);
+scalar!(TotalPlace(Total), TOTAL, total);
+scalar!(Parameter(String), PARAMETER, parameter);
+words!(
+    OrderWord(Order),
+    [("desc", Order::Descending), ("asc", Order::Ascending)]
+);
+words!(
+    MergeWord(MergeConfig),
+    [
+        ("concat", MergeConfig::Builtin(Builtin::Concat)),
+        (
+            "object",
+            MergeConfig::Builtin(Builtin::Object(EqualLists::Unspecified))
+        ),
+        ("first", MergeConfig::Builtin(Builtin::First)),
+        ("raw", MergeConfig::Raw),
+    ],
+    MERGE
+);
+
+impl OrderWord {
+    fn descending() -> Self {
+        Self(Order::Descending)
+    }
+}
 
 /// Reads the value of `merge`.
 pub(super) fn merge(field: &Field<'_>) -> Result<MergeConfig, ConfigError> {
     if field.written().is_some() {
-        return field.value(MERGE, |text| match text {
-            "concat" => Some(MergeConfig::Builtin(Builtin::Concat)),
-            "object" => Some(MergeConfig::Builtin(Builtin::Object(EqualLists::Once))),
-            "first" => Some(MergeConfig::Builtin(Builtin::First)),
-            "raw" => Some(MergeConfig::Raw),
-            _ => None,
-        });
+        return Ok(field.deserialize::<MergeWord>()?.0);
     }
     if let Ok(items) = field.items() {
         return mergers(field, &items);
     }
-
-    let field = field.map()?;
-    if let Some(url) = field.read("url", |url| url.parse(Target::parse))? {
-        let formats = [
-            ("json", Format::Json),
-            ("ndjson", Format::Ndjson),
-            ("form", Format::Form),
-        ];
-        let format = field
-            .read("format", |it| it.choice(&formats))?
-            .unwrap_or(Format::Json);
-        field.finish()?;
-        return Ok(MergeConfig::Remote(url, format));
+    if field.get("url").is_some() {
+        let keys: ContainerKeys = field.deserialize()?;
+        return Ok(MergeConfig::Remote(keys.url.0, keys.format));
     }
-    builtin(&field).map(MergeConfig::Builtin)
+    builtin(field).map(MergeConfig::Builtin)
 }
 
 /// Reads a list of mergers. Their results stand at different places of one answer.
@@ -62,8 +182,10 @@ fn mergers(field: &Field<'_>, items: &[Field<'_>]) -> Result<MergeConfig, Config
     let mut mergers = Vec::with_capacity(items.len());
     let mut places: Vec<String> = Vec::new();
     for item in items {
-        let options = item.map().map_err(|_| item.wrong(MERGERS))?;
-        let merger = builtin(&options)?;
+        if !item.is_mapping() {
+            return Err(item.wrong(MERGERS));
+        }
+        let merger = builtin(item)?;
         let Some(place) = result_place(&merger) else {
             return Err(item.odd("a merger whose result has no place of its own", MERGERS));
         };
@@ -87,7 +209,7 @@ fn mergers(field: &Field<'_>, items: &[Field<'_>]) -> Result<MergeConfig, Config
 /// The JSON pointer at which a merger puts its result. `None` if its result is a whole document.
 fn result_place(merger: &Builtin) -> Option<String> {
     match merger {
-        Builtin::TopK { at, .. }
+        Builtin::TopK(TopK { at, .. })
         | Builtin::Sum(at)
         | Builtin::Min(at)
         | Builtin::Max(at)
@@ -105,73 +227,56 @@ fn builtin(field: &Field<'_>) -> Result<Builtin, ConfigError> {
     let [(key, options)] = &entries[..] else {
         return Err(field.wrong(MERGE));
     };
-    let options = options.map()?;
-    let at = |name: &str| options.required(name, POINTER, pointer);
-    let builtin = match key.text.as_str() {
-        "topk" => {
-            let orders = [("desc", Order::Falling), ("asc", Order::Rising)];
-            Builtin::TopK {
-                at: at("at")?,
-                by: at("by")?,
-                n: options.required(
-                    "n",
-                    "the number of entries in the answer, such as 10",
-                    |it| it.number(0..=N_MAX),
-                )?,
-                offset: options
-                    .read("offset", |it| it.number(0..=N_MAX))?
-                    .unwrap_or(0),
-                order: options
-                    .read("order", |it| it.choice(&orders))?
-                    .unwrap_or(Order::Falling),
-                unique: options.read("unique", pointer)?,
-                page: options.read("page", page)?,
-            }
-        }
-        "sum" => Builtin::Sum(at("at")?),
-        "min" => Builtin::Min(at("at")?),
-        "max" => Builtin::Max(at("at")?),
-        "count" => Builtin::Count(at("at")?),
-        "avg" => Builtin::Average {
-            sum: at("sum")?,
-            count: at("count")?,
+    if !key_names::<Merger>().contains(&key.text.as_str()) {
+        return Err(field.odd(format!("the unknown merger `{}`", key.text), MERGE));
+    }
+    if key.text == "topk" {
+        options.require("n", "the number of entries in the answer, such as 10")?;
+    } else if key.text == "group" {
+        options.require("sum", POINTER)?;
+    }
+
+    Ok(match field.deserialize()? {
+        Merger::Topk(keys) => Builtin::TopK(TopK {
+            at: keys.at.0,
+            by: keys.by.0,
+            n: keys.n.0,
+            offset: keys.offset.0,
+            order: keys.order.0,
+            unique: keys.unique.map(|place| place.0),
+            page: keys.page.map(|page| Page {
+                n: page.n.0,
+                offset: page.offset.map(|name| name.0),
+                max: page.max.0,
+            }),
+            total: keys.total.map(|total| total.0).unwrap_or_default(),
+        }),
+        Merger::Sum(keys) => Builtin::Sum(keys.at.0),
+        Merger::Min(keys) => Builtin::Min(keys.at.0),
+        Merger::Max(keys) => Builtin::Max(keys.at.0),
+        Merger::Count(keys) => Builtin::Count(keys.at.0),
+        Merger::Avg(keys) => Builtin::Average {
+            sum: keys.sum.0,
+            count: keys.count.0,
         },
-        "group" => Builtin::Group {
-            at: at("at")?,
-            key: at("key")?,
-            sums: options
-                .required("sum", POINTER, Field::items)?
-                .iter()
-                .map(pointer)
-                .collect::<Result<_, _>>()?,
+        Merger::Group(keys) => Builtin::Group {
+            at: keys.at.0,
+            key: keys.key.0,
+            sums: keys.sum.into_iter().map(|place| place.0).collect(),
         },
-        "histogram" => Builtin::Histogram(at("at")?),
-        "set-union" => Builtin::Union(at("at")?),
-        "vote" => Builtin::Vote(at("at")?),
-        _ => return Err(field.odd(format!("the unknown merger `{}`", key.text), MERGE)),
-    };
-    options.finish()?;
-    Ok(builtin)
+        Merger::Histogram(keys) => Builtin::Histogram(keys.at.0),
+        Merger::SetUnion(keys) => Builtin::Union(keys.at.0),
+        Merger::Vote(keys) => Builtin::Vote(keys.at.0),
+    })
 }
 
-/// Reads a JSON pointer.
-pub(super) fn pointer(field: &Field<'_>) -> Result<Pointer, ConfigError> {
-    field.value(POINTER, Pointer::parse)
+fn total(text: &str) -> Option<Total> {
+    match text {
+        "unchecked" => Some(Total::Unchecked),
+        _ => Pointer::parse(text).map(Total::At),
+    }
 }
 
-/// Reads `page`: the names of the URL parameters with which clients choose a page of the result.
-fn page(field: &Field<'_>) -> Result<Page, ConfigError> {
-    const NAME: &str = "the name of a parameter in the URL, such as size";
-    let field = field.map()?;
-    let name =
-        |field: &Field<'_>| field.value(NAME, |text| (!text.is_empty()).then(|| text.to_owned()));
-    let page = Page {
-        n: field.required("n", NAME, name)?,
-        offset: field.read("offset", name)?,
-        max: field
-            .read("max", |it| it.number(1..=N_MAX))?
-            .unwrap_or(PAGE_END),
-    };
-    field.finish()?;
-    Ok(page)
+fn parameter(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
 }

@@ -1,8 +1,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use gathering::policy::Needs;
+
 use super::{Target, read};
-use crate::policy::Needs;
 
 fn route(text: &str) -> Result<super::Route, String> {
     let text = format!("routes:\n- {{path: /search, merge: concat, {text}}}");
@@ -53,12 +54,47 @@ fn replicas_are_counted_listed_or_found_by_name() {
 }
 
 #[test]
+fn only_a_list_that_could_name_shards_or_replicas_causes_a_warning() {
+    let shard_each = [vec!["a:80"], vec!["b:80"]];
+    let all_for_each = [vec!["a:80", "b:80"], vec!["a:80", "b:80"]];
+    for (leaf, expected, is_ambiguous) in [
+        ("url: [http://a, http://b]", &shard_each, true),
+        ("url: [[http://a], [http://b]]", &shard_each, false),
+        ("shard-urls: [http://a, http://b]", &shard_each, false),
+        ("replica-urls: [http://a, http://b]", &all_for_each, false),
+        ("url: ['http://a/{shard}', http://b]", &all_for_each, false),
+    ] {
+        let text = format!("routes:\n- {{path: /, merge: raw, shards: 2, leaf: {{{leaf}}}}}");
+        let config = read(Path::new("r.yml"), &text).unwrap();
+        for (targets, expected) in config.routes[0].leaf.targets.iter().zip(expected) {
+            let found: Vec<&str> = targets.iter().map(|it| it.authority.as_str()).collect();
+            assert_eq!(&found, expected, "{leaf}");
+        }
+
+        assert_eq!(config.warnings.len(), usize::from(is_ambiguous), "{leaf}");
+        for warning in &config.warnings {
+            for part in ["r.yml:2", "`shard-urls`", "`replica-urls`"] {
+                assert!(warning.contains(part), "{warning}");
+            }
+        }
+    }
+}
+
+#[test]
 fn errors_name_the_line_and_the_expected_value() {
     for (text, expected) in [
         ("leaf: {url: 'ftp://a'}", "a URL such as"),
         (
             "leaf: {url: 'http://a{chard}'}",
             "{shard}, {shards} or {replica}",
+        ),
+        (
+            "leaf: {url: 'http://a', replica-urls: ['http://b']}",
+            "`replica-urls` beside `url`",
+        ),
+        (
+            "shards: 3, leaf: {shard-urls: ['http://a', 'http://b']}",
+            "`shards` of the route is 3",
         ),
         ("leaf: {url: 'http://a'}, shard: 3", "shard"),
         (

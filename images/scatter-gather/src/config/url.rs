@@ -91,7 +91,7 @@ impl Template {
             tls,
             authority: authority.to_owned(),
             path: escape(path),
-            reserved: reserved.map(crate::query::name).collect(),
+            reserved: reserved.map(gathering::query::name).collect(),
             query: escape(query),
         })
     }

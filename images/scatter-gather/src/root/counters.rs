@@ -1,17 +1,23 @@
 //! Counts the requests of a route and the answers of its shards, for the metrics and for `/mgmt/v1/shards`.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use gathering::policy::Status;
+use gathering::record::Record;
+use management::lock;
 
 use crate::config::micros;
-use crate::policy::{Coverage, Status};
-use crate::record::Record;
+
+/// A shard counts as failing for this time after it has missed a request.
+const MISS_RECENT: Duration = Duration::from_mins(1);
 
 /// Numbers since the route was loaded.
 pub(crate) struct Counters {
     /// Requests that all shards have answered.
     pub(crate) answered: AtomicU64,
-    /// Requests that were answered although something was missing.
+    /// Requests that were answered although something was missing, or the result may be wrong.
     pub(crate) degraded: AtomicU64,
     /// Requests for which too few shards have answered.
     pub(crate) failed: AtomicU64,
@@ -33,6 +39,67 @@ pub(crate) struct ShardCounters {
     pub(crate) last: AtomicU64,
     /// Total delay behind the median shard in these requests, in microseconds.
     pub(crate) excess_us: AtomicU64,
+    /// Requests whose timeout was over before this shard answered.
+    pub(crate) timeouts: AtomicU64,
+    /// Requests for which no replica of this shard gave an answer that can be used.
+    pub(crate) failures: AtomicU64,
+    last_miss: Mutex<Option<Miss>>,
+}
+
+/// A request that lacked the answer of a shard.
+#[derive(Clone, Copy)]
+pub(crate) struct Miss {
+    pub(crate) kind: MissKind,
+    pub(crate) at: Instant,
+}
+
+/// Why the answer of a shard was missing.
+#[derive(Clone, Copy)]
+pub(crate) enum MissKind {
+    Timeout,
+    Failure,
+}
+
+// === impl MissKind ===
+
+impl MissKind {
+    /// `None` if the shard is not to blame: it was not needed, or has refused a wrong request of the client.
+    fn of(record: &Record) -> Option<Self> {
+        let is_refusal =
+            matches!(record.http, Some(300..500)) && !matches!(record.http, Some(408 | 429));
+        match record.status {
+            Status::Timeout => Some(Self::Timeout),
+            Status::Failed if is_refusal => None,
+            Status::Failed | Status::Rejected | Status::TooLarge => Some(Self::Failure),
+            Status::Pending | Status::Ok | Status::Skipped => None,
+        }
+    }
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Timeout => "timed out",
+            Self::Failure => "failed",
+        }
+    }
+}
+
+// === impl ShardCounters ===
+
+impl ShardCounters {
+    fn count_miss(&self, kind: MissKind) {
+        let counter = match kind {
+            MissKind::Timeout => &self.timeouts,
+            MissKind::Failure => &self.failures,
+        };
+        counter.fetch_add(1, Relaxed);
+        let at = Instant::now();
+        *lock(&self.last_miss) = Some(Miss { kind, at });
+    }
+
+    /// The last request that lacked the answer of this shard, unless that was long ago.
+    pub(crate) fn recent_miss(&self) -> Option<Miss> {
+        lock(&self.last_miss).filter(|miss| miss.at.elapsed() < MISS_RECENT)
+    }
 }
 
 // === impl Counters ===
@@ -54,17 +121,17 @@ impl Counters {
         self.merge_us.fetch_add(micros(took), Relaxed);
     }
 
-    /// Counts a request and the results of its shards. `enough` says whether the client got an answer.
-    pub(super) fn count(&self, records: &[Record], coverage: &Coverage, enough: bool) {
-        let outcome = if !enough {
-            &self.failed
-        } else if coverage.is_degraded() {
-            &self.degraded
-        } else {
-            &self.answered
+    /// Counts a request for which enough shards have answered.
+    pub(super) fn count_answered(&self, is_degraded: bool) {
+        let outcome = match is_degraded {
+            true => &self.degraded,
+            false => &self.answered,
         };
         outcome.fetch_add(1, Relaxed);
+    }
 
+    /// Counts the results of the shards of a request.
+    pub(super) fn count_shards(&self, records: &[Record]) {
         let mut latencies = Vec::with_capacity(records.len());
         for record in records {
             self.statuses[record.status as usize].fetch_add(1, Relaxed);
@@ -74,6 +141,8 @@ impl Counters {
                 shard.took_us.fetch_add(record.took_us, Relaxed);
                 self.bytes.fetch_add(record.body.len() as u64, Relaxed);
                 latencies.push((record.took_us, record.shard));
+            } else if let Some(kind) = MissKind::of(record) {
+                self.shards[record.shard].count_miss(kind);
             }
         }
         self.count_slowest(latencies);

@@ -5,18 +5,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, Method, Uri, header};
+use gathering::gather::{Answer, Call};
+use gathering::json::{Pointer, is_truthy};
+use gathering::media::is_json_lines;
+use gathering::merge::builtin::Builtin;
 use reqwest::Url;
 use serde_json::value::RawValue;
 
 use super::Root;
 use super::leaf_request::{CallId, Plan};
 use crate::client::{CONNECTED_WITHIN, Peer};
-use crate::config::MergeConfig;
-use crate::gather::{Answer, Call};
-use crate::json::{Pointer, is_something};
+use crate::config::{MergeConfig, micros};
 use crate::leaf::{self, Limits, Reply};
-use crate::media::is_json_lines;
-use crate::merge::builtin::Builtin;
+use crate::leaves::short_timeout;
 
 /// Highest number of redirects that are followed for a call.
 const REDIRECTS_MAX: usize = 3;
@@ -33,6 +34,16 @@ pub(super) struct Caller<'a> {
     pub(super) end_us: u64,
 }
 
+/// A call that is being made.
+struct Attempt<'a> {
+    peer: &'a Peer,
+    id: CallId,
+    is_hedge: bool,
+    span: u64,
+    /// The endpoints of this call and of the earlier calls for its shard.
+    tried: &'a [usize],
+}
+
 /// A call that has ended, with an answer or with an error.
 pub(super) struct FinishedCall {
     pub(super) id: CallId,
@@ -43,14 +54,23 @@ pub(super) struct FinishedCall {
 // === impl Caller ===
 
 impl Caller<'_> {
-    /// Calls a leaf and records the call as a trace span.
-    pub(super) async fn call(&self, id: CallId, call: Call) -> FinishedCall {
-        let peer = self.plan.site.leaves.peer(call.endpoint);
+    /// Calls a leaf and records the call as a trace span. `tried` are the endpoints of all calls for the shard so far.
+    pub(super) async fn call(&self, id: CallId, call: Call, tried: Vec<usize>) -> FinishedCall {
+        let peer = self.plan.served.leaves.peer(call.endpoint);
         let span = self.root.ids.draw();
         let begun = Instant::now();
 
         let reply = match self.plan.uri(&peer) {
-            Ok(uri) => self.call_uri(&peer, uri, id, call.hedged, span).await,
+            Ok(uri) => {
+                let attempt = Attempt {
+                    peer: &peer,
+                    id,
+                    is_hedge: call.hedged,
+                    span,
+                    tried: &tried,
+                };
+                self.call_uri(&attempt, uri).await
+            }
             Err(error) => Reply::uncallable(error),
         };
 
@@ -63,18 +83,11 @@ impl Caller<'_> {
     }
 
     /// Calls a leaf, follows its redirects, and checks its answer.
-    async fn call_uri(
-        &self,
-        peer: &Peer,
-        mut uri: Uri,
-        id: CallId,
-        is_hedge: bool,
-        span: u64,
-    ) -> Reply {
+    async fn call_uri(&self, attempt: &Attempt<'_>, mut uri: Uri) -> Reply {
         let mut redirects = 0;
         let mut reply = loop {
-            let reply = self.send(peer, &uri, id, is_hedge, span).await;
-            match redirect_target(&reply, peer, &uri, &self.plan.method) {
+            let reply = self.send_or_look_up(attempt, &uri).await;
+            match redirect_target(&reply, attempt.peer, &uri, &self.plan.method) {
                 Some(next) if redirects < REDIRECTS_MAX => uri = next,
                 _ => break reply,
             }
@@ -84,21 +97,56 @@ impl Caller<'_> {
         reply
     }
 
-    async fn send(&self, peer: &Peer, uri: &Uri, id: CallId, is_hedge: bool, span: u64) -> Reply {
+    /// Sends a request. After a failure, gives the shard the chance to get new addresses before the failure is reported.
+    async fn send_or_look_up(&self, attempt: &Attempt<'_>, uri: &Uri) -> Reply {
+        let leaves = &self.plan.served.leaves;
+        let shard = self.plan.shards[attempt.id.place];
+        // The address of a pod that was removed often does not even refuse connections.
+        let mut has_short_timeout = leaves.may_have_other(shard, attempt.tried);
+        loop {
+            let connect_within = if has_short_timeout {
+                short_timeout(self.time_left())
+            } else if leaves.has_replicas(shard) {
+                CONNECTED_WITHIN
+            } else {
+                self.time_left()
+            };
+            let begun = Instant::now();
+            let reply = self.send(attempt, uri, connect_within).await;
+            if !reply.answer.is_failure() {
+                return reply;
+            }
+            let has_timed_out =
+                reply.answer == Answer::Unreached && begun.elapsed() >= connect_within;
+
+            let looking_up = leaves.look_up_after_failure(shard, attempt.tried, self.time_left());
+            // Boxed, because it is large and seldom needed.
+            Box::pin(looking_up).await;
+            // Without another address, the same leaf gets a second attempt with the full timeout.
+            let is_repeated =
+                has_short_timeout && has_timed_out && !leaves.has_other(shard, attempt.tried);
+            if !is_repeated {
+                return reply;
+            }
+            has_short_timeout = false;
+        }
+    }
+
+    async fn send(&self, attempt: &Attempt<'_>, uri: &Uri, connect_within: Duration) -> Reply {
+        let &Attempt {
+            peer,
+            id,
+            is_hedge,
+            span,
+            ..
+        } = attempt;
         let plan = self.plan;
-        let time_left_us = self.end_us.saturating_sub(self.root.now_us());
+        let time_left_us = micros(self.time_left());
         let make_request = || {
             let mut request = plan.leaf_request(&self.shared_headers, id.place);
             peer.aim(&mut request, uri);
             plan.add_call_headers(&mut request, id, is_hedge, time_left_us, span);
             request
-        };
-
-        // If the shard has no other replica to try, this leaf may use all the time that is left.
-        let has_other_replica = plan.site.leaves.has_replicas(plan.shards[id.place]);
-        let connect_within = match has_other_replica {
-            true => CONNECTED_WITHIN,
-            false => Duration::from_micros(time_left_us),
         };
         leaf::ask(
             peer,
@@ -110,10 +158,14 @@ impl Caller<'_> {
         .await
     }
 
+    fn time_left(&self) -> Duration {
+        Duration::from_micros(self.end_us.saturating_sub(self.root.now_us()))
+    }
+
     /// Turns a successful answer into a failed one if the merger of the route cannot use it. Also notices answers
     /// whose JSON says that something is missing.
     fn check_mergeable(&self, reply: &mut Reply) {
-        let route = &self.plan.site.route;
+        let route = &self.plan.served.route;
         let Answer::Ok { partial } = &mut reply.answer else {
             return;
         };
@@ -144,7 +196,7 @@ fn says_partial(places: &[Pointer], body: &[u8]) -> bool {
         return false;
     };
     let mut values = places.iter().filter_map(|place| place.of(document));
-    values.any(is_something)
+    values.any(is_truthy)
 }
 
 /// The URI to which a leaf redirects a call, if it is on the same server. The root must follow such redirects

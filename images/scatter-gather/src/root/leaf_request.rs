@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+use gathering::fields;
+use gathering::gather::Answer;
+use gathering::policy::Policy;
+use gathering::query;
+use gathering::record::ClientRequest;
 
-use super::Site;
+use super::ServedRoute;
 use crate::client::Peer;
 use crate::config::Target;
-use crate::fields;
-use crate::gather::Answer;
 use crate::leaf::Reply;
-use crate::policy::Policy;
-use crate::query;
-use crate::record::ClientRequest;
-use crate::room::Held;
+use crate::load_budget::AnswerMemory;
 use crate::trace::{Attribute, Context, STATUS_CODE, Span};
 
 // These headers are the same in all calls for a request.
@@ -31,7 +31,7 @@ const HEDGED: HeaderName = HeaderName::from_static("scatter-hedged");
 
 /// Everything that is needed to call the leaves for a client's request.
 pub(super) struct Plan<'a> {
-    pub(super) site: &'a Site,
+    pub(super) served: &'a ServedRoute,
     pub(super) request: &'a ClientRequest,
     /// The method of the requests to the leaves.
     pub(super) method: Method,
@@ -48,7 +48,7 @@ pub(super) struct Plan<'a> {
     pub(super) path: Option<String>,
     pub(super) trace: &'a Context,
     /// Counts the memory that the answers of the leaves take.
-    pub(super) held: &'a Held,
+    pub(super) answer_memory: &'a AnswerMemory,
 }
 
 /// One of the calls for a request.
@@ -72,7 +72,7 @@ impl Plan<'_> {
             Method::PUT,
             Method::DELETE,
         ];
-        self.site.route.idempotent || METHODS.contains(&self.request.method)
+        self.served.route.idempotent || METHODS.contains(&self.request.method)
     }
 
     /// The headers that are the same in all calls.
@@ -86,7 +86,7 @@ impl Plan<'_> {
         if let Ok(id) = HeaderValue::try_from(&self.request.id) {
             headers.insert(REQUEST_ID, id);
         }
-        headers.insert(SHARDS, self.site.route.shards.into());
+        headers.insert(SHARDS, self.served.route.shards.into());
 
         // Each call clones this map and then sets these headers. With empty values in it, the clone has room for them
         // and does not need to grow.
@@ -100,7 +100,7 @@ impl Plan<'_> {
     /// query.
     pub(super) fn uri(&self, peer: &Peer) -> Result<Uri, String> {
         let target = &peer.target;
-        let path_below_route = self.site.route.below(&self.request.path);
+        let path_below_route = self.served.route.below(&self.request.path);
         let path_below_route = path_below_route.unwrap_or_default();
         let path = match target.path.as_str() {
             "" => self.request.path.clone(),
@@ -159,7 +159,7 @@ impl Plan<'_> {
         if is_hedge {
             headers.insert(HEDGED, HeaderValue::from_static("?1"));
         }
-        let path = fields::path(self.path.as_deref(), shard, self.site.route.shards);
+        let path = fields::path(self.path.as_deref(), shard, self.served.route.shards);
         if let Ok(path) = HeaderValue::try_from(path.unwrap_or_default()) {
             headers.insert(PATH, path);
         }

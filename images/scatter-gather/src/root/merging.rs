@@ -6,18 +6,19 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
+use gathering::merge::builtin::{Builtin, Merged};
+use gathering::merge::finding::Finding;
+use gathering::policy::{Coverage, Status};
+use gathering::record::{Record, envelope};
 use management::lock;
 
-use super::gathering::Gathered;
+use super::fan_out::Gathered;
 use super::leaf_request::Plan;
-use super::refusal::{Refusal, tell_coverage, within};
-use super::{Root, Site, typed};
+use super::refusal::{Refusal, mark_degraded, tell_coverage, within};
+use super::{Root, ServedRoute, typed};
 use crate::config::{Format, MergeConfig};
 use crate::leaves::Leaves;
-use crate::merge::builtin::Builtin;
-use crate::merge::remote::{self, Document, Feed};
-use crate::policy::{Coverage, Status};
-use crate::record::{Record, envelope};
+use crate::merge_container::{self, Document, Feed};
 
 /// Shorter answers are merged at once. Longer ones are merged by another thread, so that other requests do not wait.
 const INLINE_BYTES_MAX: usize = 256 * 1024;
@@ -36,8 +37,13 @@ pub(super) struct TimeLimit {
 }
 
 /// Describes an answer while it is being merged, for the headers that the client gets with it.
-struct Summary {
+struct Summary<'s> {
+    served: &'s ServedRoute,
     coverage: Coverage,
+    /// Whether the answers of the leaves are enough for the policy.
+    is_enough: bool,
+    /// Whether the merger cannot know that its result is right.
+    is_uncertain: bool,
     gathering_took: Duration,
     merging_begun: Instant,
 }
@@ -70,11 +76,11 @@ impl Root {
         page_merger: Option<Builtin>,
         time: TimeLimit,
     ) -> Result<Response<Body>, Refusal> {
-        let site = plan.site;
-        let Some(container) = &site.merge else {
+        let served = plan.served;
+        let Some(container) = &served.merge else {
             return self.merge_here(plan, page_merger, time).await;
         };
-        if !matches!(site.route.merge, MergeConfig::Remote(_, Format::Ndjson)) {
+        if !matches!(served.route.merge, MergeConfig::Remote(_, Format::Ndjson)) {
             return self.merge_in_container(plan, container, time).await;
         }
         let streaming = self.stream_to_container(plan, container, time);
@@ -91,25 +97,27 @@ impl Root {
         page_merger: Option<Builtin>,
         time: TimeLimit,
     ) -> Result<Response<Body>, Refusal> {
-        let site = plan.site;
+        let served = plan.served;
         let request = plan.request;
         let merge_time = time.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
         let gathered = self.gather(plan, time.end() - merge_time, None).await;
 
-        let summary = Summary::new(&gathered, time);
+        let mut summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
-        let (answer, records) = match &site.route.merge {
+        let (answer, records) = match &served.route.merge {
             MergeConfig::Builtin(route_merger) => {
                 let merger = page_merger.as_ref().unwrap_or(route_merger);
                 let merging = merge_builtin(merger, records);
-                within(time.end(), summary.coverage, merging).await?
+                let (merged, records) = within(time.end(), summary.coverage, merging).await?;
+                summary.add_findings(&merged.findings);
+                (typed(&merged.kind, merged.body), records)
             }
             _ => {
                 let document = envelope(request, &summary.coverage, &records, true);
                 (typed("application/json", document.into()), records)
             }
         };
-        Ok(summary.finish(answer, site, &records))
+        Ok(summary.finish(answer, &records))
     }
 
     /// Waits for the answers of the leaves, and sends all of them to the merge container in one document.
@@ -119,21 +127,21 @@ impl Root {
         container: &Leaves,
         time: TimeLimit,
     ) -> Result<Response<Body>, Refusal> {
-        let site = plan.site;
+        let served = plan.served;
         let request = plan.request;
         let mut headers = container_headers(&plan);
         let gathered = self.gather(plan, time.end_for_leaves(), None).await;
 
-        let summary = Summary::new(&gathered, time);
+        let summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
-        let is_form = matches!(site.route.merge, MergeConfig::Remote(_, Format::Form));
+        let is_form = matches!(served.route.merge, MergeConfig::Remote(_, Format::Form));
         let document = Document::new(is_form, request, &summary.coverage, &records);
         insert_timeout(&mut headers, time);
         tell_coverage(&mut headers, &summary.coverage);
 
         let body = || Some(Body::from(document.body.clone()));
         let now_us = || self.now_us();
-        let merging = remote::merge(
+        let merging = merge_container::merge(
             container,
             &headers,
             &document.kind,
@@ -142,7 +150,7 @@ impl Root {
             time.end(),
         );
         let answer = within(time.end(), summary.coverage, merging).await?;
-        Ok(summary.finish(answer, site, &records))
+        Ok(summary.finish(answer, &records))
     }
 
     /// Streams each answer to the merge container as soon as it arrives. The client gets the container's answer only
@@ -153,7 +161,7 @@ impl Root {
         container: &Leaves,
         time: TimeLimit,
     ) -> Result<Response<Body>, Refusal> {
-        let site = plan.site;
+        let served = plan.served;
         let mut headers = container_headers(&plan);
         insert_timeout(&mut headers, time);
         let (feed, body) = Feed::new(plan.request, plan.shards.len());
@@ -163,7 +171,8 @@ impl Root {
         let take_body = || lock(&body).take();
         let now_us = || self.now_us();
         let kind = "application/x-ndjson";
-        let merging = remote::merge(container, &headers, kind, take_body, now_us, time.end());
+        let merging =
+            merge_container::merge(container, &headers, kind, take_body, now_us, time.end());
         let mut merging = std::pin::pin!(merging);
         let gathering = self.gather(plan, time.end_for_leaves(), Some(feed));
         let mut gathering = std::pin::pin!(gathering);
@@ -174,7 +183,7 @@ impl Root {
 
         let has_read_all = gathered.has_container_read_all;
         let is_early = early_answer.is_some();
-        let summary = Summary::new(&gathered, time);
+        let summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
         let answer = match early_answer {
             Some(answer) => answer,
@@ -190,7 +199,7 @@ impl Root {
                 "the merge container answered before it had read the answers of all shards";
             return Err(Refusal::merge_failed(reason, summary.coverage));
         }
-        Ok(summary.finish(answer, site, &records))
+        Ok(summary.finish(answer, &records))
     }
 }
 
@@ -216,12 +225,12 @@ fn insert_timeout(headers: &mut HeaderMap, time: TimeLimit) {
 async fn merge_builtin(
     merger: &Builtin,
     records: Vec<Record>,
-) -> Result<(Response<Body>, Vec<Record>), String> {
+) -> Result<(Merged, Vec<Record>), String> {
     let bytes: usize = records.iter().map(|record| record.body.len()).sum();
     let merger = merger.clone();
     let merge = move || {
         let merged = merger.merge(&records)?;
-        Ok((typed(&merged.kind, merged.body), records))
+        Ok((merged, records))
     };
     if bytes <= INLINE_BYTES_MAX {
         return merge();
@@ -232,23 +241,36 @@ async fn merge_builtin(
 
 // === impl Summary ===
 
-impl Summary {
+impl<'s> Summary<'s> {
     /// The leaves have answered, and merging begins.
-    fn new(gathered: &Gathered, time: TimeLimit) -> Self {
+    fn new(served: &'s ServedRoute, gathered: &Gathered, time: TimeLimit) -> Self {
         Self {
+            served,
             coverage: gathered.coverage,
+            is_enough: gathered.enough,
+            is_uncertain: false,
             gathering_took: time.begun.elapsed(),
             merging_begun: Instant::now(),
         }
     }
 
+    fn add_findings(&mut self, findings: &[Finding]) {
+        for finding in findings {
+            self.served.log_once(finding);
+            self.is_uncertain |= finding.degrades();
+        }
+    }
+
     /// Adds the headers that tell the client which shards are missing and how long each step took.
-    fn finish(self, mut answer: Response<Body>, site: &Site, records: &[Record]) -> Response<Body> {
+    fn finish(self, mut answer: Response<Body>, records: &[Record]) -> Response<Body> {
         let merging_took = self.merging_begun.elapsed();
-        site.counters.add_merging(merging_took);
+        self.served.counters.add_merging(merging_took);
 
         let headers = answer.headers_mut();
         tell_coverage(headers, &self.coverage);
+        if self.is_uncertain {
+            mark_degraded(headers);
+        }
         if records.iter().any(|record| record.uncached) {
             headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
@@ -257,6 +279,16 @@ impl Summary {
             headers.append("server-timing", timing);
         }
         answer
+    }
+}
+
+impl Drop for Summary<'_> {
+    /// Counts the request, also if merging has failed or the client has disconnected.
+    fn drop(&mut self) {
+        if self.is_enough {
+            let is_degraded = self.is_uncertain || self.coverage.is_degraded();
+            self.served.counters.count_answered(is_degraded);
+        }
     }
 }
 

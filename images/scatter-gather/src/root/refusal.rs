@@ -5,12 +5,12 @@ use std::time::Instant;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
+use gathering::policy::{Coverage, Status};
+use gathering::record::Record;
 use serde_json::{Value, json};
 
-use super::gathering::Gathered;
+use super::fan_out::Gathered;
 use super::typed;
-use crate::policy::{Coverage, Status};
-use crate::record::Record;
 
 /// Highest number of shards whose errors are named in `detail`.
 const EXAMPLES_MAX: usize = 5;
@@ -134,9 +134,14 @@ pub(super) fn tell_coverage(headers: &mut HeaderMap, coverage: &Coverage) {
         headers.insert("scatter-coverage", value);
     }
     if coverage.is_degraded() {
-        headers.insert("scatter-degraded", HeaderValue::from_static("?1"));
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        mark_degraded(headers);
     }
+}
+
+/// Adds the headers of an answer that is incomplete, or that may be wrong.
+pub(super) fn mark_degraded(headers: &mut HeaderMap) {
+    headers.insert("scatter-degraded", HeaderValue::from_static("?1"));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
 }
 
 /// Merges until the time is over.

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, HeaderName, Request, StatusCode, header};
+use gathering::fields;
+use gathering::merge::builtin::Builtin;
+use gathering::policy::{Needs, Policy};
+use gathering::record::ClientRequest;
 use http_body_util::LengthLimitError;
 
 use super::refusal::Refusal;
-use super::{Site, request_body};
+use super::{ServedRoute, request_body};
 use crate::config::{MergeConfig, Route};
-use crate::fields;
-use crate::merge::builtin::Builtin;
-use crate::policy::{Needs, Policy};
-use crate::record::ClientRequest;
 use crate::trace::Context;
 
 /// Request headers that leaves always get. The merge container gets those that do not describe the body.
@@ -58,11 +58,11 @@ pub(super) struct CheckedRequest {
 /// # Errors
 /// The request is not valid, or its route does not allow what it asks for.
 pub(super) async fn check(
-    site: &Site,
+    served: &ServedRoute,
     request: Request<Body>,
     trace: &Context,
 ) -> Result<CheckedRequest, Refusal> {
-    let route = &site.route;
+    let route = &served.route;
     let (head, body) = request.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
 
@@ -91,10 +91,10 @@ pub(super) async fn check(
     let body_bytes = request.body.len() as u64;
     if route.split.is_some() && request.headers.contains_key(header::CONTENT_ENCODING) {
         // A list can be divided only in plain JSON, and the leaves get their parts like that.
-        request.body = request_body::decompressed(site, &request)?;
+        request.body = request_body::decompressed(served, &request)?;
         request.headers.remove(header::CONTENT_ENCODING);
     }
-    let bodies = site.split(&request.body, &shards).map_err(Refusal::bad)?;
+    let bodies = served.split(&request.body, &shards).map_err(Refusal::bad)?;
     let page = match &route.merge {
         MergeConfig::Builtin(builtin) => builtin.paged(&request.query).map_err(Refusal::bad)?,
         _ => None,
@@ -103,7 +103,7 @@ pub(super) async fn check(
         Some(page) => (Some(page.merger), page.query, page.names),
         None => (None, request.query.clone(), Vec::new()),
     };
-    request_body::check_parameters(site, &request, &page_names)?;
+    request_body::check_parameters(served, &request, &page_names)?;
     Ok(CheckedRequest {
         timeout,
         shards,

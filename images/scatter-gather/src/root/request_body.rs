@@ -5,15 +5,15 @@
 
 use axum::body::Bytes;
 use axum::http::{StatusCode, header};
+use gathering::decimal::Decimal;
+use gathering::json::{object, without_bom};
+use gathering::record::ClientRequest;
+use gathering::{media, query};
 use serde_json::value::RawValue;
 
-use super::Site;
+use super::ServedRoute;
 use super::refusal::Refusal;
-use crate::coding::{Unreadable, codings, decoded};
-use crate::decimal::Decimal;
-use crate::json::{object, without_mark};
-use crate::record::ClientRequest;
-use crate::{media, query};
+use crate::coding::{DecodeError, codings, decoded};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const MULTIPART_FORM: &str = "multipart/form-data";
@@ -22,18 +22,21 @@ const MULTIPART_FORM: &str = "multipart/form-data";
 ///
 /// # Errors
 /// The body cannot be decompressed, or is then longer than the route allows.
-pub(super) fn decompressed(site: &Site, request: &ClientRequest) -> Result<Bytes, Refusal> {
+pub(super) fn decompressed(
+    served: &ServedRoute,
+    request: &ClientRequest,
+) -> Result<Bytes, Refusal> {
     let codings = codings(&request.headers);
-    let bytes_max = site.route.request_bytes_max;
+    let bytes_max = served.route.request_bytes_max;
     decoded(request.body.clone(), &codings, bytes_max).map_err(|error| match error {
-        Unreadable::TooLong => {
+        DecodeError::TooLong => {
             let detail = format!(
                 "the decompressed body of the request is longer than {bytes_max} bytes, the \
                  `request-max` of this route"
             );
             Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
         }
-        Unreadable::Other(_) => Refusal::bad(format!(
+        DecodeError::Other(_) => Refusal::bad(format!(
             "this route has to read the body of the request, and decompressing it ({}) failed; send \
              it with gzip, deflate or no compression",
             codings.join(", ")
@@ -47,7 +50,7 @@ pub(super) fn decompressed(site: &Site, request: &ClientRequest) -> Result<Bytes
 /// # Errors
 /// The body has such a parameter, or cannot be read.
 pub(super) fn check_parameters(
-    site: &Site,
+    served: &ServedRoute,
     request: &ClientRequest,
     page_names: &[String],
 ) -> Result<(), Refusal> {
@@ -58,14 +61,14 @@ pub(super) fn check_parameters(
     let content_type = content_type.map(|value| String::from_utf8_lossy(value.as_bytes()));
     let kind = media::essence(&content_type.unwrap_or_default());
     let shard_names = match kind.as_str() {
-        FORM | MULTIPART_FORM => site.leaves.reserved_parameters(),
+        FORM | MULTIPART_FORM => served.leaves.reserved_parameters(),
         _ => Vec::new(),
     };
     if shard_names.is_empty() && page_names.is_empty() {
         return Ok(());
     }
 
-    let body = decompressed(site, request)?;
+    let body = decompressed(served, request)?;
     let mut fields = form_fields(&kind, &body);
     if let Some(name) = fields.iter().find(|it| query::is_among(it, &shard_names)) {
         return Err(Refusal::bad(format!(
@@ -115,7 +118,7 @@ fn part_name(line: &[u8]) -> Option<String> {
 /// The names of the members of a JSON object that are numbers, with or without quotes. Other members, such as
 /// `"size": "XL"`, cannot choose a page.
 fn numeric_members(body: &Bytes) -> Vec<String> {
-    let body = without_mark(body);
+    let body = without_bom(body);
     let document = serde_json::from_slice::<&RawValue>(&body).ok();
     let mut members = document.and_then(object).unwrap_or_default();
     members.retain(|_, value| Decimal::of_text(value.get().trim_matches('"')).is_some());

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use tls::{NameCheck, Setup, Verifier};
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
 
 use crate::client::Tls;
 use crate::config::{Leaf, Protocol};
@@ -24,12 +24,8 @@ pub(super) fn client_config(leaf: &Leaf) -> anyhow::Result<Option<Tls>> {
             Err(error) => return Ok(Some(Err(error))),
         },
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
-
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions()?;
-    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    let verifier = Verifier::new(tls::authorities(&certificates), NameCheck::Always);
+    let mut config = Setup::default().client(verifier, None)?;
     if leaf.protocol == Protocol::H2c {
         // Over TLS, a server uses HTTP/2 only if the client offers it here (RFC 9113, 3.2).
         config.alpn_protocols = vec![b"h2".to_vec()];

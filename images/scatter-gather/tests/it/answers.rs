@@ -104,7 +104,7 @@ fn head_has_the_headers_of_get() {
 }
 
 #[test]
-fn one_odd_answer_costs_one_shard() {
+fn an_unusable_answer_fails_only_its_shard() {
     let leaf = Server::streaming(|request, stream| match &*parameter(request, "s") {
         "0" => respond(stream, 200, JSON, "[1]"),
         // Programs on Windows often write a byte-order mark before the text.

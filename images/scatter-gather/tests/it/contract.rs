@@ -9,7 +9,7 @@ use testing::{Child, child, free_port, http, wait};
 use crate::harness::{PROGRAM, Root, leaf};
 
 #[test]
-fn leaves_that_know_nothing_of_us_divide_the_work() {
+fn unmodified_leaves_divide_the_work() {
     let leaf = leaf();
     let url = format!(
         "http://{}/search?part={{shard}}&of={{shards}}",
@@ -108,7 +108,7 @@ fn a_list_is_cut_into_parts() {
 }
 
 #[test]
-fn a_part_of_a_list_is_what_the_client_has_written() {
+fn parts_of_a_split_list_keep_the_text_of_the_client() {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let hearing = Arc::clone(&heard);
     let leaf = Server::start(move |request| {
@@ -134,7 +134,7 @@ fn a_part_of_a_list_is_what_the_client_has_written() {
 }
 
 #[test]
-fn roots_may_ask_roots_and_never_in_a_circle() {
+fn roots_can_be_nested_and_loops_are_refused() {
     let leaf = leaf();
     let gone = testing::free_address();
     let below = Root::start(&[
@@ -163,7 +163,7 @@ fn roots_may_ask_roots_and_never_in_a_circle() {
 }
 
 #[test]
-fn a_reload_drops_no_request_and_the_end_waits_for_the_last() {
+fn reload_and_shutdown_drop_no_request() {
     let leaf = Server::start(|request| (200, request.path.clone()));
     let route = |path: &str| {
         format!(
@@ -221,7 +221,7 @@ while (my $client = $server->accept) {
 ];
 
 #[test]
-fn any_language_will_do() {
+fn leaves_in_python_node_and_perl_work() {
     let (mut leaves, mut urls) = (Vec::new(), Vec::new());
     for (program, args) in LEAVES {
         let port = free_port().to_string();
@@ -246,7 +246,7 @@ fn any_language_will_do() {
 }
 
 #[test]
-fn advice_is_a_line_for_each_number_of_leaves() {
+fn advise_prints_a_line_for_each_number_of_leaves() {
     let args = ["advise", "--leaf-p50", "5ms", "--leaf-p99", "40ms"];
     let output = child::command(PROGRAM, &args).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();

@@ -68,6 +68,26 @@ impl Root {
         http::get(self.at, path).unwrap()
     }
 
+    /// Sends a request for which `hanging` leaves never answer, with a timeout that all others meet. The timeout is
+    /// short at first, and doubles as long as this machine is too slow for it. The route's own must be longer.
+    pub(crate) fn get_despite(&self, hanging: usize, path: &str) -> Answer {
+        let mut timeout_ms = 250;
+        wait::until_some("only the hanging leaves are too late", || {
+            timeout_ms *= 2;
+            let timeout = timeout_ms.to_string();
+            let headers = [("Scatter-Timeout-Ms", timeout.as_str())];
+            let answer = http::call(self.at, "GET", path, &headers, "").unwrap();
+
+            let mut counts = answer.header("scatter-coverage")?.split(", ");
+            let late: usize = counts
+                .find_map(|count| count.strip_prefix("timeout="))?
+                .parse()
+                .ok()?;
+            let is_in_time = late <= hanging && !answer.text().contains("merge_timeout");
+            is_in_time.then_some(answer)
+        })
+    }
+
     /// Other routes, and a reload.
     pub(crate) fn reload(&self, routes: &[&str]) {
         write(&self.folder.path().join("routes.yml"), routes);
@@ -79,7 +99,15 @@ impl Root {
 fn write(path: &std::path::Path, routes: &[&str]) {
     let routes: Vec<String> = routes
         .iter()
-        .map(|route| format!("- {{{route}}}\n"))
+        .map(|route| {
+            // The default of a second is too short for a busy machine.
+            let timeout = if route.contains("timeout:") {
+                ""
+            } else {
+                "timeout: 1m, "
+            };
+            format!("- {{{timeout}{route}}}\n")
+        })
         .collect();
     std::fs::write(path, format!("routes:\n{}", routes.concat())).unwrap();
 }

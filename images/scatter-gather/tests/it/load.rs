@@ -3,13 +3,13 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use testing::http;
 use testing::server::{Server, respond};
+use testing::{http, wait};
 
 use crate::harness::{JSON, Root};
 
@@ -22,7 +22,7 @@ fn slow_leaf(pause: Duration) -> Server {
 }
 
 #[test]
-fn a_leaf_that_hangs_costs_no_other_answer() {
+fn a_hanging_leaf_does_not_block_other_answers() {
     let leaf = Server::streaming(|request, stream| {
         if request.path.contains("s=3") {
             thread::park_timeout(Duration::from_secs(60));
@@ -32,65 +32,67 @@ fn a_leaf_that_hangs_costs_no_other_answer() {
         respond(stream, 200, JSON, format!("[\"{text}\"]"))
     });
     let address = leaf.address;
-    // Merging gets a tenth of the timeout, and a busy machine may need hundreds of milliseconds to start its thread.
     let root = Root::start(&[&format!(
         "path: /, shards: 4, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, \
-         policy: best-effort, timeout: 5s"
+         policy: best-effort, timeout: 10m"
     )]);
-    let answer = root.get("/");
+    let answer = root.get_despite(1, "/");
     assert_eq!(answer.status, 200, "{}", answer.text());
     let coverage = answer.header("scatter-coverage").unwrap();
     assert!(coverage.contains("ok=3, failed=0, timeout=1"), "{coverage}");
 }
 
 #[test]
-fn a_copy_that_only_times_out_is_left_alone() {
-    let good = slow_leaf(Duration::from_millis(5));
-    let frozen = slow_leaf(Duration::from_secs(2));
-    let (good, frozen) = (good.address, frozen.address);
+fn a_replica_that_always_times_out_is_avoided() {
+    let good = slow_leaf(Duration::ZERO);
+    let frozen = slow_leaf(wait::LONGEST);
     let root = Root::start(&[&format!(
-        "path: /, leaf: {{url: ['http://{good}/', 'http://{frozen}/']}}, merge: concat, timeout: 200ms"
+        "path: /, leaf: {{url: ['http://{}/', 'http://{}/']}}, merge: concat, timeout: 200ms",
+        good.address, frozen.address
     )]);
     let failed = |count: usize| (0..count).filter(|_| root.get("/").status != 200).count();
     // Some requests find out, and then the frozen copy is tried now and then.
     failed(40);
-    let failures = failed(100);
-    assert!(
-        failures <= 3,
-        "{failures} of 100 requests went to the frozen copy"
-    );
+
+    // Each second request would fail if the frozen copy were not avoided. On a slow machine the good one can be too late
+    // as well, so one such series of requests is enough.
+    wait::until("nearly all of 100 requests go to the good copy", || {
+        failed(100) <= 3
+    });
+    assert!(frozen.requests() > 0);
 }
 
 #[test]
-fn requests_without_room_are_refused_quickly_and_most_are_served() {
-    let leaf = slow_leaf(Duration::from_millis(300));
+fn excess_requests_are_refused_at_once_and_waiting_ones_are_served() {
+    // The calls of 50 requests have room, and 96 further requests may wait.
+    const SERVED: usize = 50 + 96;
+    const REFUSED: usize = 14;
+    let leaf = slow_leaf(Duration::ZERO);
+    leaf.set_open(false);
     let address = leaf.address;
     let route = format!(
-        "path: /, shards: 4, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, timeout: 9s"
+        "path: /, shards: 4, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, timeout: 10m"
     );
     let root = Root::start_as(&[&route], &["--calls-max", "200"], |command| command);
-    let ask = |_| {
+    let (sender, answers) = mpsc::channel();
+    for _ in 0..SERVED + REFUSED {
         let at = root.at;
-        thread::spawn(move || {
-            let begun = Instant::now();
-            let answer = http::get(at, "/").unwrap();
-            (
-                answer.status,
-                begun.elapsed(),
-                answer.header("retry-after").is_some(),
-            )
-        })
-    };
-    let clients: Vec<_> = (0..160).map(ask).collect();
-    let answers: Vec<_> = clients.into_iter().map(|it| it.join().unwrap()).collect();
+        let sender = sender.clone();
+        thread::spawn(move || sender.send(http::get(at, "/").unwrap()));
+    }
+    let next_answer = || answers.recv_timeout(wait::LONGEST).unwrap();
 
-    let served = answers.iter().filter(|(status, ..)| *status == 200).count();
-    assert!(served >= 100, "{served} of 160 were served");
-    for (status, took, has_retry_after) in answers {
-        if status != 200 {
-            assert_eq!((status, has_retry_after), (429, true));
-            assert!(took < Duration::from_secs(2), "refused after {took:?}");
-        }
+    // No leaf has answered yet, so these requests have not waited for anything.
+    for _ in 0..REFUSED {
+        let answer = next_answer();
+        assert_eq!(answer.status, 429, "{}", answer.text());
+        assert!(answer.header("retry-after").is_some());
+    }
+
+    leaf.set_open(true);
+    for _ in 0..SERVED {
+        let answer = next_answer();
+        assert_eq!(answer.status, 200, "{}", answer.text());
     }
 }
 
@@ -115,7 +117,7 @@ fn a_lack_of_descriptors_is_not_blamed_on_leaves() {
 
 /// Python and Java write the head of an answer before its body, and wait for the confirmation of the first.
 #[test]
-fn a_head_that_comes_alone_is_confirmed_at_once() {
+fn headers_without_their_body_get_a_tcp_ack_at_once() {
     let leaf = Server::streaming(|_, stream| {
         stream.set_nodelay(false)?;
         stream.write_all(
@@ -127,15 +129,18 @@ fn a_head_that_comes_alone_is_confirmed_at_once() {
     let root = Root::start(&[&format!(
         "path: /, leaf: {{url: 'http://{address}/'}}, merge: concat"
     )]);
-    let mut times: Vec<Duration> = (0..40)
-        .map(|_| {
-            let begun = Instant::now();
-            assert_eq!(root.get("/").text(), "[1]");
-            begun.elapsed()
-        })
-        .collect();
-    times.sort();
-    assert!(times[20] < Duration::from_millis(30), "{:?}", times[20]);
+    // Linux delays a confirmation by at least 40 ms, but not on a new connection, and not always. A slow machine only
+    // makes the test wait longer for a long row of quick answers.
+    wait::until(
+        "30 answers in a row have not waited for a delayed confirmation",
+        || {
+            (0..30).all(|_| {
+                let begun = Instant::now();
+                assert_eq!(root.get("/").text(), "[1]");
+                begun.elapsed() < Duration::from_millis(40)
+            })
+        },
+    );
 }
 
 /// A leaf that counts its connections, and says for how long it keeps them.

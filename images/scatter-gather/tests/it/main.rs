@@ -6,16 +6,21 @@
 )]
 
 mod answers;
+mod behaviour;
+mod config_errors;
 mod contract;
+mod doubts;
 mod harness;
 mod load;
 mod management;
 mod mergers;
 mod merging;
+mod mounted;
 mod offered;
 mod operation;
 mod peers;
 mod policies;
 mod readme;
+mod rollout;
 mod tls;
 mod urls;

@@ -96,7 +96,7 @@ fn object_joins_equal_lists_only_with_split() {
 }
 
 #[test]
-fn null_is_nothing_to_add() {
+fn mergers_ignore_null_values() {
     let numbers = [r#"{"n":null}"#, r#"{"n":5}"#];
     for merger in [
         "{sum: {at: /n}}",

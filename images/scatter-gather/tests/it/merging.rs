@@ -26,7 +26,7 @@ HTTPServer(('127.0.0.1', int(sys.argv[1])), Merge).serve_forever()
 ";
 
 #[test]
-fn a_merge_container_needs_one_line_to_read_all() {
+fn a_merge_container_gets_all_answers_in_one_json_document() {
     let (leaf, port) = (leaf(), free_port());
     let _merge = Child::start(child::command(
         "/usr/bin/env",
@@ -44,7 +44,7 @@ fn a_merge_container_needs_one_line_to_read_all() {
 }
 
 #[test]
-fn bytes_come_through_a_form_as_they_are() {
+fn multipart_format_passes_bytes_unchanged() {
     let bytes: String = (0..=127_u8).map(char::from).collect();
     let said = bytes.repeat(100);
     let speaking = said.clone();
@@ -71,7 +71,7 @@ fn bytes_come_through_a_form_as_they_are() {
 }
 
 /// Reads a chunked body as it comes; each chunk is a line here.
-fn lines(heard: Arc<Mutex<Vec<String>>>) -> Server {
+pub(crate) fn lines(heard: Arc<Mutex<Vec<String>>>) -> Server {
     use std::io::{BufRead, BufReader, Read};
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -185,7 +185,7 @@ fn a_thousand_shards_pass_through_little_memory() {
 }
 
 #[test]
-fn a_merge_container_that_does_not_listen_costs_the_timeout_and_never_a_shard() {
+fn a_merge_container_that_does_not_read_times_out_and_fails_no_shard() {
     // All of them are more than the kernel takes, and little for a busy machine.
     let text = format!("[\n{}1\n]", " ".repeat(1_500_000));
     let leaf = Server::streaming(move |_, stream| respond(stream, 200, JSON, &text));
@@ -221,7 +221,7 @@ fn a_merge_container_that_does_not_listen_costs_the_timeout_and_never_a_shard() 
 }
 
 #[test]
-fn what_cannot_be_merged_is_a_shard_that_has_failed() {
+fn an_answer_that_cannot_be_merged_fails_its_shard() {
     let leaf = Server::streaming(|request, stream| match request.header("scatter-shard") {
         Some("1") => respond(stream, 200, "Content-Type: text/html\r\n", "please log in"),
         Some("2") => respond(stream, 200, JSON, r#"{"error": "the index is gone"}"#),

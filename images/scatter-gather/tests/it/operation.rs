@@ -83,7 +83,7 @@ fn each_chart_names_a_metric() {
 }
 
 #[test]
-fn check_says_what_it_found() {
+fn check_reports_the_routes_that_it_found() {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("routes.yml");
     let routes = "routes:

@@ -144,7 +144,7 @@ fn a_leaf_in_java_answers_in_chunks() {
 }
 
 #[test]
-fn a_service_is_looked_up_again_when_nobody_answers() {
+fn srv_records_are_looked_up_again_when_no_leaf_answers() {
     let Some(names) = NameServer::start(&mut Rng::from_environment()) else {
         return;
     };

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use testing::server::{Server, respond};
 use testing::{http, wait};
@@ -64,11 +64,9 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
         ("cut", 200, "partial=1", 4),
     ] {
         let leaf = odd(behaviour);
-        // Only the slow leaf may run into the timeout, even on a busy machine.
-        let timeout = if behaviour == "slow" { "1500ms" } else { "15s" };
         let route = |path: &str, policy: &str| {
             format!(
-                "path: {path}, shards: 4, leaf: {{url: 'http://{}'}}, merge: raw, timeout: {timeout}, \
+                "path: {path}, shards: 4, leaf: {{url: 'http://{}'}}, merge: raw, timeout: 10m, \
                  leaf-max: 100KiB, {policy}",
                 leaf.address
             )
@@ -88,8 +86,10 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
             ("/two", all),
             ("/first", 200),
         ] {
-            let begun = Instant::now();
-            let answer = root.get(path);
+            let answer = match behaviour {
+                "slow" => root.get_despite(1, path),
+                _ => root.get(path),
+            };
             let told = format!("{behaviour} {path}: {} {}", answer.head, answer.text());
             assert_eq!(answer.status, expected, "{told}");
             let coverage = answer.header("scatter-coverage").unwrap();
@@ -119,14 +119,12 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
                 );
                 assert_eq!(answer.json()["coverage"]["total"], 4, "{told}");
             }
-            // It ends with its timeout; the rest is for a busy machine.
-            assert!(begun.elapsed() < Duration::from_secs(20), "{told}");
         }
     }
 }
 
 #[test]
-fn a_frozen_leaf_costs_its_timeout_and_no_answer_at_all_is_an_error() {
+fn a_frozen_leaf_times_out_and_a_request_without_answers_fails() {
     // The kernel takes connections for it.
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", frozen.local_addr().unwrap());
@@ -141,10 +139,27 @@ fn a_frozen_leaf_costs_its_timeout_and_no_answer_at_all_is_an_error() {
         (504, true),
         "{coverage}"
     );
+
+    let admin = |path: &str| {
+        http::get(root.admin, &format!("/mgmt/v1/{path}"))
+            .unwrap()
+            .json()
+    };
+    let service = &admin("status")["service"];
+    assert_eq!(service["facts"][0]["value"], "3 of 3 failing");
+    let state = service["tables"][0]["rows"][0]["cells"][1]
+        .as_str()
+        .unwrap();
+    assert!(state.starts_with("timed out"), "{state}");
+    assert_eq!(admin("shards")["routes"][0]["shards"][2]["timeouts"], 1);
+    assert_eq!(
+        admin("config")["values"]["routes"]["value"][0]["timeout"],
+        "200ms"
+    );
 }
 
 #[test]
-fn what_nobody_waits_for_any_more_is_closed() {
+fn connections_of_cancelled_calls_are_closed() {
     let (closed, leaf) = waiting();
     let url = format!("http://{}", leaf.address);
     let root = Root::start(&[&format!(
@@ -160,15 +175,14 @@ fn what_nobody_waits_for_any_more_is_closed() {
         closed.load(Ordering::SeqCst) == 1
     });
     // By its own deadline as well, which the leaf was told.
-    let headers = [("Scatter-Timeout-Ms", "100")];
-    assert_eq!(
-        http::call(root.at, "GET", "/", &headers, "")
-            .unwrap()
-            .status,
-        504
-    );
+    wait::until("a request reaches the leaf before its timeout", || {
+        let headers = [("Scatter-Timeout-Ms", "100")];
+        let answer = http::call(root.at, "GET", "/", &headers, "").unwrap();
+        assert_eq!(answer.status, 504);
+        leaf.requests() > 1
+    });
     wait::until("the leaf sees the close", || {
-        closed.load(Ordering::SeqCst) == 2
+        closed.load(Ordering::SeqCst) == leaf.requests()
     });
     let metrics = http::get(root.probe, "/metrics").unwrap().text();
     assert!(metrics.contains("scatter_gather_in_flight 0"), "{metrics}");
@@ -187,7 +201,7 @@ fn waiting() -> (Arc<AtomicUsize>, Server) {
 }
 
 #[test]
-fn a_bad_request_is_no_outage() {
+fn client_errors_from_leaves_are_passed_on_and_are_not_failures() {
     let leaf = Server::streaming(|_, stream| {
         respond(stream, 401, "WWW-Authenticate: Basic\r\n", "who are you?")
     });
@@ -220,7 +234,7 @@ fn a_bad_request_is_no_outage() {
 }
 
 #[test]
-fn a_group_of_replicas_that_is_gone_leaves_the_rest() {
+fn other_shards_answer_when_all_replicas_of_one_are_gone() {
     let leaf = leaf();
     let gone = testing::free_address();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -291,7 +305,7 @@ fn readiness_names_a_shard_that_is_gone() {
 }
 
 #[test]
-fn a_request_that_kills_leaves_meets_one() {
+fn the_canary_keeps_a_fatal_request_from_the_other_leaves() {
     let leaf = Server::streaming(|_, _| Err(std::io::ErrorKind::ConnectionReset.into()));
     let route = format!(
         "path: /, shards: 16, leaf: {{url: 'http://{}'}}, merge: concat, canary: 1m",

@@ -75,7 +75,7 @@ fn wire() -> (u16, mpsc::Receiver<Vec<u8>>) {
 }
 
 #[test]
-fn nothing_for_https_leaves_in_plain_text() {
+fn https_leaves_are_never_called_in_plain_text() {
     let (port, hearing) = wire();
     let (secure, plain) = (
         format!("https://127.0.0.1:{port}"),

@@ -210,7 +210,7 @@ fn check(folder: &Path, text: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn check_refuses_what_nobody_can_call() {
+fn check_refuses_urls_that_cannot_be_called() {
     let folder = tempfile::tempdir().unwrap();
     let list = folder.path().join("leaves.yml");
     let quoted = |url: &str| serde_json::Value::from(url).to_string();

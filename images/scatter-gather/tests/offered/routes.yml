@@ -3,7 +3,8 @@ listen: 0.0.0.0:8080
 in-flight-max: 1024
 routes:
   - path: /search
-    leaf: {url: "http://leaf-{shard}-{replica}:8000", replicas: 2, protocol: h2c, headers: [x-tenant]}
+    leaf: {url: "http://leaf-{shard}-{replica}:8000", replicas: 2, protocol: h2c, headers: [x-tenant], partial: /timed_out}
+    cors: [https://app.example]
     shards: 3
     split: /items
     timeout: 1s
@@ -33,3 +34,6 @@ routes:
   - {path: /service, shards: 2, leaf: {url: "http://_http._tcp.leaf-{shard}.search"}, merge: {url: "http://merge:8000/"}}
   - {path: /form, leaf: {url: "http://a:1"}, merge: {url: "http://merge:8000/", format: form}}
   - {path: /lines, leaf: {url: "http://a:1"}, merge: {url: "http://merge:8000/", format: ndjson}}
+  - {path: /shards, shards: 2, leaf: {shard-urls: ["http://a:1", "http://b:1"]}, merge: object, equal-lists: join}
+  - {path: /replicas, shards: 2, leaf: {replica-urls: ["http://a:1", "http://b:1"]}, merge: {topk: {at: /hits, by: /score, n: 10, total: /total}}}
+  - {path: /pages, leaf: {url: "http://a:1"}, merge: {topk: {at: /hits, by: /score, n: 10, page: {n: size, offset: from, max: 1000}}}}

@@ -1,0 +1,453 @@
+//! Chooses which replica of a shard is called: of two random replicas, the one with fewer calls in progress. If both
+//! have equally many, the faster one is called.
+//!
+//! This choice reduces the slowest latencies more than retries and hedges can do afterwards. A leaf that fails
+//! several times in a row gets no calls for a while, and is then tested with a single call. All times are in
+//! microseconds of the caller's clock, which never goes backwards.
+//!
+//! A broken leaf often answers at once, for example with status 404, and so looks idle and fast. Such a status may
+//! also be the client's fault, so it pauses no leaf. Instead, replicas are compared: the one with the larger share of
+//! bad calls passes calls on to the other one.
+//!
+//! A leaf that has lost its data answers at once too, and with success. So speed and load count only between replicas
+//! whose answers are of the same kinds. Otherwise it is unknown which replica is right, and each gets an equal share.
+
+mod kinds;
+
+use std::time::Duration;
+
+use crate::hedge::Hedging;
+use kinds::Kinds;
+use retry_policy::RetryPolicy;
+
+pub use kinds::Kind;
+
+/// After this number of failures in a row, a leaf gets no calls for a while.
+const FAILURES_MAX: u32 = 5;
+/// For how long a leaf gets no calls after [`FAILURES_MAX`] failures, and after each further one.
+const PAUSES: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_secs(1),
+    pause_max: Duration::from_secs(30),
+};
+/// Weight of the newest latency in the average latency of a leaf.
+const NEWEST_WEIGHT: f64 = 0.3;
+/// Weight of the newest call in the share of bad calls of a leaf.
+const NEWEST_CALL_WEIGHT: f64 = 1.0 / 16.0;
+/// The chance that a leaf passes a call on is this multiple of the amount by which its share of bad calls is larger.
+const PASS_ON_FACTOR: f64 = 2.0;
+/// Highest chance that a leaf passes a call on. The remaining calls show when the leaf works again.
+const PASS_ON_CHANCE_MAX: f64 = 15.0 / 16.0;
+/// Load and speed are ignored if the share of a kind of answers differs by this amount between two replicas.
+const KINDS_EXCESS_MAX: f64 = 1.0 / 3.0;
+/// A leaf is frozen if it does not answer within this multiple of its usual latency, plus [`FROZEN_US`].
+const FROZEN_FACTOR: f64 = 4.0;
+const FROZEN_US: f64 = 10_000.0;
+
+/// The leaves of a route, with their load and latency.
+#[derive(Debug)]
+pub struct Fleet {
+    /// All leaves. A leaf keeps its place in this list as long as calls to it are open.
+    pub endpoints: Vec<Endpoint>,
+    /// For each shard, the places of its replicas in [`Fleet::endpoints`].
+    pub shards: Vec<Vec<usize>>,
+    /// Decides when a second replica is called.
+    pub hedging: Hedging,
+    random: u64,
+}
+
+/// The load and the latency of one leaf. A leaf may answer for several shards.
+#[derive(Clone, Debug, Default)]
+pub struct Endpoint {
+    /// Number of calls in progress.
+    pub in_flight: u32,
+    /// Average latency, in which newer answers count more than older ones.
+    pub latency_us: f64,
+    /// Number of answered calls.
+    pub answers: u64,
+    /// Number of failed calls.
+    pub failures: u64,
+    /// Share of the recent calls that failed or were [`Ending::Deficient`].
+    bad_share: f64,
+    /// The kinds of the recent successful answers.
+    kinds: Kinds,
+    /// Number of failed calls since the last answer.
+    failures_in_a_row: u32,
+    /// Until this time, the leaf is called only if all replicas of the shard are paused.
+    paused_until_us: u64,
+}
+
+/// How a call ended, for the statistics of the leaf.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Ending {
+    /// The leaf has answered.
+    Answered,
+    /// The leaf has answered without the whole result: with a status such as 404, in part, or at too great a length.
+    Deficient,
+    /// The leaf has failed, or was busy.
+    Failed,
+    /// The call was given up before the leaf answered.
+    Cancelled,
+}
+
+// === impl Fleet ===
+
+impl Fleet {
+    /// A fleet without leaves. `seed` is for the random choice between replicas.
+    #[must_use]
+    pub fn new(shards: usize, hedging: Hedging, seed: u64) -> Self {
+        Self {
+            endpoints: Vec::new(),
+            shards: vec![Vec::new(); shards],
+            hedging,
+            // This random generator would return only zeros if it began with 0.
+            random: seed | 1,
+        }
+    }
+
+    /// Chooses a replica of a shard that is not in `tried`, and counts a call to it as in progress.
+    pub fn choose(&mut self, shard: usize, tried: &[usize], now_us: u64) -> Option<usize> {
+        let mut candidates = self.shards.get(shard)?.clone();
+        candidates.retain(|endpoint| !tried.contains(endpoint));
+
+        // If all replicas are paused, calling one of them is better than a missing shard.
+        let mut available = candidates.clone();
+        available.retain(|&endpoint| self.endpoints[endpoint].is_available(now_us));
+        if available.is_empty() {
+            available = candidates;
+        }
+
+        let chosen = match available.len() {
+            0 => return None,
+            1 => available[0],
+            count => {
+                let first = self.draw(count);
+                let second = (first + 1 + self.draw(count - 1)) % count;
+                self.better(available[first], available[second])
+            }
+        };
+        self.endpoints[chosen].in_flight += 1;
+        Some(chosen)
+    }
+
+    /// The preferred one of two random leaves, unless that leaf passes the call on because more of its calls are bad.
+    fn better(&mut self, first: usize, second: usize) -> usize {
+        let (preferred, other) = self.by_preference(first, second);
+        let excess = self.endpoints[preferred].bad_share - self.endpoints[other].bad_share;
+        let chance = (PASS_ON_FACTOR * excess).min(PASS_ON_CHANCE_MAX);
+        if chance > 0.0 && self.happens(chance) {
+            other
+        } else {
+            preferred
+        }
+    }
+
+    /// Two random leaves, the less loaded one first. The more their answers differ in kind, the more often the
+    /// random order stays.
+    fn by_preference(&mut self, first: usize, second: usize) -> (usize, usize) {
+        let (lighter, heavier) = self.by_load(first, second);
+        let peer_kinds = &self.endpoints[heavier].kinds;
+        let excess = self.endpoints[lighter].kinds.excess_over(peer_kinds);
+        // Equal replicas differ a little by chance. The square keeps the effect of that small.
+        let chance = (excess / KINDS_EXCESS_MAX).powi(2);
+        if chance > 0.0 && self.happens(chance) {
+            (first, second)
+        } else {
+            (lighter, heavier)
+        }
+    }
+
+    /// Two leaves, the one with fewer calls in progress first. If both have equally many, the faster one is first.
+    fn by_load(&self, first: usize, second: usize) -> (usize, usize) {
+        let load = |endpoint: usize| {
+            let endpoint = &self.endpoints[endpoint];
+            (endpoint.in_flight, endpoint.latency_us)
+        };
+        if load(second) < load(first) {
+            (second, first)
+        } else {
+            (first, second)
+        }
+    }
+
+    /// Whether another replica of the shard has at most `load_share` times as many calls in progress as `endpoint`.
+    /// Otherwise, a second call would not be faster, and would delay the calls of other requests.
+    #[must_use]
+    pub(crate) fn has_lighter(&self, shard: usize, endpoint: usize, load_share: f64) -> bool {
+        let load = |endpoint: usize| f64::from(self.endpoints[endpoint].in_flight);
+        let load_max = load_share * load(endpoint);
+        let mut replicas = self.shards[shard].iter();
+        replicas.any(|&replica| replica != endpoint && load(replica) <= load_max)
+    }
+
+    /// Whether the last call to each of these leaves has failed. Cancelled calls do not count.
+    #[must_use]
+    pub fn all_failed(&self, endpoints: &[usize]) -> bool {
+        let has_failed = |&endpoint: &usize| self.endpoints[endpoint].failures_in_a_row > 0;
+        !endpoints.is_empty() && endpoints.iter().all(has_failed)
+    }
+
+    /// Whether a leaf that has not answered for this time has probably stopped working. A short timeout of a client
+    /// does not show that.
+    #[must_use]
+    pub(crate) fn is_frozen(&self, endpoint: usize, waited_us: u64) -> bool {
+        let endpoint = self.endpoints.get(endpoint);
+        let usual_us = endpoint.map_or(0.0, |endpoint| endpoint.latency_us);
+        waited_us as f64 > FROZEN_FACTOR * usual_us + FROZEN_US
+    }
+
+    /// Updates the statistics of a leaf after a call that took `took_us`.
+    pub fn end(&mut self, endpoint: usize, ending: Ending, took_us: u64, now_us: u64) {
+        let Some(endpoint) = self.endpoints.get_mut(endpoint) else {
+            return;
+        };
+        endpoint.in_flight = endpoint.in_flight.saturating_sub(1);
+        match ending {
+            Ending::Answered => endpoint.add_answer(took_us as f64),
+            Ending::Deficient => endpoint.add_deficient_answer(took_us as f64),
+            // The answer would have taken at least this time.
+            Ending::Cancelled => endpoint.latency_us = endpoint.latency_us.max(took_us as f64),
+            Ending::Failed => endpoint.add_failure(now_us),
+        }
+    }
+
+    /// Records the kind of a leaf's successful answer.
+    pub fn add_kind(&mut self, endpoint: usize, kind: Kind) {
+        if let Some(endpoint) = self.endpoints.get_mut(endpoint) {
+            endpoint.kinds.add(kind);
+        }
+    }
+
+    /// Counts an answer as bad afterwards, because it cannot be merged with those of the other shards.
+    pub fn discard_answer(&mut self, endpoint: usize) {
+        if let Some(endpoint) = self.endpoints.get_mut(endpoint) {
+            endpoint.bad_share = (endpoint.bad_share + NEWEST_CALL_WEIGHT).min(1.0);
+        }
+    }
+
+    /// Returns true with this chance.
+    fn happens(&mut self, chance: f64) -> bool {
+        const STEPS: usize = 1 << 16;
+        ((self.draw(STEPS) + 1) as f64) <= chance * STEPS as f64
+    }
+
+    /// A random number below `count`, by xorshift (Marsaglia, 2003).
+    fn draw(&mut self, count: usize) -> usize {
+        self.random ^= self.random << 13;
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+        (self.random % count as u64) as usize
+    }
+}
+
+// === impl Endpoint ===
+
+impl Endpoint {
+    /// Whether the leaf gets calls. After a pause, it gets a single call, which tests whether it works again.
+    #[must_use]
+    pub fn is_available(&self, now_us: u64) -> bool {
+        let is_test_due = now_us >= self.paused_until_us && self.in_flight == 0;
+        self.failures_in_a_row < FAILURES_MAX || is_test_due
+    }
+
+    fn add_answer(&mut self, took_us: f64) {
+        self.count_answer(took_us);
+        self.update_bad_share(false);
+    }
+
+    fn add_deficient_answer(&mut self, took_us: f64) {
+        // A quick refusal does not show that the leaf does its work quickly.
+        self.count_answer(took_us.max(self.latency_us));
+        self.update_bad_share(true);
+    }
+
+    fn update_bad_share(&mut self, is_bad: bool) {
+        self.bad_share += NEWEST_CALL_WEIGHT * (f64::from(is_bad) - self.bad_share);
+    }
+
+    /// Counts an answer that took this time, and ends a pause.
+    fn count_answer(&mut self, took_us: f64) {
+        self.answers += 1;
+        self.failures_in_a_row = 0;
+        self.paused_until_us = 0;
+        if self.answers == 1 {
+            self.latency_us = took_us;
+        } else {
+            self.latency_us += NEWEST_WEIGHT * (took_us - self.latency_us);
+        }
+    }
+
+    fn add_failure(&mut self, now_us: u64) {
+        self.update_bad_share(true);
+        self.failures += 1;
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
+        if let Some(further_failures) = self.failures_in_a_row.checked_sub(FAILURES_MAX) {
+            self.paused_until_us = now_us + PAUSES.pause_us(further_failures);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    fn fleet(replicas: usize) -> Fleet {
+        let mut fleet = Fleet::new(1, Hedging::default(), 7);
+        fleet.endpoints = vec![Endpoint::default(); replicas];
+        fleet.shards = vec![(0..replicas).collect()];
+        fleet
+    }
+
+    #[test]
+    fn the_replica_with_fewer_calls_is_chosen_and_none_twice() {
+        let mut fleet = fleet(2);
+        let first = fleet.choose(0, &[], 0).unwrap();
+        let second = fleet.choose(0, &[], 0).unwrap();
+        assert_ne!(first, second);
+        assert_eq!(fleet.choose(0, &[first], 0), Some(second));
+        assert_eq!(fleet.choose(0, &[0, 1], 0), None);
+    }
+
+    /// Makes six calls and returns how many of them went to the first leaf.
+    fn calls_to_first(fleet: &mut Fleet, now_us: u64) -> usize {
+        let chosen: Vec<usize> = (0..6)
+            .filter_map(|_| fleet.choose(0, &[], now_us))
+            .collect();
+        for &endpoint in &chosen {
+            fleet.end(endpoint, Ending::Cancelled, 0, now_us);
+        }
+        chosen.iter().filter(|&&endpoint| endpoint == 0).count()
+    }
+
+    #[test]
+    fn a_failing_leaf_is_paused_and_then_tested_with_one_call() {
+        let mut fleet = fleet(2);
+        for _ in 0..FAILURES_MAX {
+            fleet.endpoints[0].in_flight += 1;
+            fleet.end(0, Ending::Failed, 10, 100);
+        }
+        assert_eq!(calls_to_first(&mut fleet, 200), 0);
+        assert_eq!(calls_to_first(&mut fleet, 100 + PAUSES.pause_us(0)), 1);
+
+        // A paused leaf is called if there is no other replica.
+        assert_eq!(fleet.choose(0, &[1], 200), Some(0));
+        fleet.end(0, Ending::Answered, 10, 300);
+        assert!(fleet.endpoints[0].is_available(300));
+    }
+
+    /// Makes 1,000 calls, of which `clients` are in progress at a time, and returns how many went to each leaf. The
+    /// first leaf ends its calls at once, as `ending` says for the number of the call. All others answer slowly.
+    fn shares(fleet: &mut Fleet, clients: usize, ending: impl Fn(usize) -> Ending) -> Vec<usize> {
+        let mut calls = vec![0; fleet.endpoints.len()];
+        let mut open = VecDeque::new();
+        for _ in 0..1000 {
+            match fleet.choose(0, &[], 0).unwrap() {
+                0 => {
+                    fleet.end(0, ending(calls[0]), 10, 0);
+                    calls[0] += 1;
+                }
+                slow => {
+                    open.push_back(slow);
+                    calls[slow] += 1;
+                }
+            }
+            if open.len() == clients {
+                fleet.end(open.pop_front().unwrap(), Ending::Answered, 30_000, 0);
+            }
+        }
+        for slow in open {
+            fleet.end(slow, Ending::Answered, 30_000, 0);
+        }
+        calls
+    }
+
+    #[test]
+    fn a_leaf_that_is_fast_because_it_is_broken_gets_less_than_its_share() {
+        for (replicas, clients) in [(2, 1), (2, 8), (4, 1), (4, 8)] {
+            let share = 1000 / replicas;
+            let refusing = shares(&mut fleet(replicas), clients, |_| Ending::Deficient);
+            assert!(refusing[0] < share / 3, "{clients} clients: {refusing:?}");
+
+            for bad in [Ending::Deficient, Ending::Failed] {
+                let every_other = |call| [bad, Ending::Answered][call % 2];
+                let calls = shares(&mut fleet(replicas), clients, every_other);
+                assert!(calls[0] < share, "{clients} clients, {bad:?}: {calls:?}");
+            }
+        }
+    }
+
+    /// Makes 1,000 calls, one at a time, and returns how many went to the first leaf, which is the fastest. `kind`
+    /// gets the leaf and the number of the call.
+    fn calls_to_fastest(replicas: usize, kind: impl Fn(usize, usize) -> Kind) -> usize {
+        let mut fleet = fleet(replicas);
+        let mut calls = 0;
+        for call in 0..1000 {
+            let leaf = fleet.choose(0, &[], 0).unwrap();
+            let took_us = if leaf == 0 { 10 } else { 30_000 };
+            fleet.add_kind(leaf, kind(leaf, call));
+            fleet.end(leaf, Ending::Answered, took_us, 0);
+            calls += usize::from(leaf == 0);
+        }
+        calls
+    }
+
+    fn empty_if(is_empty: bool) -> Kind {
+        if is_empty { Kind::EMPTY } else { Kind::TEXT }
+    }
+
+    #[test]
+    fn a_fast_leaf_whose_answers_differ_in_kind_gets_about_its_share() {
+        for replicas in [2, 4] {
+            let calls = [
+                calls_to_fastest(replicas, |leaf, _| empty_if(leaf == 0)),
+                calls_to_fastest(replicas, |leaf, _| empty_if(leaf != 0)),
+                calls_to_fastest(replicas, |leaf, call| empty_if(leaf == 0 && call > 50)),
+                calls_to_fastest(replicas, |leaf, call| empty_if(leaf == 0 || call < 10)),
+                calls_to_fastest(replicas, |leaf, call| empty_if(leaf == 0 || call % 2 == 0)),
+            ];
+            let calls_max = 1000 / replicas + 100;
+            assert!(calls.iter().all(|&count| count < calls_max), "{calls:?}");
+        }
+    }
+
+    #[test]
+    fn a_fast_leaf_whose_answers_are_like_those_of_its_peer_is_preferred() {
+        assert_eq!(calls_to_fastest(2, |_, _| Kind::TEXT), 999);
+        for period in [1, 3] {
+            let calls = calls_to_fastest(2, |_, call| empty_if(call % period == 0));
+            assert!(calls > 900, "{calls}");
+        }
+    }
+
+    #[test]
+    fn a_repaired_leaf_gets_its_calls_back() {
+        let mut fleet = fleet(2);
+        shares(&mut fleet, 1, |_| Ending::Deficient);
+        let calls = shares(&mut fleet, 1, |_| Ending::Answered);
+        assert!(calls[0] > 500, "{calls:?}");
+    }
+
+    #[test]
+    fn requests_that_all_leaves_refuse_pause_no_leaf() {
+        let mut fleet = fleet(2);
+        for _ in 0..100 {
+            fleet.end(0, Ending::Deficient, 10, 0);
+            fleet.end(1, Ending::Deficient, 10, 0);
+        }
+        assert_eq!(calls_to_first(&mut fleet, 0), 3);
+    }
+
+    #[test]
+    fn a_shard_has_failed_when_each_of_its_leaves_has() {
+        let mut fleet = fleet(2);
+        assert!(!fleet.all_failed(&[0, 1]), "no call has failed yet");
+        assert!(!fleet.all_failed(&[]), "no address is another problem");
+        fleet.end(0, Ending::Failed, 10, 100);
+        assert!(!fleet.all_failed(&[0, 1]));
+        fleet.end(1, Ending::Failed, 10, 100);
+        assert!(fleet.all_failed(&[0, 1]));
+        fleet.end(0, Ending::Answered, 10, 200);
+        assert!(!fleet.all_failed(&[0, 1]));
+    }
+}

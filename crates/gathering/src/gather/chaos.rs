@@ -1,0 +1,202 @@
+//! Runs many requests at the same time against leaves that answer, fail or stay silent at random, and checks rules
+//! that must always hold.
+
+use std::collections::BTreeSet;
+
+use testing::Rng;
+
+use super::tests::fleet;
+use super::*;
+use crate::hedge::HedgeConfig;
+
+const TIMEOUT_US: u64 = 100_000;
+const REQUESTS: usize = 30;
+
+/// A request in progress.
+struct Request {
+    gather: Gather,
+    /// Calls that have not ended, each as in [`Step::Call`].
+    calls: BTreeSet<(usize, usize)>,
+    begun_us: u64,
+}
+
+fn random_policy(shards: usize, rng: &mut Rng) -> Policy {
+    let needs = match rng.below(4) {
+        0 => Needs::All,
+        1 => Needs::Min(rng.below(11) as f64 / 10.0, rng.below(3) as f64 / 2.0),
+        2 => Needs::First(1 + rng.below(shards)),
+        _ => Needs::BestEffort,
+    };
+    let required = (0..shards).filter(|_| rng.one_in(8)).collect();
+    Policy { needs, required }
+}
+
+fn random_answer(rng: &mut Rng) -> Answer {
+    match rng.below(12) {
+        0 => Answer::Refused,
+        1 => Answer::Unreached,
+        2 => Answer::Failed,
+        3 => Answer::Final(400),
+        4 => Answer::TooLarge,
+        5 => Answer::Ok { partial: true },
+        _ => Answer::Ok { partial: false },
+    }
+}
+
+// === impl Request ===
+
+impl Request {
+    fn begin(
+        fleet: &mut Fleet,
+        shards: usize,
+        now_us: u64,
+        rng: &mut Rng,
+        steps: &mut Vec<Step>,
+    ) -> Self {
+        let policy = random_policy(shards, rng);
+        let is_idempotent = rng.one_in(2);
+        let has_canary = rng.one_in(4);
+        let deadline_us = now_us + TIMEOUT_US;
+        let mut gather = Gather::new(0..shards, policy, is_idempotent, has_canary, deadline_us);
+        gather.begin(fleet, now_us, steps);
+        Self {
+            gather,
+            calls: BTreeSet::new(),
+            begun_us: now_us,
+        }
+    }
+
+    /// Carries out the steps, and checks them. Returns whether the request is finished.
+    fn proceed(&mut self, fleet: &mut Fleet, now_us: u64, mut steps: Vec<Step>) -> bool {
+        let result = self.gather.finish(fleet, now_us, &mut steps);
+        for step in steps {
+            match step {
+                Step::Call(place, attempt) => {
+                    self.check_call(place, attempt);
+                    assert!(self.calls.insert((place, attempt)));
+                }
+                Step::Cancel(place, attempt) => assert!(self.calls.remove(&(place, attempt))),
+            }
+        }
+        match result {
+            Some(enough) => self.check_result(enough, now_us),
+            None => assert!(
+                !self.calls.is_empty(),
+                "the request waits without any call: {:?}",
+                self.gather
+            ),
+        }
+        result.is_some()
+    }
+
+    /// No leaf is called twice for the same shard.
+    fn check_call(&self, place: usize, attempt: usize) {
+        let calls = &self.gather.shards()[place].calls;
+        let endpoint = calls[attempt].endpoint;
+        let is_repeated = calls[..attempt]
+            .iter()
+            .any(|call| call.endpoint == endpoint);
+        let reached = attempt - self.gather.shards()[place].unreached;
+        assert!(reached < CALLS_MAX && !is_repeated, "{calls:?}");
+    }
+
+    fn check_result(&self, enough: bool, now_us: u64) {
+        assert!(self.calls.is_empty(), "a call is still open");
+        assert!(now_us <= self.begun_us + TIMEOUT_US, "the request is late");
+
+        let shards = self.gather.shards();
+        let coverage = self.gather.coverage();
+        let has_answered = |shard: &&Shard| shard.status == Status::Ok;
+        let answered = shards.iter().filter(has_answered).count();
+        assert_eq!(coverage.count(Status::Ok), answered);
+        assert_eq!(coverage.count(Status::Pending), 0);
+        if !enough {
+            return;
+        }
+
+        let policy = &self.gather.policy;
+        assert!(answered > 0);
+        if policy.needs == Needs::All {
+            assert!(!coverage.is_degraded() || coverage.partial > 0);
+        }
+        for &shard in &policy.required {
+            assert_eq!(shards[shard].status, Status::Ok);
+        }
+    }
+}
+
+fn run(seed: u64) {
+    let mut rng = Rng::new(seed);
+    let shards = 1 + rng.below(5);
+    let replicas = 1 + rng.below(4);
+    let hedge = HedgeConfig {
+        enabled: rng.one_in(2),
+        min_samples: 3,
+        budget: 0.5,
+        ..HedgeConfig::default()
+    };
+    let mut fleet = fleet(shards, replicas, hedge);
+    let mut now_us = 0;
+    let mut requests_left = REQUESTS;
+    let mut open: Vec<Request> = Vec::new();
+    while requests_left > 0 || !open.is_empty() {
+        let mut steps = Vec::new();
+
+        // A new request comes.
+        if requests_left > 0 && (open.is_empty() || rng.one_in(4)) {
+            requests_left -= 1;
+            let mut request = Request::begin(&mut fleet, shards, now_us, &mut rng, &mut steps);
+            if !request.proceed(&mut fleet, now_us, steps) {
+                open.push(request);
+            }
+            continue;
+        }
+
+        // The next timer expires.
+        let due_us = |request: &Request| request.gather.due_us(&fleet);
+        let next = (0..open.len()).min_by_key(|&at| due_us(&open[at]));
+        let next = next.unwrap_or_default();
+        let next_due_us = due_us(&open[next]).max(now_us);
+        if rng.one_in(3) {
+            now_us = next_due_us;
+            open[next].gather.wake(&mut fleet, now_us, &mut steps);
+            if open[next].proceed(&mut fleet, now_us, steps) {
+                open.remove(next);
+            }
+            continue;
+        }
+
+        // Before that, a client disconnects.
+        now_us += rng.below((next_due_us - now_us) as usize / 8 + 1) as u64;
+        let at = rng.below(open.len());
+        let request = &mut open[at];
+        if rng.one_in(20) {
+            let gather = &mut request.gather;
+            gather.settle_pending(Status::Skipped, &mut fleet, now_us, &mut steps);
+            open.remove(at);
+            continue;
+        }
+
+        // Or a call ends.
+        let calls: Vec<(usize, usize)> = request.calls.iter().copied().collect();
+        let (place, attempt) = calls[rng.below(calls.len())];
+        request.calls.remove(&(place, attempt));
+        let answer = random_answer(&mut rng);
+        let gather = &mut request.gather;
+        gather.answered(place, attempt, answer, &mut fleet, now_us, &mut steps);
+        if request.proceed(&mut fleet, now_us, steps) {
+            open.remove(at);
+        }
+    }
+    for endpoint in &fleet.endpoints {
+        assert_eq!(endpoint.in_flight, 0);
+    }
+}
+
+#[test]
+fn every_request_ends_in_time_and_leaves_nothing_open() {
+    for seed in testing::rng::seeds(1000) {
+        println!("TEST_SEED={seed}");
+        run(seed);
+    }
+}

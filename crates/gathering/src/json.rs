@@ -1,0 +1,244 @@
+//! JSON that is taken apart only as far as needed. All else stays the text that a client or leaf has written:
+//! no number loses a digit, and no document is copied into memory as a tree.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::decimal::Decimal;
+
+/// The byte-order mark that some programs write before a text in UTF-8.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// A place in a document, as RFC 6901 has it.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Pointer(String);
+
+/// The members of an object, by their names.
+pub type Object<'v> = BTreeMap<Cow<'v, str>, &'v RawValue>;
+
+// === impl Pointer ===
+
+impl Pointer {
+    /// Reads a JSON pointer such as `/hits/0`. `None` if the text is not empty and does not begin with `/`.
+    pub fn parse(text: &str) -> Option<Self> {
+        (text.is_empty() || text.starts_with('/')).then(|| Self(text.to_owned()))
+    }
+
+    fn parts(&self) -> impl DoubleEndedIterator<Item = String> + '_ {
+        let name = |part: &str| part.replace("~1", "/").replace("~0", "~");
+        let path = self.0.strip_prefix('/');
+        path.into_iter().flat_map(|path| path.split('/')).map(name)
+    }
+
+    /// The place of a member or an entry of the value at this place.
+    pub fn child(&self, name: &str) -> Self {
+        let part = name.replace('~', "~0").replace('/', "~1");
+        Self(format!("{}/{part}", self.0))
+    }
+
+    /// The places of all values around this one, from the nearest to the top level.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + '_ {
+        let ends = self.0.rmatch_indices('/');
+        ends.map(|(end, _)| Self(self.0[..end].to_owned()))
+    }
+
+    /// What stands there.
+    pub fn of<'v>(&self, value: &'v RawValue) -> Option<&'v RawValue> {
+        self.parts()
+            .try_fold(value, |value, part| match value.get().as_bytes().first() {
+                Some(b'{') => object(value)?.get(part.as_str()).copied(),
+                _ => list(value)?.get(part.parse::<usize>().ok()?).copied(),
+            })
+    }
+
+    /// What stands there, between the text before it and the text after it.
+    pub fn cut<'v>(&self, document: &'v RawValue) -> Option<(&'v str, &'v RawValue, &'v str)> {
+        let value = self.of(document)?;
+        let text = document.get();
+        // The value is a part of the document's text, and so is its address.
+        let begin = value.get().as_ptr().addr() - text.as_ptr().addr();
+        let end = begin + value.get().len();
+        Some((text.get(..begin)?, value, text.get(end..)?))
+    }
+
+    /// A document in which only this stands.
+    pub fn document(&self, value: String) -> String {
+        let name = |part| Value::String(part).to_string();
+        self.parts()
+            .rev()
+            .fold(value, |value, part| format!("{{{}:{value}}}", name(part)))
+    }
+}
+
+impl fmt::Display for Pointer {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(if self.0.is_empty() {
+            "the top level"
+        } else {
+            &self.0
+        })
+    }
+}
+
+/// The members of a value that is an object.
+pub fn object(value: &RawValue) -> Option<Object<'_>> {
+    serde_json::from_str(value.get()).ok()
+}
+
+/// The entries of a value that is a list. `null` is an empty list, as programs written in Go send it.
+pub fn list(value: &RawValue) -> Option<Vec<&RawValue>> {
+    if is_null(value) {
+        return Some(Vec::new());
+    }
+    serde_json::from_str(value.get()).ok()
+}
+
+/// Whether a value is `null`.
+pub(crate) fn is_null(value: &RawValue) -> bool {
+    value.get() == "null"
+}
+
+/// Says in a few words which value was found at a place, for error messages.
+pub fn describe(value: Option<&RawValue>) -> String {
+    const SHOWN_BYTES_MAX: usize = 40;
+    let Some(text) = value.map(RawValue::get) else {
+        return "nothing".to_owned();
+    };
+    let is_long = text.len() > SHOWN_BYTES_MAX;
+    match text.as_bytes().first() {
+        Some(b'{') => "an object".to_owned(),
+        Some(b'[') => "a list".to_owned(),
+        Some(b'"') if is_long => "a text".to_owned(),
+        Some(b'"') => format!("the text {text}"),
+        _ if is_long => "a number".to_owned(),
+        _ => text.to_owned(),
+    }
+}
+
+/// Whether a value says yes or has content: anything but `false`, `null`, 0, and an empty text, list or object.
+pub fn is_truthy(value: &RawValue) -> bool {
+    match value.get() {
+        "false" | "null" | "\"\"" => false,
+        text if text.starts_with('{') => object(value).is_some_and(|members| !members.is_empty()),
+        text if text.starts_with('[') => list(value).is_some_and(|entries| !entries.is_empty()),
+        _ => Decimal::of(value).is_none_or(|number| !number.is_zero()),
+    }
+}
+
+/// The text that all spellings of a value have in common: programs escape different characters, write numbers
+/// in different ways, and the members of objects in any order.
+pub fn canonical(value: &RawValue) -> Cow<'_, str> {
+    let text = value.get();
+    match text.as_bytes().first() {
+        Some(b'{') => canonical_object(value),
+        Some(b'[') => {
+            let entries = list(value).unwrap_or_default();
+            let entries: Vec<Cow<'_, str>> = entries.into_iter().map(canonical).collect();
+            Some(format!("[{}]", entries.join(",")))
+        }
+        Some(b'"') if text.contains('\\') => {
+            let text = serde_json::from_str::<String>(text).ok();
+            text.map(|text| Value::from(text).to_string())
+        }
+        _ => Decimal::of(value).map(|number| number.canonical()),
+    }
+    .map_or(Cow::Borrowed(text), Cow::Owned)
+}
+
+fn canonical_object(value: &RawValue) -> Option<String> {
+    let mut members = Vec::new();
+    for (name, member) in object(value)? {
+        members.push(format!("{}:{}", Value::from(name), canonical(member)));
+    }
+    Some(format!("{{{}}}", members.join(",")))
+}
+
+/// A text without the byte-order mark before it. RFC 8259 allows readers to ignore the mark.
+pub fn without_bom(text: &Bytes) -> Bytes {
+    match text.starts_with(BYTE_ORDER_MARK) {
+        true => text.slice(BYTE_ORDER_MARK.len()..),
+        false => text.clone(),
+    }
+}
+
+/// A list of these entries.
+pub fn joined(entries: &[&RawValue]) -> String {
+    let length = entries
+        .iter()
+        .map(|entry| entry.get().len() + 1)
+        .sum::<usize>();
+    let mut text = String::with_capacity(length + 2);
+    text.push('[');
+    for (nth, entry) in entries.iter().enumerate() {
+        text.push_str(if nth == 0 { "" } else { "," });
+        text.push_str(entry.get());
+    }
+    text.push(']');
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cutting_out_a_value_keeps_the_text_around_it() {
+        let text = r#" {"a~/b": [1.10, {"é\u0041": 1E+2 }], "z":12345678901234567890123,"a":0 } "#;
+        let document: &RawValue = serde_json::from_str(text).unwrap();
+        for (place, expected) in [
+            ("", text.trim()),
+            ("/a~0~1b/0", "1.10"),
+            ("/a~0~1b/1/éA", "1E+2"),
+            ("/z", "12345678901234567890123"),
+        ] {
+            let (before, value, after) = Pointer::parse(place).unwrap().cut(document).unwrap();
+            assert_eq!(value.get(), expected, "{place}");
+            assert_eq!([before, expected, after].concat(), text.trim(), "{place}");
+        }
+        assert!(Pointer::parse("/a~0~1b/2").unwrap().cut(document).is_none());
+    }
+
+    #[test]
+    fn equal_values_are_equal_however_they_are_written() {
+        for (one, other, expected) in [
+            (r#""caf\u00e9""#, r#""café""#, true),
+            (r#""http:\/\/a""#, r#""http://a""#, true),
+            (r#""\ud83d\ude00""#, r#""😀""#, true),
+            (r#""a""#, r#""b""#, false),
+            (
+                r#"{"a":1,"b":[2.0]}"#,
+                r#"{ "b": [2], "\u0061": 1e0 }"#,
+                true,
+            ),
+            (r#"{"a":[1,2]}"#, r#"{"a":[2,1]}"#, false),
+            ("1.10", "1.1", true),
+            ("100", "1E+2", true),
+            ("-0.0", "0", true),
+            ("12345678901234567890123", "12345678901234567890124", false),
+            ("1", "\"1\"", false),
+            ("null", "false", false),
+        ] {
+            let [left, right] = [one, other].map(|text| serde_json::from_str(text).unwrap());
+            assert_eq!(
+                canonical(left) == canonical(right),
+                expected,
+                "{one} {other}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_false_null_zero_and_empty_values_are_not_truthy() {
+        for yes in ["true", "1", "0.5", "\"index 3\"", "[0]", "{\"a\":0}"] {
+            assert!(is_truthy(serde_json::from_str(yes).unwrap()), "{yes}");
+        }
+        for no in ["false", "null", "0", "-0.0", "\"\"", "[ ]", "{}"] {
+            assert!(!is_truthy(serde_json::from_str(no).unwrap()), "{no}");
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! Makes one answer of the answers of many shards. [`builtin`] lists the mergers, and the other modules are their parts.
+
+pub mod builtin;
+mod concat;
+pub mod finding;
+mod group;
+mod instant;
+#[cfg(test)]
+mod model;
+mod nested;
+pub mod page;
+mod quantity;
+mod ranking;
+pub mod topk;
+pub mod total;

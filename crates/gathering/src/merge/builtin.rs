@@ -1,0 +1,431 @@
+//! Mergers for what most routes need.
+//!
+//! Answers are merged in the order of the shards' numbers, whichever came first, so the same answers always make
+//! the same result. Values that are not computed stay as the leaf has written them, and computed ones are exact.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, HashSet};
+
+use bytes::Bytes;
+use serde_json::value::RawValue;
+
+use super::concat;
+use super::finding::Finding;
+use super::group::group;
+use super::nested::nest;
+use super::topk::TopK;
+use crate::decimal::{Decimal, average, sum};
+use crate::json::{Pointer, canonical, describe, is_null, joined, list, object};
+use crate::policy::Status;
+use crate::record::Record;
+
+/// A way to merge answers. Pointers say where the values are in an answer.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Builtin {
+    /// The lists of all shards as one list, or their texts one after the other.
+    Concat,
+    /// The objects of all shards as one object.
+    Object(EqualLists),
+    /// The entries with the highest or lowest values.
+    TopK(TopK),
+    /// The sum of the numbers of all shards.
+    Sum(Pointer),
+    /// The lowest number of all shards.
+    Min(Pointer),
+    /// The highest number of all shards.
+    Max(Pointer),
+    /// The number of entries in the lists of all shards.
+    Count(Pointer),
+    /// The average over all shards, from their sums and counts. An average of averages would be wrong.
+    Average {
+        /// Where an answer has its sum.
+        sum: Pointer,
+        /// Where an answer has the number of values in its sum.
+        count: Pointer,
+    },
+    /// One entry for each key, with the sums of these numbers.
+    Group {
+        /// Where an answer has its list of entries.
+        at: Pointer,
+        /// Where an entry has its key.
+        key: Pointer,
+        /// Where an entry has the numbers that are added up.
+        sums: Vec<Pointer>,
+    },
+    /// An object of numbers, which are added up name by name.
+    Histogram(Pointer),
+    /// Each entry of the lists once.
+    Union(Pointer),
+    /// The value that most shards have.
+    Vote(Pointer),
+    /// The first answer that has a body.
+    First,
+    /// The results of several mergers in one object.
+    Several(Vec<Builtin>),
+}
+
+/// The order in which `topk` sorts entries.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Order {
+    /// The highest value comes first.
+    Descending,
+    /// The lowest value comes first.
+    Ascending,
+}
+
+/// Decides how the merger `object` treats a list that several shards have at the same place.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum EqualLists {
+    /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.
+    Once,
+    /// The route does not say. The list appears once, and that is reported as a [`Finding`].
+    Unspecified,
+    /// The lists are joined, because each shard has answered for its own part of the data or of the request.
+    Joined,
+}
+
+/// An answer with its media type.
+#[derive(Debug)]
+pub struct Merged {
+    /// Value for the header `Content-Type`. Empty if the answer has none.
+    pub kind: String,
+    /// Body of the answer.
+    pub body: Bytes,
+    /// Reasons why the result may be wrong or unexpected.
+    pub findings: Vec<Finding>,
+}
+
+/// The answer of a shard.
+pub(super) type Document<'v> = (usize, &'v RawValue);
+
+// === impl Builtin ===
+
+impl Builtin {
+    /// Whether a leaf's answer has the values that this merger needs. If not, the call has failed, whatever its
+    /// status.
+    ///
+    /// # Errors
+    /// The reason, for people.
+    pub fn check(&self, body: &[u8], is_json: bool) -> Result<(), String> {
+        if *self == Self::First || body.is_empty() {
+            return Ok(());
+        }
+        if *self == Self::Concat {
+            return check_concat(body, is_json);
+        }
+        if !is_json {
+            return Err(
+                "the route's merger needs JSON, and the leaf's answer has another Content-Type \
+                 than application/json"
+                    .to_owned(),
+            );
+        }
+        let document: &RawValue =
+            serde_json::from_slice(body).map_err(|error| format!("invalid JSON: {error}"))?;
+        self.check_document(document)
+    }
+
+    fn check_document(&self, document: &RawValue) -> Result<(), String> {
+        match self {
+            Self::First | Self::Concat => Ok(()),
+            Self::Object(_) => match object(document) {
+                Some(_) => Ok(()),
+                None if is_null(document) => Ok(()),
+                None => Err("the leaf's answer is not a JSON object".to_owned()),
+            },
+            Self::TopK(TopK { at, .. }) | Self::Count(at) | Self::Union(at) => {
+                entries_at(document, at).map(drop)
+            }
+            Self::Min(at) | Self::Max(at) => number_at("the leaf's answer", document, at).map(drop),
+            Self::Sum(at) => addend_at("the leaf's answer", document, at).map(drop),
+            Self::Average { sum, count } => check_average(document, sum, count),
+            Self::Group { at, sums, .. } => {
+                for entry in entries_at(document, at)? {
+                    for sum in sums {
+                        addend_at("an entry of the leaf's answer", entry, sum)?;
+                    }
+                }
+                Ok(())
+            }
+            Self::Histogram(at) => check_histogram(document, at),
+            Self::Vote(at) => match at.of(document) {
+                Some(_) => Ok(()),
+                None => Err(format!("the leaf's answer has no value at {at}")),
+            },
+            Self::Several(mergers) => mergers
+                .iter()
+                .try_for_each(|merger| merger.check_document(document)),
+        }
+    }
+
+    /// The answers that do not fit to the others, by their places among the records, with the reason: `concat`
+    /// makes one list or one text, so an HTML page among lists counts as a failed shard.
+    pub fn misfits(&self, records: &[Record]) -> Vec<(usize, String)> {
+        if *self != Self::Concat {
+            return Vec::new();
+        }
+        concat::misfits(records)
+    }
+
+    /// Makes one answer of several, which were all checked.
+    ///
+    /// # Errors
+    /// The answers contradict each other, or a result is too large.
+    pub fn merge(&self, records: &[Record]) -> Result<Merged, String> {
+        let is_ok = |record: &&Record| record.status == Status::Ok;
+        if *self == Self::First {
+            let answers = records.iter().filter(is_ok);
+            let first = answers.min_by_key(|record| (record.body.is_empty(), record.took_us));
+            let first = first.ok_or("no shard has answered")?;
+            // An empty body with the type of JSON would be invalid for the client.
+            let kind = match first.body.is_empty() {
+                true => String::new(),
+                false => first.kind.clone(),
+            };
+            return Ok(Merged {
+                kind,
+                body: first.body.clone(),
+                findings: Vec::new(),
+            });
+        }
+
+        // A leaf may have nothing to contribute.
+        let answers = records.iter().filter(is_ok);
+        let answers: Vec<&Record> = answers.filter(|record| !record.body.is_empty()).collect();
+        if *self == Self::Concat && !answers.iter().all(|record| record.json) {
+            return Ok(concat::joined_bodies(&answers));
+        }
+        let mut documents = Vec::with_capacity(answers.len());
+        for record in answers {
+            let value = serde_json::from_slice(&record.body);
+            let value = value.map_err(|error| {
+                format!(
+                    "the answer of shard {} is not valid JSON: {error}",
+                    record.shard
+                )
+            })?;
+            documents.push((record.shard, value));
+        }
+        let mut findings = Vec::new();
+        Ok(Merged {
+            kind: "application/json".to_owned(),
+            body: self.combine(&documents, &mut findings)?.into(),
+            findings,
+        })
+    }
+
+    fn combine(
+        &self,
+        documents: &[Document<'_>],
+        findings: &mut Vec<Finding>,
+    ) -> Result<String, String> {
+        Ok(match self {
+            // This merger takes no document apart.
+            Self::First => String::new(),
+            Self::Concat => joined(&all_entries(documents, &Pointer::default())),
+            Self::Object(equal_lists) => nest(documents, *equal_lists, findings)?,
+            Self::TopK(topk) => topk.merge(documents, findings)?,
+            Self::Sum(at) => at.document(sum(&numbers(documents, at))?),
+            Self::Min(at) => at.document(extreme(&numbers(documents, at), Ordering::Less)),
+            Self::Max(at) => at.document(extreme(&numbers(documents, at), Ordering::Greater)),
+            Self::Count(at) => at.document(all_entries(documents, at).len().to_string()),
+            Self::Average { sum: at, count } => {
+                let total = sum(&numbers(documents, at))?;
+                let count = sum(&numbers(documents, count))?;
+                let average = average(&total, &count);
+                let average = average.as_deref().unwrap_or("null");
+                format!("{{\"avg\":{average},\"count\":{count},\"sum\":{total}}}")
+            }
+            Self::Group { at, key, sums } => {
+                at.document(group(&all_entries(documents, at), key, sums, findings)?)
+            }
+            Self::Histogram(at) => at.document(histogram(documents, at)?),
+            Self::Union(at) => {
+                let mut entries = all_entries(documents, at);
+                let mut seen = HashSet::new();
+                entries.retain(|entry| seen.insert(canonical(entry)));
+                at.document(joined(&entries))
+            }
+            Self::Vote(at) => vote(documents, at),
+            Self::Several(mergers) => several(mergers, documents, findings)?,
+        })
+    }
+}
+
+/// Lists and texts can be put one after the other; other JSON values cannot.
+fn check_concat(body: &[u8], is_json: bool) -> Result<(), String> {
+    let body = body.trim_ascii();
+    if !is_json || body.starts_with(b"[") || body == b"null" {
+        return Ok(());
+    }
+    Err("the leaf's answer is JSON and not a list, as `concat` needs".to_owned())
+}
+
+/// The entries of the list at a place.
+fn entries_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<Vec<&'v RawValue>, String> {
+    let found = at.of(document);
+    found.and_then(list).ok_or_else(|| {
+        format!(
+            "the leaf's answer has no list at {at}: found {}",
+            describe(found)
+        )
+    })
+}
+
+/// The number at a place. `None` for `null`, which a shard without matches sends.
+fn number_at<'v>(
+    whose: &str,
+    value: &'v RawValue,
+    at: &Pointer,
+) -> Result<Option<Decimal<'v>>, String> {
+    let found = at.of(value);
+    let number = found.and_then(Decimal::of);
+    if number.is_none() && !found.is_some_and(is_null) {
+        return Err(format!(
+            "{whose} has no number at {at}: found {}",
+            describe(found)
+        ));
+    }
+    Ok(number)
+}
+
+/// The number at a place, if it can be added up. `None` for `null`.
+fn addend_at<'v>(
+    whose: &str,
+    value: &'v RawValue,
+    at: &Pointer,
+) -> Result<Option<Decimal<'v>>, String> {
+    match number_at(whose, value, at)? {
+        Some(number) if !number.can_be_added() => Err(format!(
+            "{whose} has a number at {at} that is too large or too long to be added up"
+        )),
+        number => Ok(number),
+    }
+}
+
+/// Checks the sum and the count of a shard. One of them may be `null` only if the other is `null` or 0, because
+/// half of a pair would falsify the average.
+fn check_average(document: &RawValue, sum_at: &Pointer, count_at: &Pointer) -> Result<(), String> {
+    let sum = addend_at("the leaf's answer", document, sum_at)?;
+    let count = addend_at("the leaf's answer", document, count_at)?;
+    let (null_at, number_at) = match (sum, count) {
+        (None, Some(count)) if !count.is_zero() => (sum_at, count_at),
+        (Some(sum), None) if !sum.is_zero() => (count_at, sum_at),
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "the leaf's answer has no number at {null_at}: found null, although the number at \
+         {number_at} is not 0"
+    ))
+}
+
+fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
+    let found = at.of(document);
+    let counts = found.and_then(counts).ok_or_else(|| {
+        format!(
+            "the leaf's answer has no object of numbers at {at}: found {}",
+            describe(found)
+        )
+    })?;
+    for (name, count) in counts {
+        if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
+            return Err(format!(
+                "{name:?} in the object at {at} of the leaf's answer is not a number, or is too \
+                 large to be added up: found {}",
+                describe(Some(count))
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The members of an object of numbers. `null` is an empty one.
+fn counts(value: &RawValue) -> Option<crate::json::Object<'_>> {
+    match is_null(value) {
+        true => Some(BTreeMap::new()),
+        false => object(value),
+    }
+}
+
+/// The entries of the lists of all shards at a place.
+fn all_entries<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<&'v RawValue> {
+    let lists = documents
+        .iter()
+        .filter_map(|(_, document)| list(at.of(document)?));
+    lists.flatten().collect()
+}
+
+/// The numbers of all shards at a place.
+fn numbers<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<Decimal<'v>> {
+    let numbers = documents
+        .iter()
+        .filter_map(|(_, document)| Decimal::of(at.of(document)?));
+    numbers.collect()
+}
+
+/// The first of the numbers that are the least or the greatest, as it was written.
+fn extreme(numbers: &[Decimal<'_>], wanted: Ordering) -> String {
+    let best = numbers.iter().copied().reduce(|best, next| {
+        if next.cmp(&best) == wanted {
+            next
+        } else {
+            best
+        }
+    });
+    best.map_or("null", |best| best.text()).to_owned()
+}
+
+fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
+    let mut all = BTreeMap::<Cow<'_, str>, Vec<Decimal<'_>>>::new();
+    for (_, document) in documents {
+        for (name, count) in at.of(document).and_then(counts).unwrap_or_default() {
+            all.entry(name).or_default().extend(Decimal::of(count));
+        }
+    }
+    let mut members = Vec::with_capacity(all.len());
+    for (name, counts) in all {
+        let name = serde_json::Value::from(name);
+        members.push(format!("{name}:{}", sum(&counts)?));
+    }
+    Ok(format!("{{{}}}", members.join(",")))
+}
+
+fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
+    let mut votes: Vec<(Cow<'_, str>, &str, usize)> = Vec::new();
+    for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
+        let known = canonical(value);
+        match votes.iter_mut().find(|(other, ..)| *other == known) {
+            Some((.., count)) => *count += 1,
+            None => votes.push((known, value.get(), 1)),
+        }
+    }
+    // If several values have the most votes, the first of them wins.
+    let best = votes.iter().rev().max_by_key(|(.., count)| *count);
+    let (value, count) = best.map_or(("null", 0), |(_, value, count)| (*value, *count));
+    let agreement = count as f64 / documents.len().max(1) as f64;
+    format!("{{\"value\":{value},\"votes\":{count},\"agreement\":{agreement}}}")
+}
+
+/// One object with the results of several mergers.
+fn several(
+    mergers: &[Builtin],
+    documents: &[Document<'_>],
+    findings: &mut Vec<Finding>,
+) -> Result<String, String> {
+    let mut results = Vec::with_capacity(mergers.len());
+    for merger in mergers {
+        let result = RawValue::from_string(merger.combine(documents, findings)?);
+        results.push(result.map_err(|error| error.to_string())?);
+    }
+    let results: Vec<Document<'_>> = results
+        .iter()
+        .enumerate()
+        .map(|(place, result)| (place, result.as_ref()))
+        .collect();
+    nest(&results, EqualLists::Once, findings)
+        .map_err(|_| "two mergers of this route have results at the same place".to_owned())
+}
+
+#[cfg(test)]
+mod tests;

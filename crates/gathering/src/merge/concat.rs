@@ -1,0 +1,232 @@
+//! Decides which answers the merger `concat` can join, and joins those that are not JSON: texts and binary data.
+
+use std::cmp::Reverse;
+
+use serde::de::IgnoredAny;
+
+use super::builtin::Merged;
+use crate::json::without_bom;
+use crate::media::{essence, is_json_lines, parameter};
+use crate::policy::Status;
+use crate::record::Record;
+
+/// An answer with its place among the records of a request.
+type Placed<'r> = (usize, &'r Record);
+
+/// The answers that cannot be joined with the others, by their places among the records, each with the reason.
+pub(super) fn misfits(records: &[Record]) -> Vec<(usize, String)> {
+    let has_content = |record: &Record| record.status == Status::Ok && !record.body.is_empty();
+    let mut answers: Vec<Placed<'_>> = records.iter().enumerate().collect();
+    answers.retain(|(_, record)| has_content(record));
+    if answers.iter().all(|(_, record)| record.json) {
+        return Vec::new();
+    }
+
+    // A scatter-gather process whose leaves have nothing to add answers `[]`, because it cannot know their type.
+    // Beside nothing but error pages, `[]` is the real answer and keeps its vote.
+    if answers.iter().any(|(_, record)| is_other_data(record)) {
+        answers.retain(|(_, record)| !is_empty_list(record));
+    }
+
+    let mut misfits = Vec::new();
+    answers.retain(|(place, record)| match defect(record) {
+        Some(reason) => {
+            misfits.push((*place, reason.to_owned()));
+            false
+        }
+        None => true,
+    });
+    let media_type = |record: &Record| Some(record.content_kind());
+    keep_majority(&mut answers, &mut misfits, "type", media_type);
+    keep_majority(&mut answers, &mut misfits, "charset", charset);
+    misfits
+}
+
+/// Moves the answers that differ from most others in a property to `misfits`. An answer without the property fits
+/// to all others.
+fn keep_majority(
+    answers: &mut Vec<Placed<'_>>,
+    misfits: &mut Vec<(usize, String)>,
+    property: &str,
+    value_of: impl Fn(&Record) -> Option<String>,
+) {
+    let mut counts: Vec<(String, usize)> = Vec::new();
+    for value in answers.iter().filter_map(|(_, record)| value_of(record)) {
+        match counts.iter_mut().find(|(known, _)| *known == value) {
+            Some((_, count)) => *count += 1,
+            None => counts.push((value, 1)),
+        }
+    }
+    // In a tie, JSON wins and HTML loses. Otherwise the lowest shard decides.
+    let usual = counts.iter().min_by_key(|(value, count)| {
+        let is_json = value == Record::JSON_KIND;
+        (Reverse(*count), !is_json, value == "text/html")
+    });
+    let Some((usual, _)) = usual else {
+        return;
+    };
+
+    answers.retain(|(place, record)| match value_of(record) {
+        Some(value) if value != *usual => {
+            let reason = format!(
+                "the leaf's answer has the {property} {value}, and the answers of other shards have {usual}"
+            );
+            misfits.push((*place, reason));
+            false
+        }
+        _ => true,
+    });
+}
+
+/// Whether an answer is neither JSON nor of a type that servers and proxies use for error pages.
+fn is_other_data(record: &Record) -> bool {
+    const ERROR_PAGES: [&str; 5] = ["", "text/html", "text/plain", "text/xml", "application/xml"];
+    !record.json && !ERROR_PAGES.contains(&essence(&record.kind).as_str())
+}
+
+fn is_empty_list(record: &Record) -> bool {
+    let visible = record.body.iter().filter(|it| !it.is_ascii_whitespace());
+    record.json && (visible.clone().eq(b"[]") || visible.eq(b"null"))
+}
+
+/// The reason why an answer cannot be joined with any other, if there is one.
+fn defect(record: &Record) -> Option<&'static str> {
+    let is_wide = |charset: String| charset.starts_with("utf-16") || charset.starts_with("utf-32");
+    if !record.json && declared_charset(record).is_some_and(is_wide) {
+        return Some(
+            "the leaf's answer is in UTF-16 or UTF-32, which `concat` cannot join; let the leaf send UTF-8",
+        );
+    }
+    if is_json_lines(&record.kind) && !record.body.ends_with(b"\n") {
+        let body = without_bom(&record.body);
+        let mut values = serde_json::Deserializer::from_slice(&body).into_iter::<IgnoredAny>();
+        if values.any(|value| value.is_err_and(|error| error.is_eof())) {
+            return Some("the leaf's answer ends in the middle of a JSON value");
+        }
+    }
+    None
+}
+
+/// Whether an answer consists of lines of text. Other answers are binary, and no byte may be added to them.
+fn is_text(record: &Record) -> bool {
+    const ENDINGS: [&str; 7] = [
+        "xml",
+        "yaml",
+        "csv",
+        "json-seq",
+        "javascript",
+        "sql",
+        "n-triples",
+    ];
+    let essence = essence(&record.kind);
+    if essence.is_empty() {
+        let is_binary = |c: char| c.is_control() && !c.is_whitespace();
+        return std::str::from_utf8(&record.body).is_ok_and(|text| !text.contains(is_binary));
+    }
+    if essence.ends_with("octet-stream") || essence.ends_with("protobuf") {
+        // Some frameworks add a charset to every type.
+        return false;
+    }
+    essence.starts_with("text/")
+        || is_json_lines(&essence)
+        || ENDINGS.iter().any(|ending| essence.ends_with(ending))
+        || declared_charset(record).is_some_and(|charset| charset != "binary")
+}
+
+/// The charset that the `Content-Type` of an answer names, in its usual spelling.
+fn declared_charset(record: &Record) -> Option<String> {
+    let charset = parameter(&record.kind, "charset")?.to_ascii_lowercase();
+    Some(match charset.as_str() {
+        "utf8" => "utf-8".to_owned(),
+        "latin1" | "latin-1" => "iso-8859-1".to_owned(),
+        _ => charset,
+    })
+}
+
+/// The charset of a text. `None` if it does not matter: ASCII is the same in all charsets that `concat` accepts.
+fn charset(record: &Record) -> Option<String> {
+    if record.json || record.body.is_ascii() || !is_text(record) {
+        return None;
+    }
+    declared_charset(record).or_else(|| match std::str::from_utf8(&record.body) {
+        Ok(_) => Some("utf-8".to_owned()),
+        Err(_) => Some("unknown".to_owned()),
+    })
+}
+
+/// Joins answers that are not JSON, after [`misfits`] were removed. JSON answers among them are empty lists, and
+/// are left out.
+pub(super) fn joined_bodies(answers: &[&Record]) -> Merged {
+    let mut answers = answers.to_vec();
+    answers.retain(|record| !record.json);
+    let body = match answers.iter().all(|record| is_text(record)) {
+        true => joined_texts(&answers),
+        false => {
+            let bodies: Vec<&[u8]> = answers.iter().map(|record| &record.body[..]).collect();
+            bodies.concat()
+        }
+    };
+
+    // The label must come from a text whose charset matters, if there is one.
+    let labelled = answers
+        .iter()
+        .min_by_key(|record| (record.body.is_ascii(), declared_charset(record).is_none()));
+    Merged {
+        kind: labelled.map(|it| it.kind.clone()).unwrap_or_default(),
+        body: body.into(),
+        findings: Vec::new(),
+    }
+}
+
+fn joined_texts(answers: &[&Record]) -> Vec<u8> {
+    let Some((first, others)) = answers.split_first() else {
+        return Vec::new();
+    };
+    let first_text = without_bom(&first.body);
+    let header = may_have_header(first).then(|| split_first_row(&first_text).0);
+
+    // Only the first text keeps its byte-order mark.
+    let mut body = first.body.to_vec();
+    end_line(&mut body);
+    for record in others {
+        let text = without_bom(&record.body);
+        let mut rows = &text[..];
+        if let Some(header) = header {
+            let (first_row, rest) = split_first_row(&text);
+            if first_row == header {
+                rows = rest;
+            }
+        }
+        body.extend_from_slice(rows);
+        end_line(&mut body);
+    }
+    body
+}
+
+fn end_line(body: &mut Vec<u8>) {
+    if !body.ends_with(b"\n") {
+        body.push(b'\n');
+    }
+}
+
+/// Whether an answer is a table whose first row may name the columns (RFC 4180, 3).
+fn may_have_header(record: &Record) -> bool {
+    const TABLES: [&str; 3] = ["text/csv", "application/csv", "text/tab-separated-values"];
+    let header = parameter(&record.kind, "header");
+    let is_absent = header.is_some_and(|header| header.eq_ignore_ascii_case("absent"));
+    TABLES.contains(&essence(&record.kind).as_str()) && !is_absent
+}
+
+/// The first row of a table without its line break, and the other rows. A line break in quotes ends no row.
+fn split_first_row(table: &[u8]) -> (&[u8], &[u8]) {
+    let mut in_quotes = false;
+    for (at, byte) in table.iter().enumerate() {
+        if *byte == b'"' {
+            in_quotes = !in_quotes;
+        } else if *byte == b'\n' && !in_quotes {
+            let row = &table[..at];
+            return (row.strip_suffix(b"\r").unwrap_or(row), &table[at + 1..]);
+        }
+    }
+    (table, &[])
+}

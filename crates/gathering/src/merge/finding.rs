@@ -1,0 +1,69 @@
+//! Things that a merger notices about its result, although it can make one.
+
+use std::fmt;
+
+use crate::json::Pointer;
+
+/// A reason why a merged answer may not be the one that the user expects.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Finding {
+    /// `topk`: a shard may have entries that belong into the result, and has not sent them.
+    MissingEntries {
+        /// Number of the shard.
+        shard: usize,
+        /// Where the answer has its list of entries.
+        at: Pointer,
+        /// Number of entries that the shard has sent.
+        sent: usize,
+        /// Number of entries that each shard should send.
+        needed: usize,
+    },
+    /// `group`: the entries of a group differ in a number or a timestamp that is copied from the first one.
+    DifferentValues {
+        /// Where an entry has the value.
+        place: Pointer,
+    },
+    /// `object`: a list was dropped because it equals that of another shard, and the route does not ask for that.
+    DroppedList {
+        /// Where the answers have the list, as a JSON pointer.
+        place: String,
+    },
+}
+
+impl Finding {
+    /// Whether the result may be wrong, so that the answer must be marked as degraded.
+    pub fn degrades(&self) -> bool {
+        !matches!(self, Self::DroppedList { .. })
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::MissingEntries {
+                shard,
+                at,
+                sent,
+                needed,
+            } => write!(
+                out,
+                "shard {shard} sent {sent} entries at {at} and may have others that belong into the \
+                 result, so the answer is marked as degraded; let each leaf send its best {needed} \
+                 different entries in the order of the route, or set `total` of `topk` to the place \
+                 where a leaf says how many it has"
+            ),
+            Self::DifferentValues { place } => write!(
+                out,
+                "the entries of a group have different values at {place}, and `group` copies the \
+                 first one, so the answer is marked as degraded; add the place to `sum`, remove it \
+                 from the answers of the leaves, or use a merge container"
+            ),
+            Self::DroppedList { place } => write!(
+                out,
+                "several shards sent the same list at {place}, and `object` keeps it once; set \
+                 `equal-lists: join` in the route to keep the entries of all shards, or \
+                 `equal-lists: once` if one list is right"
+            ),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Makes one JSON object of several: members with different names stand beside each other, and objects and lists of
+//! the same name are joined.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+
+use serde_json::value::RawValue;
+
+use super::builtin::EqualLists;
+use super::finding::Finding;
+use crate::json::{canonical, is_null, is_truthy, joined, list, object};
+
+/// A document that is put together.
+enum Node<'v> {
+    /// A value of one document, as it was written.
+    Raw(&'v RawValue),
+    Object(BTreeMap<Cow<'v, str>, Node<'v>>),
+    /// The lists of several documents.
+    Lists(Vec<&'v RawValue>),
+}
+
+/// Joins the objects of several shards. `null` says nothing, so any other value takes its place.
+///
+/// # Errors
+/// Two shards have different values at the same place.
+pub(super) fn nest(
+    documents: &[(usize, &RawValue)],
+    equal_lists: EqualLists,
+    findings: &mut Vec<Finding>,
+) -> Result<String, String> {
+    let mut all = Node::Object(BTreeMap::new());
+    let mut dropped_at = None;
+    for (shard, document) in documents {
+        all.add(document, "", equal_lists, &mut dropped_at)
+            .map_err(|place| {
+                let place = if place.is_empty() {
+                    "the top level"
+                } else {
+                    &place
+                };
+                format!("shard {shard} and a shard before it have different values at {place}")
+            })?;
+    }
+    if equal_lists == EqualLists::Unspecified {
+        findings.extend(dropped_at.map(|place| Finding::DroppedList { place }));
+    }
+
+    let mut text = String::new();
+    // Writing to memory does not fail.
+    let _ = all.write(&mut text);
+    Ok(text)
+}
+
+// === impl Node ===
+
+impl<'v> Node<'v> {
+    /// Adds a value. Fails with the place at which two documents have different values. `dropped_at` gets the place
+    /// of the first list with entries that is dropped.
+    fn add(
+        &mut self,
+        value: &'v RawValue,
+        place: &str,
+        equal_lists: EqualLists,
+        dropped_at: &mut Option<String>,
+    ) -> Result<(), String> {
+        if is_null(value) {
+            return Ok(());
+        }
+        if let Self::Raw(known) = *self {
+            if is_null(known) {
+                *self = Self::Raw(value);
+                return Ok(());
+            }
+            if known.get().starts_with('{') {
+                let members = object(known).ok_or_else(|| place.to_owned())?;
+                let members = members.into_iter();
+                *self = Self::Object(members.map(|(name, it)| (name, Self::Raw(it))).collect());
+            } else if known.get().starts_with('[') {
+                *self = Self::Lists(vec![known]);
+            } else if canonical(known) == canonical(value) {
+                return Ok(());
+            } else {
+                return Err(place.to_owned());
+            }
+        }
+        match self {
+            Self::Object(members) => {
+                for (name, value) in object(value).ok_or_else(|| place.to_owned())? {
+                    let place = format!("{place}/{name}");
+                    match members.get_mut(&name) {
+                        Some(known) => known.add(value, &place, equal_lists, dropped_at)?,
+                        None => {
+                            members.insert(name, Self::Raw(value));
+                        }
+                    }
+                }
+            }
+            Self::Lists(lists) => {
+                if !value.get().starts_with('[') {
+                    return Err(place.to_owned());
+                }
+                let is_known = |known: &&RawValue| canonical(known) == canonical(value);
+                if equal_lists == EqualLists::Joined || !lists.iter().any(is_known) {
+                    lists.push(value);
+                } else if dropped_at.is_none() && is_truthy(value) {
+                    *dropped_at = Some(place.to_owned());
+                }
+            }
+            Self::Raw(_) => {}
+        }
+        Ok(())
+    }
+
+    fn write(&self, out: &mut String) -> fmt::Result {
+        match self {
+            Self::Raw(value) => out.write_str(value.get()),
+            Self::Lists(lists) => match lists[..] {
+                // A list that stands alone keeps its text.
+                [only] => out.write_str(only.get()),
+                _ => {
+                    let entries = lists.iter().filter_map(|value| list(value));
+                    out.write_str(&joined(&entries.flatten().collect::<Vec<_>>()))
+                }
+            },
+            Self::Object(members) => {
+                out.push('{');
+                for (nth, (name, value)) in members.iter().enumerate() {
+                    let comma = if nth == 0 { "" } else { "," };
+                    write!(out, "{comma}{}:", serde_json::Value::from(name.as_ref()))?;
+                    value.write(out)?;
+                }
+                out.push('}');
+                Ok(())
+            }
+        }
+    }
+}

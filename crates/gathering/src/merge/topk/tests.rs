@@ -1,0 +1,184 @@
+//! A result of `topk` is right, or has a finding.
+
+use std::cmp::Reverse;
+
+use serde_json::{Value, json};
+use testing::Rng;
+
+use super::*;
+
+/// A merger for a page of the lists at `/hits`, whose entries are numbers.
+fn page(offset: usize, n: usize) -> TopK {
+    TopK {
+        at: Pointer::parse("/hits").unwrap(),
+        by: Pointer::default(),
+        n,
+        offset,
+        order: Order::Descending,
+        unique: None,
+        page: Some(Page {
+            n: "size".to_owned(),
+            offset: None,
+            max: 1000,
+        }),
+        total: Total::Usual,
+    }
+}
+
+/// Returns the result, and whether it has a finding.
+fn merge(topk: &TopK, answers: &[Value]) -> (Value, bool) {
+    let texts: Vec<String> = answers.iter().map(Value::to_string).collect();
+    let documents = texts.iter().map(|text| serde_json::from_str(text).unwrap());
+    let documents: Vec<Document<'_>> = documents.enumerate().collect();
+    let mut findings = Vec::new();
+    let result = topk.merge(&documents, &mut findings).unwrap();
+    (serde_json::from_str(&result).unwrap(), !findings.is_empty())
+}
+
+fn has_finding(topk: &TopK, answers: &[Value]) -> bool {
+    merge(topk, answers).1
+}
+
+#[test]
+fn leaves_with_a_limit_cause_no_wrong_result_without_a_finding() {
+    let mut rng = Rng::from_environment();
+    let mut wrong_results = 0;
+    for _ in 0..2000 {
+        let mut topk = page(rng.below(12), 1 + rng.below(6));
+        topk.unique = rng.one_in(3).then(Pointer::default);
+        topk.page = topk.page.filter(|_| rng.one_in(2));
+
+        let mut all = Vec::new();
+        let mut answers = Vec::new();
+        let mut is_any_cut_early = false;
+        for _ in 0..=rng.below(4) {
+            let mut hits: Vec<usize> = (0..rng.below(20)).map(|_| rng.below(40)).collect();
+            hits.sort_by_key(|&hit| Reverse(hit));
+            all.extend_from_slice(&hits);
+            let total = hits.len();
+            hits.truncate(topk.needed().min(rng.below(30)));
+            is_any_cut_early |= hits.len() < total.min(topk.needed());
+            answers.push(json!({"hits": hits, "total": total}));
+        }
+        all.sort_by_key(|&hit| Reverse(hit));
+        if topk.unique.is_some() {
+            all.dedup();
+        }
+        let expected: Vec<usize> = all.into_iter().skip(topk.offset).take(topk.n).collect();
+
+        let (result, has_finding) = merge(&topk, &answers);
+        if result["hits"] != json!(expected) {
+            wrong_results += 1;
+            assert!(has_finding, "{topk:?} {answers:?}");
+        }
+        if !is_any_cut_early && topk.unique.is_none() {
+            assert!(!has_finding, "{topk:?} {answers:?}");
+        }
+    }
+    assert!(wrong_results > 100, "{wrong_results}");
+}
+
+#[test]
+fn a_total_is_found_under_its_usual_names() {
+    for (answer, expected) in [
+        (json!({"hits": [2, 1], "total": 2}), false),
+        (json!({"hits": [2, 1], "total": 3}), true),
+        (json!({"hits": [2, 1], "count": 2, "totalHits": "3"}), true),
+        (json!({"hits": [2, 1], "total": {"value": 3.0}}), true),
+        (json!({"hits": [2, 1], "meta": {"total_count": 3}}), true),
+        (json!({"hits": [2, 1], "has_more": true}), true),
+        (json!({"hits": [2, 1], "has_more": false}), false),
+        (json!({"hits": [2, 1], "took": 30, "total": 9.95}), false),
+        (json!({"hits": null, "numFound": 3}), true),
+    ] {
+        let answers = [answer];
+        assert_eq!(has_finding(&page(0, 5), &answers), expected, "{answers:?}");
+    }
+
+    let mut nested = page(0, 5);
+    nested.at = Pointer::parse("/data/hits").unwrap();
+    let beside = json!({"data": {"hits": [1], "total": 3}});
+    let outside = json!({"data": {"hits": [1]}, "total": 3});
+    assert!(has_finding(&nested, &[beside]));
+    assert!(has_finding(&nested, &[outside]));
+}
+
+#[test]
+fn the_strongest_sign_of_further_entries_counts() {
+    for (mut answer, expected) in [
+        (json!({"count": 2}), false),
+        (json!({"count": 2, "totalRecords": 3}), true),
+        (json!({"@odata.count": 3}), true),
+        (json!({"total": 2, "has_next": true}), true),
+        (json!({"count": 2, "nextPageToken": "x"}), true),
+        (json!({"links": {"next": "/2"}}), true),
+        (json!({"next": null, "nextPageToken": ""}), false),
+        (json!({"next_cursor": "x", "has_more": false}), false),
+    ] {
+        answer["hits"] = json!([2, 1]);
+        let answers = [answer];
+        assert_eq!(has_finding(&page(0, 5), &answers), expected, "{answers:?}");
+    }
+
+    let mut nested = page(0, 5);
+    nested.at = Pointer::parse("/data/hits").unwrap();
+    let answer = json!({"data": {"hits": [1], "total": 1}, "total": 3});
+    assert!(has_finding(&nested, &[answer]));
+}
+
+#[test]
+fn only_an_exact_total_prevents_a_finding_for_lists_that_look_truncated() {
+    let hits: Vec<usize> = (0..20).rev().collect();
+    for (name, value, expected) in [
+        ("count", json!(20), true),
+        ("total", json!({"value": 20, "relation": "gte"}), true),
+        ("total", json!({"value": 20, "relation": "eq"}), false),
+        ("total", json!(20), false),
+        ("next", json!(null), false),
+    ] {
+        let answers = vec![json!({"hits": hits, name: value}); 2];
+        assert_eq!(has_finding(&page(40, 5), &answers), expected, "{answers:?}");
+    }
+}
+
+#[test]
+fn the_route_can_say_where_the_total_is() {
+    let mut topk = page(0, 5);
+    topk.total = Total::At(Pointer::parse("/n").unwrap());
+    assert!(has_finding(&topk, &[json!({"hits": [1], "n": 2})]));
+    assert!(has_finding(&topk, &[json!({"hits": [1]})]));
+    let other_total = [json!({"hits": [1], "n": 1, "total": 500})];
+    assert!(!has_finding(&topk, &other_total));
+
+    topk.total = Total::Unchecked;
+    assert!(!has_finding(&topk, &other_total));
+}
+
+#[test]
+fn without_a_total_only_lists_that_look_truncated_cause_a_finding() {
+    let hits = |best: usize, length: usize| {
+        let hits: Vec<usize> = (0..length).map(|rank| best - rank).collect();
+        json!({"hits": hits})
+    };
+    assert!(has_finding(&page(20, 5), &[hits(200, 20), hits(100, 20)]));
+    assert!(!has_finding(&page(15, 5), &[hits(200, 20), hits(100, 20)]));
+    assert!(!has_finding(&page(20, 5), &[hits(200, 20), hits(100, 7)]));
+    assert!(!has_finding(&page(20, 5), &[hits(200, 13), hits(100, 13)]));
+
+    let mut unique = page(0, 3);
+    unique.unique = Some(Pointer::default());
+    let repeated = [json!({"hits": [9, 9, 8]}), json!({"hits": [1]})];
+    assert!(has_finding(&unique, &repeated));
+}
+
+#[test]
+fn an_incomplete_list_in_another_order_causes_a_finding() {
+    assert!(has_finding(
+        &page(0, 2),
+        &[json!({"hits": [1, 2], "total": 9})]
+    ));
+    assert!(!has_finding(
+        &page(0, 2),
+        &[json!({"hits": [1, 2], "total": 2})]
+    ));
+}

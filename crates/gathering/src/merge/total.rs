@@ -1,0 +1,179 @@
+//! Reads from a leaf's answer whether the leaf has more entries than its list holds.
+//!
+//! All names in this file are in lower case, with only their letters and digits.
+
+use serde_json::value::RawValue;
+
+use crate::json::{Pointer, is_truthy, object};
+
+/// Usual names of the number of all matches.
+const TOTAL_NAMES: &[&str] = &[
+    "total",
+    "totalcount",
+    "totaldocs",
+    "totalelements",
+    "totalentries",
+    "totalhits",
+    "totalitems",
+    "totalmatches",
+    "totalrecords",
+    "totalresults",
+    "totalrows",
+    "found",
+    "matches",
+    "nbhits",
+    "numfound",
+    "odatacount",
+];
+/// Usual names of numbers that may also be just the length of the list.
+const COUNT_NAMES: &[&str] = &["count", "estimatedtotalhits"];
+/// Usual names of a flag that says whether further entries follow.
+const FLAG_NAMES: &[&str] = &[
+    "hasmore",
+    "hasnext",
+    "hasnextpage",
+    "istruncated",
+    "more",
+    "truncated",
+];
+/// Usual names of the link or the token for the next page.
+const LINK_NAMES: &[&str] = &[
+    "continuationtoken",
+    "next",
+    "nextcursor",
+    "nextlink",
+    "nextpage",
+    "nextpagetoken",
+    "nextpageurl",
+    "nexttoken",
+    "nexturl",
+    "odatanextlink",
+];
+/// Usual names of objects that describe a list beside them.
+const METADATA_NAMES: &[&str] = &[
+    "links",
+    "meta",
+    "metadata",
+    "page",
+    "pageinfo",
+    "pagination",
+    "paging",
+];
+
+/// Where the answer of a leaf says how many entries the leaf has.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Total {
+    /// Under the usual names, in the objects around the list.
+    #[default]
+    Usual,
+    /// At the place that the route names.
+    At(Pointer),
+    /// The leaves send all entries that a result needs, so their lists are not checked.
+    Unchecked,
+}
+
+/// A statement of an answer about further entries. If an answer has several, the later variant counts.
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+enum Claim {
+    /// The total is the length of the list, or the link to the next page is empty.
+    Complete,
+    /// The answer has a link to the next page. Some servers send one on the last page too, beside a flag.
+    NextPage,
+    /// A flag says that no entries follow.
+    LastPage,
+    /// A number is larger than the length of the list, or a flag says that entries follow.
+    More,
+}
+
+// === impl Total ===
+
+impl Total {
+    /// Whether the leaf has more than the `sent` entries of its list at `list_at`. `None` if the answer does not say.
+    pub(super) fn has_more(
+        &self,
+        document: &RawValue,
+        list_at: &Pointer,
+        sent: usize,
+    ) -> Option<bool> {
+        match self {
+            Self::Unchecked => Some(false),
+            Self::At(place) => {
+                // Without the promised number, the list cannot be known to be complete.
+                let claim = place.of(document).and_then(|total| Claim::of(total, sent));
+                Some(claim.is_none_or(Claim::has_more))
+            }
+            Self::Usual => {
+                let outer_values = list_at.ancestors().filter_map(|place| place.of(document));
+                let claims = outer_values.filter_map(|outer| Claim::of_members(outer, sent));
+                claims.max().map(Claim::has_more)
+            }
+        }
+    }
+}
+
+// === impl Claim ===
+
+impl Claim {
+    /// The strongest claim among the members of `outer` that have a usual name.
+    fn of_members(outer: &RawValue, sent: usize) -> Option<Self> {
+        let members = object(outer)?;
+        let claims = members
+            .iter()
+            .filter_map(|(name, value)| Self::of_member(name, value, sent));
+        claims.max()
+    }
+
+    fn of_member(name: &str, value: &RawValue, sent: usize) -> Option<Self> {
+        let mut name = name.to_ascii_lowercase();
+        name.retain(|character| character.is_ascii_alphanumeric());
+        let name = name.as_str();
+
+        if TOTAL_NAMES.contains(&name) {
+            Self::of(value, sent)
+        } else if COUNT_NAMES.contains(&name) {
+            Self::of(value, sent).filter(|claim| claim.has_more())
+        } else if FLAG_NAMES.contains(&name) {
+            Self::of_flag(value.get())
+        } else if LINK_NAMES.contains(&name) && is_truthy(value) {
+            Some(Self::NextPage)
+        } else if LINK_NAMES.contains(&name) {
+            Some(Self::Complete)
+        } else if METADATA_NAMES.contains(&name) {
+            Self::of_members(value, sent)
+        } else {
+            None
+        }
+    }
+
+    /// The claim of a total or a flag. `None` if the value proves nothing about a list of `sent` entries.
+    fn of(total: &RawValue, sent: usize) -> Option<Self> {
+        // Elasticsearch sends `{"value": 474, "relation": "eq"}`, and "gte" if it has stopped counting.
+        let members = object(total).unwrap_or_default();
+        let text = members.get("value").copied().unwrap_or(total).get();
+        let relation = members.get("relation");
+        let is_exact = relation.is_none_or(|relation| relation.get() == "\"eq\"");
+        if let Some(claim) = Self::of_flag(text) {
+            return Some(claim);
+        }
+
+        // Some programs write 64-bit numbers in quotes, and others write all numbers with a fraction.
+        let digits = text.trim_matches('"');
+        let count: usize = digits.strip_suffix(".0").unwrap_or(digits).parse().ok()?;
+        if count > sent {
+            return Some(Self::More);
+        }
+        (count == sent && is_exact).then_some(Self::Complete)
+    }
+
+    fn of_flag(text: &str) -> Option<Self> {
+        match text {
+            "true" => Some(Self::More),
+            "false" => Some(Self::LastPage),
+            _ => None,
+        }
+    }
+
+    fn has_more(self) -> bool {
+        matches!(self, Self::NextPage | Self::More)
+    }
+}

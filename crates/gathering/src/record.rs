@@ -1,0 +1,327 @@
+//! Writes the client's request and the answers of the leaves as JSON, for the merge container and for `merge: raw`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{HeaderMap, Method};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::media;
+use crate::policy::{Coverage, Status};
+
+/// JSON may be nested this deep. Many JSON parsers refuse deeper documents.
+const DEPTH_MAX: usize = 128;
+
+/// The result of one shard: the answer of its leaf, or the reason why the answer is missing.
+#[derive(Clone, Debug, Default)]
+pub struct Record {
+    /// Number of the shard in its route.
+    pub shard: usize,
+    /// Whether the shard has answered, or why not.
+    pub status: Status,
+    /// HTTP status of the answer, if the leaf answered.
+    pub http: Option<u16>,
+    /// Value of the answer's `Content-Type`.
+    pub kind: String,
+    /// Body of the answer, decompressed.
+    pub body: Bytes,
+    /// Whether the body is valid JSON.
+    pub json: bool,
+    /// Whether the leaf says that something is missing in its answer.
+    pub partial: bool,
+    /// Time from the first call for this shard to the answer, in microseconds.
+    pub took_us: u64,
+    /// Number of calls for this shard.
+    pub attempts: usize,
+    /// Whether the answer comes from a hedge, a second call that was sent because the first one was slow.
+    pub hedged: bool,
+    /// Address of the leaf that the result comes from.
+    pub endpoint: Option<SocketAddr>,
+    /// Why the answer is missing, for people.
+    pub error: Option<String>,
+    /// Whether the leaf forbids caches to store its answer. The merged answer then forbids it too.
+    pub uncached: bool,
+    /// Headers that belong to the status with which a leaf refuses a request, such as `Location`.
+    pub headers: HeaderMap,
+}
+
+/// The request of a client, without the headers that leaves do not get.
+#[derive(Clone, Debug)]
+pub struct ClientRequest {
+    /// Identifies the request in the calls to leaves and to the merge container.
+    pub id: String,
+    /// HTTP method.
+    pub method: Method,
+    /// Path of the URL.
+    pub path: String,
+    /// Query of the URL, without the `?`.
+    pub query: String,
+    /// The headers that leaves get.
+    pub headers: HeaderMap,
+    /// Body of the request.
+    pub body: Bytes,
+}
+
+/// A [`Record`] as it is written to JSON.
+#[derive(Serialize)]
+struct RecordJson<'a> {
+    shard: usize,
+    status: Status,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    http: Option<u16>,
+    #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
+    kind: &'a str,
+    #[serde(flatten)]
+    body: Option<Content<'a>>,
+    partial: bool,
+    ms: f64,
+    attempts: usize,
+    hedged: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    endpoint: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'a str>,
+}
+
+/// A [`ClientRequest`] as it is written to JSON.
+#[derive(Serialize)]
+struct RequestJson<'a> {
+    id: &'a str,
+    method: &'a str,
+    path: &'a str,
+    query: &'a str,
+    headers: BTreeMap<&'a str, String>,
+    #[serde(flatten)]
+    body: Option<Content<'a>>,
+}
+
+/// A body within a JSON document. `enc` says how a body that is not JSON is written: `text` or `base64`.
+#[derive(Serialize)]
+struct Content<'a> {
+    body: Body<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enc: Option<&'static str>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Body<'a> {
+    Json(&'a RawValue),
+    Text(&'a str),
+    Encoded(String),
+}
+
+// === impl Record ===
+
+impl Record {
+    /// The media type that [`Record::content_kind`] returns for every JSON answer.
+    pub(crate) const JSON_KIND: &str = "application/json";
+
+    /// The media type of the answer, without parameters such as the encoding.
+    pub(crate) fn content_kind(&self) -> String {
+        if self.json {
+            return Self::JSON_KIND.to_owned();
+        }
+        media::essence(&self.kind)
+    }
+
+    /// Writes the record as a JSON object, with the body of the answer or without it.
+    pub fn to_json(&self, with_body: bool) -> String {
+        let has_body = with_body && self.status == Status::Ok;
+        let record = RecordJson {
+            shard: self.shard,
+            status: self.status,
+            http: self.http,
+            kind: &self.kind,
+            body: has_body.then(|| content(&self.body, self.json)),
+            partial: self.partial,
+            ms: (self.took_us as f64 / 100.0).round() / 10.0,
+            attempts: self.attempts,
+            hedged: self.hedged,
+            endpoint: self.endpoint,
+            error: self.error.as_deref(),
+        };
+        // Writing texts and numbers as JSON cannot fail.
+        serde_json::to_string(&record).unwrap_or_default()
+    }
+}
+
+/// Writes a body as JSON if it is JSON, else as text, and as base64 if it is not even UTF-8.
+fn content(body: &[u8], is_json: bool) -> Content<'_> {
+    if is_json && let Ok(value) = serde_json::from_slice(body) {
+        return Content {
+            body: Body::Json(value),
+            enc: None,
+        };
+    }
+    match std::str::from_utf8(body) {
+        Ok(text) => Content {
+            body: Body::Text(text),
+            enc: Some("text"),
+        },
+        Err(_) => Content {
+            body: Body::Encoded(STANDARD.encode(body)),
+            enc: Some("base64"),
+        },
+    }
+}
+
+/// Checks that a body is valid JSON and not nested deeper than usual JSON parsers accept.
+///
+/// # Errors
+/// Says what is wrong in the body.
+pub fn check_json(body: &[u8]) -> Result<(), String> {
+    if nesting_depth(body) > DEPTH_MAX {
+        return Err(format!(
+            "the JSON is nested more than {DEPTH_MAX} levels deep"
+        ));
+    }
+    serde_json::from_slice::<&RawValue>(body)
+        .map(drop)
+        .map_err(|error| format!("invalid JSON: {error}"))
+}
+
+/// How many lists and objects of a JSON document are open at its deepest place. Brackets within strings do not
+/// count.
+fn nesting_depth(json: &[u8]) -> usize {
+    let mut depth: usize = 0;
+    let mut deepest = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if in_string => is_escaped = true,
+            b'"' => in_string = !in_string,
+            b'[' | b'{' if !in_string => {
+                depth += 1;
+                deepest = deepest.max(depth);
+            }
+            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    deepest
+}
+
+// === impl ClientRequest ===
+
+impl ClientRequest {
+    /// Writes the request as a JSON object, for the merge container.
+    pub fn to_json(&self) -> String {
+        let mut headers = BTreeMap::new();
+        for (name, value) in &self.headers {
+            let value = String::from_utf8_lossy(value.as_bytes()).into_owned();
+            headers.insert(name.as_str(), value);
+        }
+        let is_json = check_json(&self.body).is_ok();
+        let request = RequestJson {
+            id: &self.id,
+            method: self.method.as_str(),
+            path: &self.path,
+            query: &self.query,
+            headers,
+            body: (!self.body.is_empty()).then(|| content(&self.body, is_json)),
+        };
+        // Writing texts as JSON cannot fail.
+        serde_json::to_string(&request).unwrap_or_default()
+    }
+}
+
+/// Writes the request, the coverage and the results of all shards as one JSON document. `with_bodies` says whether
+/// the document has the bodies of the answers.
+pub fn envelope(
+    request: &ClientRequest,
+    coverage: &Coverage,
+    records: &[Record],
+    with_bodies: bool,
+) -> String {
+    let results: Vec<String> = records
+        .iter()
+        .map(|record| record.to_json(with_bodies))
+        .collect();
+    format!(
+        "{{\"v\":1,\"request\":{},\"coverage\":{},\"results\":[{}]}}",
+        request.to_json(),
+        coverage.to_json(),
+        results.join(",")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies_are_written_as_json_text_or_base64() {
+        let record = |body: &'static [u8], json| Record {
+            status: Status::Ok,
+            body: Bytes::from_static(body),
+            json,
+            ..Record::default()
+        };
+        for (body, json, expected) in [
+            (&b"{\"a\": 1.10}"[..], true, r#""body":{"a": 1.10}"#),
+            (b"a \"text\"", false, r#""body":"a \"text\"","enc":"text""#),
+            (b"\xff\x00", false, r#""body":"/wA=","enc":"base64""#),
+        ] {
+            let line = record(body, json).to_json(true);
+            assert!(line.contains(expected), "{line}");
+            assert!(check_json(line.as_bytes()).is_ok());
+        }
+    }
+
+    /// One example for each kind of invalid and valid document in JSONTestSuite (Seriot, 2016).
+    #[test]
+    fn json_is_validated_as_rfc_8259_specifies() {
+        let invalid = r#"[1, [,1] [1,] [1]] ["a" {"a":1}} {"a":1,} {a:1} {1:1} {'a':1} ["a":1] nul True [truth]
+            NaN [Infinity] - +1 -01 012 1. .5 1.e1 1e 1e+ 0x1 1_000 １ " 'a' "\x" "\u00g0" "\u12 "\" /**/1 1// <1>"#;
+        let spaced = [
+            "",
+            " ",
+            "[1 2]",
+            "{\"a\" 1}",
+            "1 000",
+            "\u{feff}1",
+            "\u{a0}1",
+            "1\0",
+        ];
+        for document in invalid
+            .split_whitespace()
+            .chain(spaced)
+            .chain(["\"\u{1}\"", "\"a\nb\""])
+        {
+            assert!(check_json(document.as_bytes()).is_err(), "{document:?}");
+        }
+        for document in [
+            &b"\"\xff\""[..],
+            b"[\"\xc0\xaf\"]",
+            b"\xe5",
+            b"\"\xed\xa0\x80\"",
+        ] {
+            assert!(check_json(document).is_err(), "{}", document.escape_ascii());
+        }
+        let valid = r#"0 -0 1E+2 1.5e-9 "" "\u0000\/" [[]] {"a":1,"a":2} {"":[null,true]} 1e9999"#;
+        for document in
+            valid
+                .split_whitespace()
+                .chain([" 1\t", "\r\nfalse\n", "\"\u{7f}\u{2028}\""])
+        {
+            assert!(check_json(document.as_bytes()).is_ok(), "{document:?}");
+        }
+    }
+
+    #[test]
+    fn a_million_brackets_are_refused() {
+        assert!(
+            check_json("[".repeat(1_000_000).as_bytes())
+                .unwrap_err()
+                .contains("nested")
+        );
+        assert!(check_json(br#"{"[[": "\"[["}"#).is_ok());
+    }
+}

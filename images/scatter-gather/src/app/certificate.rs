@@ -1,0 +1,88 @@
+//! The certificate for clients that send their requests over TLS. A reload reads its files again.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use anyhow::Result;
+use management::{ConfigError, Loaded, Location, lock};
+use tls::{Identity, Setup};
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::pem;
+
+use crate::config::Args;
+
+/// The files of `--tls-cert` and `--tls-key`, and their content.
+pub(super) struct Certificate {
+    chain: PemFile,
+    key: PemFile,
+    current: Mutex<Arc<ServerConfig>>,
+}
+
+struct PemFile {
+    path: PathBuf,
+    /// Where the user has named the file.
+    location: Location,
+}
+
+impl Certificate {
+    /// Returns `None` without `--tls-cert`.
+    pub(super) fn load(loaded: &Loaded<Args>) -> Result<Option<Arc<Self>>> {
+        let (Some(chain), Some(key)) = (&loaded.args.tls_cert, &loaded.args.tls_key) else {
+            return Ok(None);
+        };
+        let file = |path: &Path, flag| PemFile {
+            path: path.to_owned(),
+            location: loaded.effective.location(flag),
+        };
+        let chain = file(chain, "tls-cert");
+        let key = file(key, "tls-key");
+
+        let current = Mutex::new(read(&chain, &key)?);
+        Ok(Some(Arc::new(Self {
+            chain,
+            key,
+            current,
+        })))
+    }
+
+    /// The settings for the next connection.
+    pub(super) fn current(&self) -> Arc<ServerConfig> {
+        Arc::clone(&lock(&self.current))
+    }
+
+    /// Reads the files again. After an error, the previous certificate stays in use.
+    pub(super) fn reload(&self) -> Result<()> {
+        let config = read(&self.chain, &self.key)?;
+        *lock(&self.current) = config;
+        Ok(())
+    }
+}
+
+fn read(chain: &PemFile, key: &PemFile) -> Result<Arc<ServerConfig>> {
+    management::reload_on_change(&chain.path);
+    management::reload_on_change(&key.path);
+
+    let unreadable = |file: &PemFile, what: &str, error: pem::Error| {
+        let path = file.path.display();
+        let message = format!("reading the {what} from {path} failed: {error}");
+        ConfigError::message(file.location.clone(), message)
+    };
+    let certificates = tls::read_certificates(&chain.path)
+        .map_err(|error| unreadable(chain, "certificate", error))?;
+    let private_key =
+        tls::read_key(&key.path).map_err(|error| unreadable(key, "private key", error))?;
+
+    let config = Setup::default().server(Identity {
+        chain: certificates,
+        key: private_key,
+    });
+    let config = config.map_err(|error| {
+        let message = format!(
+            "the certificate in {} cannot be used with the private key in {}: {error}",
+            chain.path.display(),
+            key.path.display()
+        );
+        ConfigError::message(chain.location.clone(), message)
+    })?;
+    Ok(Arc::new(config))
+}

@@ -1,0 +1,145 @@
+//! Describes the routes and their shards, for `ctl status`, `ctl config` and the page.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use management::duration;
+use management::facts::{Facts, Level, Table, rough_duration};
+use serde_json::{Value, json};
+
+use crate::config::{MergeConfig, Route, Target};
+use crate::root::{Root, ServedRoute};
+
+/// Adds the counts of requests, and a row for each shard of each route.
+pub(super) fn describe(root: &Root, facts: &mut Facts) {
+    let mut routes = Table::new(
+        "Routes",
+        &["Route", "State"],
+        &["Shards", "Timeout", "Complete", "Incomplete", "Failed"],
+    );
+    let mut shards = Table::new(
+        "Shards",
+        &["Shard", "State", "Route", "Replicas"],
+        &["Answers", "Timeouts", "Failures"],
+    );
+    for served in root.served_routes().iter() {
+        let failing_before = shards.count(Level::Trouble);
+        add_shards(served, root.now_us(), &mut shards);
+        let (level, state) = if shards.count(Level::Trouble) > failing_before {
+            (Level::Trouble, "has failing shards")
+        } else {
+            (Level::Ok, "has no failing shard")
+        };
+
+        let counters = &served.counters;
+        routes.add(
+            level,
+            &[
+                &served.route.path,
+                &state,
+                &served.route.shards,
+                &duration::format(served.route.timeout),
+                &counters.answered.load(Relaxed),
+                &counters.degraded.load(Relaxed),
+                &counters.failed.load(Relaxed),
+            ],
+        );
+    }
+
+    let all = shards.rows.len();
+    match shards.count(Level::Trouble) {
+        0 => facts.add(Level::Ok, "shards", &all.to_string()),
+        failing => facts.add(
+            Level::Trouble,
+            "shards",
+            &format!("{failing} of {all} failing"),
+        ),
+    }
+    facts.add_table(shards);
+    facts.add_table(routes);
+}
+
+fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
+    // The fleet is copied, because requests wait while it is in use here.
+    let (endpoints, shards) = served
+        .leaves
+        .with(|fleet| (fleet.endpoints.clone(), fleet.shards.clone()));
+    let peers = served.leaves.peers();
+
+    for (number, (places, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
+        let mut addresses = Vec::new();
+        let mut resting = 0;
+        for &place in places {
+            addresses.push(peers[place].address.to_string());
+            resting += usize::from(!endpoints[place].is_available(now_us));
+        }
+
+        let answers = counters.answers.load(Relaxed);
+        let (level, state) = if places.is_empty() {
+            (Level::Trouble, "has no known address".to_owned())
+        } else if let Some(miss) = counters.recent_miss() {
+            let state = format!(
+                "{} {} ago",
+                miss.kind.as_str(),
+                rough_duration(miss.at.elapsed())
+            );
+            (Level::Trouble, state)
+        } else if resting > 0 {
+            (
+                Level::Warning,
+                format!("{resting} of {} replicas failing", places.len()),
+            )
+        } else if answers == 0 {
+            (Level::Ok, "no answer yet".to_owned())
+        } else {
+            (Level::Ok, "answers".to_owned())
+        };
+        table.add(
+            level,
+            &[
+                &number,
+                &state,
+                &served.route.path,
+                &addresses.join(", "),
+                &answers,
+                &counters.timeouts.load(Relaxed),
+                &counters.failures.load(Relaxed),
+            ],
+        );
+    }
+}
+
+/// Describes the routes in use for `/mgmt/v1/config`.
+pub(super) fn routes_json(root: &Root) -> Value {
+    let served_routes = root.served_routes();
+    served_routes
+        .iter()
+        .map(|served| route_json(&served.route))
+        .collect()
+}
+
+fn route_json(route: &Route) -> Value {
+    let replicas = |targets: &Vec<Target>| targets.iter().map(url).collect::<Value>();
+    let leaves = match &route.leaf.file {
+        Some(file) => file.display().to_string().into(),
+        None => route.leaf.targets.iter().map(replicas).collect::<Value>(),
+    };
+    let merge = match &route.merge {
+        MergeConfig::Remote(target, _) => url(target),
+        MergeConfig::Builtin(_) => "built in".to_owned(),
+        MergeConfig::Raw => "raw".to_owned(),
+    };
+    json!({
+        "path": route.path,
+        "shards": route.shards,
+        "timeout": duration::format(route.timeout),
+        "hedge": route.hedge.enabled,
+        "merge": merge,
+        "leaves": leaves,
+    })
+}
+
+/// The URL without its query, which may have a key.
+fn url(target: &Target) -> String {
+    let scheme = if target.tls { "https" } else { "http" };
+    format!("{scheme}://{}{}", target.authority, target.path)
+}

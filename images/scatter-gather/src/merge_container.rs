@@ -1,0 +1,365 @@
+//! Sends the answers of the leaves to the merge container, and forwards its answer to the client.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use axum::body::{Body, Bytes};
+use axum::http::response::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use futures_util::stream;
+use gathering::balance::Ending;
+use gathering::policy::{Coverage, Status};
+use gathering::record::{ClientRequest, Record, check_json, envelope};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use management::lock;
+use tokio::sync::mpsc;
+
+use crate::client::{CONNECTED_WITHIN, Error, Lease, Peer, may_be_cut};
+use crate::leaves::{Leaves, short_timeout};
+
+/// While more bytes wait until the merge container reads them, no further answers of leaves are read.
+const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Longest answer of the merge container without a length. Such an answer is read completely before the client gets
+/// it.
+const UNSIZED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Highest number of replicas of the merge container that get the answers to a request.
+const CALLS_MAX: usize = 2;
+
+/// The merge container has not processed a request that it answers with these statuses.
+const RETRIED: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
+
+/// Streams the answers of the leaves to the merge container, as one line of JSON each (`format: ndjson`).
+pub(crate) struct Feed {
+    /// Lines that were not sent yet.
+    waiting: VecDeque<Bytes>,
+    /// Number of bytes in `waiting`.
+    waiting_bytes: usize,
+    /// Whether the merge container has closed the stream before it had read everything.
+    is_closed: bool,
+    lines: mpsc::Sender<io::Result<Bytes>>,
+}
+
+/// The answers of all leaves in one request body.
+pub(crate) struct Document {
+    /// Value for `Content-Type`.
+    pub(crate) kind: String,
+    pub(crate) body: Bytes,
+}
+
+/// The body of the merge container's answer, while it is forwarded to the client.
+struct ForwardedBody {
+    body: Incoming,
+    /// The connection of the answer, which can be used again after the body was read to its end.
+    connection: Option<(Arc<Peer>, Lease)>,
+    end: Instant,
+}
+
+// === impl Feed ===
+
+impl Feed {
+    /// Begins a stream with a line about the client's request. Returns it with the request body in which the lines
+    /// arrive.
+    pub(crate) fn new(request: &ClientRequest, shards: usize) -> (Self, Body) {
+        let (lines, mut receiver) = mpsc::channel(1);
+        let body = Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)));
+        let mut feed = Self {
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            is_closed: false,
+            lines,
+        };
+        let request = request.to_json();
+        feed.push(format!("{{\"request\":{request},\"shards\":{shards}}}"));
+        (feed, body)
+    }
+
+    /// Adds the result of a shard to the stream.
+    pub(crate) fn add(&mut self, record: &Record) {
+        self.push(record.to_json(true));
+    }
+
+    fn push(&mut self, json: String) {
+        // JSON may have line breaks between its values, and here each line is a document. Line breaks within strings
+        // are always escaped, so a space means the same.
+        let mut line = json.into_bytes();
+        for byte in &mut line {
+            if matches!(byte, b'\n' | b'\r') {
+                *byte = b' ';
+            }
+        }
+        line.push(b'\n');
+        self.waiting_bytes += line.len();
+        self.waiting.push_back(line.into());
+    }
+
+    /// Whether further answers of leaves may be read. False while the merge container reads too slowly.
+    pub(crate) fn has_room(&self) -> bool {
+        self.waiting_bytes < WAITING_BYTES_MAX
+    }
+
+    /// Sends the next line as soon as the merge container can take it. Never returns if no line waits.
+    pub(crate) async fn send(&mut self) {
+        if self.waiting.is_empty() {
+            return std::future::pending().await;
+        }
+        let Ok(permit) = self.lines.reserve().await else {
+            self.is_closed = true;
+            self.waiting.clear();
+            self.waiting_bytes = 0;
+            return;
+        };
+        if let Some(line) = self.waiting.pop_front() {
+            self.waiting_bytes -= line.len();
+            permit.send(Ok(line));
+        }
+    }
+
+    /// Sends the last line, which tells the merge container that the stream is complete. Returns whether the
+    /// container has read everything.
+    pub(crate) async fn end(mut self, coverage: &Coverage) -> bool {
+        let coverage = coverage.to_json();
+        self.push(format!("{{\"end\":true,\"coverage\":{coverage}}}"));
+        while !self.waiting.is_empty() {
+            self.send().await;
+        }
+        !self.is_closed
+    }
+
+    /// Breaks off the request to the merge container, so that it does not take the incomplete stream for a complete
+    /// one.
+    pub(crate) async fn abort(self) {
+        let error = io::Error::from(io::ErrorKind::Interrupted);
+        // This fails only if the container has closed the stream itself.
+        let _ = self.lines.send(Err(error)).await;
+    }
+}
+
+// === impl Document ===
+
+impl Document {
+    /// Writes the request and all answers as a JSON document, or as a form in which each answer is a file.
+    pub(crate) fn new(
+        is_form: bool,
+        request: &ClientRequest,
+        coverage: &Coverage,
+        records: &[Record],
+    ) -> Self {
+        if is_form {
+            return Self::form(request, coverage, records);
+        }
+        Self {
+            kind: "application/json".to_owned(),
+            body: envelope(request, coverage, records, true).into(),
+        }
+    }
+
+    fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
+        // The boundary is random, because a leaf that knew it could add parts to the form with its answer.
+        let boundary = format!("scatter-{:016x}", getrandom::u64().unwrap_or_default());
+        let mut body = Vec::new();
+
+        let meta = envelope(request, coverage, records, false);
+        let disposition = "name=\"meta\"";
+        add_part(
+            &mut body,
+            &boundary,
+            disposition,
+            "application/json",
+            meta.as_bytes(),
+        );
+        for record in records.iter().filter(|record| record.status == Status::Ok) {
+            let name = format!("shard-{}", record.shard);
+            let disposition = format!("name=\"{name}\"; filename=\"{name}\"");
+            let kind = match record.kind.as_str() {
+                "" => "application/octet-stream",
+                kind => kind,
+            };
+            add_part(&mut body, &boundary, &disposition, kind, &record.body);
+        }
+
+        body.extend(format!("--{boundary}--\r\n").into_bytes());
+        Self {
+            kind: format!("multipart/form-data; boundary={boundary}"),
+            body: body.into(),
+        }
+    }
+}
+
+/// Adds a part to a form (RFC 7578).
+fn add_part(form: &mut Vec<u8>, boundary: &str, disposition: &str, kind: &str, content: &[u8]) {
+    let head = format!(
+        "--{boundary}\r\nContent-Disposition: form-data; {disposition}\r\nContent-Type: {kind}\r\n\r\n"
+    );
+    form.extend(head.into_bytes());
+    form.extend_from_slice(content);
+    form.extend(b"\r\n");
+}
+
+/// Sends the answers to the merge container, and returns its answer. The body of the answer may still be arriving.
+///
+/// If a replica of the container fails, another one is called with a new `body`. A stream can be sent only once, so
+/// `body` then returns `None`, and there is a second call only if the first one did not get a connection.
+///
+/// # Errors
+/// No replica of the merge container gave an answer that can be used.
+pub(crate) async fn merge(
+    container: &Leaves,
+    headers: &HeaderMap,
+    kind: &str,
+    body: impl Fn() -> Option<Body>,
+    now_us: impl Fn() -> u64,
+    end: Instant,
+) -> Result<Response<Body>, String> {
+    let time_left = || end.saturating_duration_since(Instant::now());
+    container.first_lookups(&[0], time_left()).await;
+
+    let unsent_body = Mutex::new(body());
+    let mut calls = 0;
+    let mut tried = Vec::new();
+    let mut last_error = "no address is known for the merge container".to_owned();
+    while let Some(endpoint) = container.with(|fleet| fleet.choose(0, &tried, now_us())) {
+        tried.push(endpoint);
+        let begun_us = now_us();
+        let peer = container.peer(endpoint);
+        let uri = peer.uri(&peer.target.path, &peer.target.query)?;
+        let make_request = || {
+            let mut request = Request::new(lock(&unsent_body).take().unwrap_or_default());
+            *request.method_mut() = Method::POST;
+            request.headers_mut().clone_from(headers);
+            peer.aim(&mut request, &uri);
+            if let Ok(kind) = HeaderValue::try_from(kind) {
+                request.headers_mut().insert(header::CONTENT_TYPE, kind);
+            }
+            request
+        };
+
+        let connect_within = if container.may_have_other(0, &tried) {
+            short_timeout(time_left())
+        } else {
+            CONNECTED_WITHIN
+        };
+        let sent = peer.send(make_request, false, connect_within).await;
+        calls += usize::from(!matches!(sent, Err(Error::Unreached(_))));
+        let is_processed = |(answer, _): &(Response<_>, _)| !RETRIED.contains(&answer.status());
+        if !sent.as_ref().is_ok_and(is_processed) {
+            let looking_up = container.look_up_after_failure(0, &tried, time_left());
+            looking_up.await;
+        }
+
+        let result = match sent {
+            Ok((answer, lease)) => {
+                let status = answer.status();
+                let is_retried = RETRIED.contains(&status) && container.has_other(0, &tried);
+                if is_retried || status.is_informational() {
+                    Err(format!("the merge container answered with status {status}"))
+                } else {
+                    Ok((answer, lease))
+                }
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        let ending = match &result {
+            Ok((answer, _)) if answer.status().is_success() => Ending::Answered,
+            Ok(_) => Ending::Deficient,
+            Err(_) => Ending::Failed,
+        };
+        let ended_us = now_us();
+        container.with(|fleet| fleet.end(endpoint, ending, ended_us - begun_us, ended_us));
+
+        match result {
+            Ok((answer, lease)) => return forward(answer, peer, lease, end).await,
+            Err(error) => last_error = error,
+        }
+        let mut next_body = lock(&unsent_body);
+        *next_body = next_body.take().or_else(&body);
+        if calls == CALLS_MAX || next_body.is_none() {
+            break;
+        }
+    }
+    Err(last_error)
+}
+
+/// Makes the client's answer from the answer of the merge container.
+async fn forward(
+    answer: Response<Incoming>,
+    peer: Arc<Peer>,
+    lease: Lease,
+    end: Instant,
+) -> Result<Response<Body>, String> {
+    let may_be_cut = may_be_cut(&answer);
+    let (mut head, body) = answer.into_parts();
+    for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
+        head.headers.remove(name);
+    }
+    if may_be_cut {
+        let body = read_whole(&head, body).await?;
+        return Ok(Response::from_parts(head, body.into()));
+    }
+
+    let forwarded = ForwardedBody {
+        body,
+        connection: Some((peer, lease)),
+        end,
+    };
+    let parts = stream::unfold(forwarded, ForwardedBody::next);
+    Ok(Response::from_parts(head, Body::from_stream(parts)))
+}
+
+/// Reads an answer that has no length and ends with its connection. If the connection breaks, such an answer looks
+/// complete. So JSON is checked before the client gets it.
+async fn read_whole(head: &Parts, body: Incoming) -> Result<Bytes, String> {
+    let whole = Limited::new(body, UNSIZED_BYTES_MAX).collect().await;
+    let whole =
+        whole.map_err(|error| format!("reading the merge container's answer failed: {error}"))?;
+    let body = whole.to_bytes();
+
+    let kind = head.headers.get(header::CONTENT_TYPE);
+    let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    if is_json {
+        check_json(&body).map_err(|error| {
+            format!("the end of the merge container's answer is missing: {error}")
+        })?;
+    }
+    Ok(body)
+}
+
+// === impl ForwardedBody ===
+
+impl ForwardedBody {
+    /// Reads the next bytes of the body, in the form that [`stream::unfold`] expects.
+    async fn next(mut self) -> Option<(io::Result<Bytes>, Self)> {
+        loop {
+            let frame = tokio::time::timeout_at(self.end.into(), self.body.frame()).await;
+            match frame {
+                Ok(Some(Ok(frame))) => {
+                    // Trailers are left out.
+                    if let Ok(data) = frame.into_data() {
+                        return Some((Ok(data), self));
+                    }
+                }
+                Ok(Some(Err(error))) => return Some(self.fail(io::Error::other(error))),
+                Ok(None) => {
+                    if let Some((peer, lease)) = self.connection {
+                        peer.keep(lease);
+                    }
+                    return None;
+                }
+                Err(_) => return Some(self.fail(io::ErrorKind::TimedOut.into())),
+            }
+        }
+    }
+
+    /// Ends the body with an error, and closes the connection to the merge container.
+    fn fail(self, error: io::Error) -> (io::Result<Bytes>, Self) {
+        let failed = Self {
+            connection: None,
+            ..self
+        };
+        (Err(error), failed)
+    }
+}

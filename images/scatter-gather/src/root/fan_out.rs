@@ -1,0 +1,374 @@
+//! Gathers the answers of the leaves for one request.
+//!
+//! [`Gather`] decides which leaves are called and when the request is finished. This module carries that out: it
+//! makes the calls, runs the timer, and reports to [`Gather`] what has happened.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use axum::body::Bytes;
+use futures_util::StreamExt;
+use futures_util::future::{AbortHandle, Abortable};
+use futures_util::stream::FuturesUnordered;
+use gathering::balance::{Fleet, Kind};
+use gathering::gather::{Answer, Gather, Step};
+use gathering::merge::builtin::Builtin;
+use gathering::policy::{Coverage, Status, Verdict};
+use gathering::record::Record;
+use tokio::sync::Semaphore;
+
+use super::Root;
+use super::leaf_call::{Caller, FinishedCall};
+use super::leaf_request::{CallId, Plan};
+use crate::config::{MergeConfig, micros};
+use crate::leaf::{Limits, TURN_BYTES};
+use crate::merge_container::Feed;
+
+/// Number of turns to read answers if there is no reason to read them one after the other. One turn is for
+/// [`TURN_BYTES`].
+const TURNS_MAX: u64 = 1 << 20;
+
+/// The answers to a request.
+pub(super) struct Gathered {
+    /// One record for each shard that was wanted, in the order of the shards' numbers.
+    pub(super) records: Vec<Record>,
+    pub(super) coverage: Coverage,
+    /// Whether the answers are enough for the policy.
+    pub(super) enough: bool,
+    /// Whether the first shard was called alone as a test, and failed.
+    pub(super) canary: bool,
+    /// The status with which all shards refuse the request.
+    pub(super) declined: Option<u16>,
+    /// Whether the merge container has read everything that was streamed to it. Always true without a stream.
+    pub(super) has_container_read_all: bool,
+}
+
+/// A request whose leaves are being called. If the client disconnects, dropping this value ends the calls in the
+/// statistics of the leaves.
+struct OpenRequest<'a> {
+    root: &'a Root,
+    plan: &'a Plan<'a>,
+    gather: Gather,
+    /// Decisions of `gather` that were not carried out yet.
+    steps: Vec<Step>,
+    records: Vec<Record>,
+    /// For each shard, the handles that abort its calls.
+    aborts: Vec<Vec<AbortHandle>>,
+    /// Streams each answer to the merge container.
+    feed: Option<Feed>,
+}
+
+/// The state of a request after something has happened.
+enum Progress {
+    Finished {
+        enough: bool,
+    },
+    /// [`Gather::wake`] must be called at this time, in microseconds since the start of the process.
+    WaitUntil(u64),
+}
+
+impl Root {
+    /// Calls the leaves until there are enough answers, or until there cannot be enough. With a `feed`, the merge
+    /// container gets each answer as soon as it arrives.
+    pub(super) async fn gather(
+        &self,
+        plan: Plan<'_>,
+        end: Instant,
+        feed: Option<Feed>,
+    ) -> Gathered {
+        let time_left = end.saturating_duration_since(Instant::now());
+        let end_us = self.now_us() + micros(time_left);
+        plan.served
+            .leaves
+            .first_lookups(&plan.shards, time_left)
+            .await;
+
+        // Streamed answers stay in memory only for a short time. So their total size has no limit, but only a part of
+        // them is read at the same time.
+        let bytes_max = plan.served.route.gather_bytes_max;
+        let (gather_bytes_max, turns_max) = match feed {
+            Some(_) => (u64::MAX, (bytes_max / 16 / TURN_BYTES).clamp(1, TURNS_MAX)),
+            None => (bytes_max, TURNS_MAX),
+        };
+        let gathered_bytes = AtomicU64::new(0);
+        let turns = Semaphore::new(turns_max as usize);
+        let caller = Caller {
+            root: self,
+            plan: &plan,
+            shared_headers: plan.shared_headers(),
+            limits: Limits {
+                leaf_bytes_max: plan.served.route.leaf_bytes_max,
+                gather_bytes_max,
+                answer_memory: feed.is_none().then_some(plan.answer_memory),
+                gathered: &gathered_bytes,
+                turns: &turns,
+                turns_max: turns_max as u32,
+            },
+            is_idempotent: plan.is_idempotent(),
+            end_us,
+        };
+
+        let mut request = OpenRequest::new(self, &plan, end_us, feed);
+        let mut calls = FuturesUnordered::new();
+        let mut timer = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
+        let mut timer_us = 0;
+        request.begin();
+        let enough = loop {
+            let progress = request.progress();
+            for step in std::mem::take(&mut request.steps) {
+                match step {
+                    Step::Call(place, attempt) => {
+                        let (abort, registration) = AbortHandle::new_pair();
+                        request.aborts[place].push(abort);
+                        let shard_calls = &request.gather.shards()[place].calls;
+                        let tried = shard_calls.iter().map(|call| call.endpoint).collect();
+                        let id = CallId { place, attempt };
+                        let calling = caller.call(id, shard_calls[attempt], tried);
+                        calls.push(Abortable::new(calling, registration));
+                    }
+                    Step::Cancel(place, attempt) => request.aborts[place][attempt].abort(),
+                }
+            }
+
+            let due_us = match progress {
+                Progress::Finished { enough } => break enough,
+                Progress::WaitUntil(due_us) => due_us,
+            };
+            if due_us != timer_us {
+                let due = self.started + Duration::from_micros(due_us);
+                timer.as_mut().reset(due.into());
+                timer_us = due_us;
+            }
+
+            // While the merge container reads slowly, no answers are read. The timer waits too, because the leaves
+            // are not to blame for that delay.
+            let may_read = request.feed.as_ref().is_none_or(Feed::has_room);
+            tokio::select! {
+                Some(finished) = calls.next(), if may_read && !calls.is_empty() => {
+                    // An aborted call needs no further work, because `gather` has asked for the abort.
+                    if let Ok(finished) = finished {
+                        request.add_reply(finished);
+                    }
+                }
+                () = &mut timer, if may_read => {
+                    timer_us = 0;
+                    request.with(Gather::wake);
+                }
+                () = send_next_line(&mut request.feed) => {}
+            }
+        };
+        request.finish(enough).await
+    }
+}
+
+/// Sends a line to the merge container. Never returns if there is no stream.
+async fn send_next_line(feed: &mut Option<Feed>) {
+    match feed {
+        Some(feed) => feed.send().await,
+        None => std::future::pending().await,
+    }
+}
+
+// === impl OpenRequest ===
+
+impl<'a> OpenRequest<'a> {
+    fn new(root: &'a Root, plan: &'a Plan<'a>, end_us: u64, feed: Option<Feed>) -> Self {
+        let mut gather = Gather::new(
+            plan.shards.iter().copied(),
+            plan.policy.clone(),
+            plan.is_idempotent(),
+            plan.served.needs_canary(&plan.request.method),
+            end_us,
+        );
+        // The merger `first` returns a single answer, so an empty one must not end the request.
+        gather.set_lacks_content(matches!(
+            plan.served.route.merge,
+            MergeConfig::Builtin(Builtin::First)
+        ));
+
+        let record = |&shard: &usize| Record {
+            shard,
+            ..Record::default()
+        };
+        Self {
+            root,
+            plan,
+            gather,
+            steps: Vec::new(),
+            records: plan.shards.iter().map(record).collect(),
+            aborts: vec![Vec::new(); plan.shards.len()],
+            feed,
+        }
+    }
+
+    /// Runs a function of [`Gather`] with the leaves of the route and the current time.
+    fn with<T>(
+        &mut self,
+        work: impl FnOnce(&mut Gather, &mut Fleet, u64, &mut Vec<Step>) -> T,
+    ) -> T {
+        let now_us = self.root.now_us();
+        let leaves = &self.plan.served.leaves;
+        leaves.with(|fleet| work(&mut self.gather, fleet, now_us, &mut self.steps))
+    }
+
+    /// Decides on the first calls.
+    fn begin(&mut self) {
+        let in_flight = self.root.in_flight.load(Relaxed) as f64;
+        let load = in_flight / self.root.in_flight_max as f64;
+        self.with(|gather, fleet, now_us, steps| {
+            fleet.hedging.observe_load(load);
+            gather.begin(fleet, now_us, steps);
+        });
+    }
+
+    fn progress(&mut self) -> Progress {
+        self.with(
+            |gather, fleet, now_us, steps| match gather.finish(fleet, now_us, steps) {
+                Some(enough) => Progress::Finished { enough },
+                None => Progress::WaitUntil(gather.due_us(fleet)),
+            },
+        )
+    }
+
+    /// Reports the end of a call to [`Gather`], and records the answer.
+    fn add_reply(&mut self, finished: FinishedCall) {
+        let FinishedCall { id, peer, reply } = finished;
+        let answer = reply.answer;
+        let was_pending = self.gather.shards()[id.place].status == Status::Pending;
+        let is_success = was_pending && matches!(answer, Answer::Ok { .. });
+        let kind = is_success.then(|| Kind::of(&reply.kind, &reply.body, reply.json));
+        self.with(|gather, fleet, now_us, steps| {
+            if let Some(kind) = kind {
+                let call = gather.shards()[id.place].calls[id.attempt];
+                fleet.add_kind(call.endpoint, kind);
+            }
+            gather.answered(id.place, id.attempt, answer, fleet, now_us, steps);
+        });
+        if !was_pending {
+            return;
+        }
+
+        let shard = &self.gather.shards()[id.place];
+        let record = &mut self.records[id.place];
+        *record = Record {
+            shard: shard.number,
+            status: shard.status,
+            http: reply.http,
+            kind: reply.kind,
+            body: reply.body,
+            json: reply.json,
+            partial: answer == Answer::Ok { partial: true },
+            took_us: self.root.now_us() - shard.calls[0].begun_us,
+            attempts: shard.calls.len(),
+            hedged: shard.calls[id.attempt].hedged,
+            endpoint: Some(peer.address),
+            error: reply.error,
+            uncached: reply.uncached,
+            headers: reply.headers,
+        };
+        if record.status == Status::Ok && !record.body.is_empty() {
+            self.gather.set_lacks_content(false);
+        }
+        if let Some(feed) = &mut self.feed
+            && record.status != Status::Pending
+        {
+            feed.add(record);
+            record.body = Bytes::new();
+        }
+    }
+
+    /// Completes the result: records the shards that have not answered, ends the stream to the merge container, and
+    /// updates the statistics of the route.
+    async fn finish(mut self, mut enough: bool) -> Gathered {
+        self.record_missing_shards();
+        let served = self.plan.served;
+        let mut records = std::mem::take(&mut self.records);
+        let mut coverage = self.gather.coverage();
+
+        let mut has_container_read_all = true;
+        match self.feed.take() {
+            Some(feed) if enough => has_container_read_all = feed.end(&coverage).await,
+            Some(feed) => feed.abort().await,
+            None => {
+                enough = enough && self.is_enough_without_misfits(&mut records, &mut coverage);
+                served.learn_size(self.plan.answer_memory.bytes());
+            }
+        }
+
+        served.counters.count_shards(&records);
+        if enough {
+            served.remember_success(&self.plan.request.method);
+        } else {
+            served.counters.failed.fetch_add(1, Relaxed);
+        }
+        Gathered {
+            records,
+            coverage,
+            enough,
+            canary: self.gather.is_stopped_by_canary(),
+            declined: self.gather.declined(),
+            has_container_read_all,
+        }
+    }
+
+    /// Completes the records of the shards that were given up before they answered.
+    fn record_missing_shards(&mut self) {
+        let now_us = self.root.now_us();
+        for (record, shard) in self.records.iter_mut().zip(self.gather.shards()) {
+            if record.status != Status::Pending {
+                continue;
+            }
+            let begun_us = shard.calls.first().map_or(now_us, |call| call.begun_us);
+            record.status = shard.status;
+            record.attempts = shard.calls.len();
+            record.took_us = now_us - begun_us;
+            record.error = match shard.status {
+                Status::Timeout => Some(format!("no answer within {} ms", record.took_us / 1000)),
+                Status::Rejected => {
+                    Some("no address is known for the leaves of this shard".to_owned())
+                }
+                _ => None,
+            };
+            if let Some(feed) = &mut self.feed {
+                feed.add(record);
+            }
+        }
+    }
+
+    /// Counts answers that cannot be merged with the others as failed. Returns whether the remaining answers are
+    /// enough for the policy.
+    fn is_enough_without_misfits(&self, records: &mut [Record], coverage: &mut Coverage) -> bool {
+        let MergeConfig::Builtin(builtin) = &self.plan.served.route.merge else {
+            return true;
+        };
+        let misfits = builtin.misfits(records);
+        if misfits.is_empty() {
+            return true;
+        }
+        for (place, error) in misfits {
+            let record = &mut records[place];
+            coverage.revoke(record.partial);
+            record.status = Status::Failed;
+            record.error = Some(error);
+            if let Some(endpoint) = self.gather.shards()[place].answered_by {
+                let leaves = &self.plan.served.leaves;
+                leaves.with(|fleet| fleet.discard_answer(endpoint));
+            }
+        }
+
+        // A shard without a record was not wanted, so it is not missing.
+        let status = |shard| {
+            let record = records.iter().find(|record| record.shard == shard);
+            record.map_or(Status::Ok, |record| record.status)
+        };
+        self.plan.policy.judge(coverage, status) != Verdict::Hopeless
+    }
+}
+
+impl Drop for OpenRequest<'_> {
+    fn drop(&mut self) {
+        self.with(|gather, fleet, now_us, steps| {
+            gather.settle_pending(Status::Skipped, fleet, now_us, steps);
+        });
+    }
+}

@@ -1,0 +1,215 @@
+//! A route that is being served: its configuration, its leaves and its statistics.
+
+use std::collections::{BTreeMap, HashSet};
+use std::mem::{Discriminant, discriminant};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use axum::body::Bytes;
+use axum::http::Method;
+use gathering::balance::Endpoint;
+use gathering::hedge::HedgeConfig;
+use gathering::json::{joined, list, without_bom};
+use gathering::merge::finding::Finding;
+use gathering::record::check_json;
+use management::lock;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use tracing::warn;
+
+use super::counters::Counters;
+use super::tls;
+use crate::config::{Leaf, MergeConfig, Route};
+use crate::leaves::Leaves;
+
+/// Highest number of HTTP methods for which the last success is remembered. Clients can invent methods, and each one
+/// takes memory.
+const METHODS_MAX: usize = 64;
+
+/// A route that is being served.
+pub(crate) struct ServedRoute {
+    pub(crate) route: Route,
+    pub(crate) leaves: Arc<Leaves>,
+    /// The replicas of the merge container, if the route has one.
+    pub(crate) merge: Option<Arc<Leaves>>,
+    /// For each HTTP method, when a request was last answered.
+    last_successes: Mutex<BTreeMap<String, Instant>>,
+    /// Estimated size of all answers to one request.
+    usual_bytes: AtomicU64,
+    /// The kinds of findings that were logged for this route.
+    logged_findings: Mutex<HashSet<Discriminant<Finding>>>,
+    pub(crate) counters: Counters,
+}
+
+// === impl ServedRoute ===
+
+impl ServedRoute {
+    /// Begins to serve a route. This must be called within the context of a tokio runtime, on which the names of the
+    /// leaves are looked up.
+    pub(super) fn start(route: Route) -> anyhow::Result<Self> {
+        let merge = match &route.merge {
+            MergeConfig::Remote(target, _) => {
+                let container = Leaf::of(target.clone(), route.leaf.ca.clone());
+                let tls = tls::client_config(&container)?;
+                Some(Leaves::start(&container, 1, HedgeConfig::default(), tls))
+            }
+            _ => None,
+        };
+        let tls = tls::client_config(&route.leaf)?;
+        let leaves = Leaves::start(&route.leaf, route.shards, route.hedge.clone(), tls);
+        Ok(Self {
+            leaves,
+            merge,
+            last_successes: Mutex::default(),
+            usual_bytes: AtomicU64::new(0),
+            logged_findings: Mutex::default(),
+            counters: Counters::new(route.shards),
+            route,
+        })
+    }
+
+    /// Whether requests for this path belong to the route.
+    pub(super) fn takes(&self, path: &str) -> bool {
+        self.route.below(path).is_some()
+    }
+
+    /// Updates the estimate of [`ServedRoute::usual_bytes`]. The estimate rises at once and falls slowly, so that it is
+    /// rarely too low.
+    pub(super) fn learn_size(&self, bytes: u64) {
+        let usual = self.usual_bytes.load(Relaxed);
+        let reduced = usual - usual / 8;
+        self.usual_bytes.store(bytes.max(reduced), Relaxed);
+    }
+
+    /// How many bytes the answers of all leaves to one request probably have.
+    pub(super) fn usual_bytes(&self) -> u64 {
+        self.usual_bytes.load(Relaxed)
+    }
+
+    /// Logs the first finding of each kind. Most requests of the route would repeat it.
+    pub(super) fn log_once(&self, finding: &Finding) {
+        let is_first = lock(&self.logged_findings).insert(discriminant(finding));
+        if is_first {
+            // Users filter the log by this target.
+            warn!(
+                target: "scatter_gather::root::site",
+                route = self.route.path,
+                reason = %finding,
+                "a merged answer may be wrong; further answers with this cause are not logged"
+            );
+        }
+    }
+
+    /// Whether the first shard must be called alone as a test, because no request with this method was answered for
+    /// the time that the route sets in `canary`.
+    pub(super) fn needs_canary(&self, method: &Method) -> bool {
+        let Some(remembered_for) = self.route.canary else {
+            return false;
+        };
+        let mut last_successes = lock(&self.last_successes);
+        last_successes.retain(|_, last_success| last_success.elapsed() < remembered_for);
+        !last_successes.contains_key(method.as_str())
+    }
+
+    /// Remembers that a request with this method was answered, so that the next ones need no canary.
+    pub(super) fn remember_success(&self, method: &Method) {
+        if self.route.canary.is_none() {
+            return;
+        }
+        let mut last_successes = lock(&self.last_successes);
+        if last_successes.len() < METHODS_MAX {
+            last_successes.insert(method.to_string(), Instant::now());
+        }
+    }
+
+    /// The request bodies for these shards. With `split`, each shard gets its part of a list in the client's body.
+    /// Otherwise there is a single body for all shards.
+    pub(super) fn split(&self, body: &Bytes, shards: &[usize]) -> Result<Vec<Bytes>, String> {
+        let Some(pointer) = &self.route.split else {
+            return Ok(vec![body.clone()]);
+        };
+        let refuse = |reason: &str| {
+            format!(
+                "this route divides the list at {pointer} in the body of a request, and {reason}"
+            )
+        };
+        let refuse_invalid = |error: String| refuse(&format!("this body cannot be read: {error}"));
+
+        let body = without_bom(body);
+        check_json(&body).map_err(refuse_invalid)?;
+        let document: &RawValue =
+            serde_json::from_slice(&body).map_err(|error| refuse_invalid(error.to_string()))?;
+        let no_list = || refuse("this body has no list there");
+        let (before, value, after) = pointer.cut(document).ok_or_else(no_list)?;
+        let items = list(value).ok_or_else(no_list)?;
+
+        let count = shards.len();
+        let mut bodies = Vec::with_capacity(count);
+        for place in 0..count {
+            // The lengths of these parts differ by at most one.
+            let begin = items.len() * place / count;
+            let end = items.len() * (place + 1) / count;
+            let part = joined(&items[begin..end]);
+            bodies.push([before, &part, after].concat().into());
+        }
+        Ok(bodies)
+    }
+
+    /// Describes the route with its shards and their replicas, for `/mgmt/v1/shards`.
+    pub(crate) fn to_json(&self, now_us: u64) -> Value {
+        // The fleet is copied, because requests wait while it is in use here.
+        let (endpoints, shards, hedges, latencies) = self.leaves.with(|fleet| {
+            let hedging = &fleet.hedging;
+            let latencies = [0.5, 0.95, 0.99].map(|quantile| hedging.rough_latency_us(quantile));
+            (
+                fleet.endpoints.clone(),
+                fleet.shards.clone(),
+                hedging.counters,
+                latencies,
+            )
+        });
+        let [p50, p95, p99] = latencies.map(|us| us.map(|us| us as f64 / 1e3));
+
+        let peers = self.leaves.peers();
+        let mut shards_json = Vec::with_capacity(shards.len());
+        for (number, (replicas, counters)) in shards.iter().zip(&self.counters.shards).enumerate() {
+            let replicas = replicas.iter().map(|&place| {
+                let address = peers[place].address.to_string();
+                replica_json(address, &endpoints[place], now_us)
+            });
+            shards_json.push(json!({
+                "shard": number,
+                "answers": counters.answers.load(Relaxed),
+                "took_ms": counters.took_us.load(Relaxed) as f64 / 1e3,
+                "timeouts": counters.timeouts.load(Relaxed),
+                "failures": counters.failures.load(Relaxed),
+                "recent_miss": counters.recent_miss().map(|miss| miss.kind.as_str()),
+                "last": counters.last.load(Relaxed),
+                "excess_ms": counters.excess_us.load(Relaxed) as f64 / 1e3,
+                "replicas": replicas.collect::<Vec<_>>(),
+            }));
+        }
+        json!({
+            "path": self.route.path,
+            "answered": self.counters.answered.load(Relaxed),
+            "degraded": self.counters.degraded.load(Relaxed),
+            "failed": self.counters.failed.load(Relaxed),
+            "leaf_ms": {"p50": p50, "p95": p95, "p99": p99},
+            "hedges": {"won": hedges.won, "lost": hedges.lost, "denied": hedges.denied},
+            "retries": hedges.retries,
+            "shards": shards_json,
+        })
+    }
+}
+
+fn replica_json(address: String, endpoint: &Endpoint, now_us: u64) -> Value {
+    json!({
+        "address": address,
+        "in_flight": endpoint.in_flight,
+        "ms": endpoint.latency_us / 1e3,
+        "answers": endpoint.answers,
+        "failures": endpoint.failures,
+        "rests": !endpoint.is_available(now_us),
+    })
+}

@@ -1,0 +1,117 @@
+//! Clients and operators learn of results that may be wrong, and a broken replica gets few calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use testing::http;
+use testing::server::{Server, respond};
+
+use crate::harness::{JSON, Root};
+
+const WARNING: &str =
+    "a merged answer may be wrong; further answers with this cause are not logged";
+
+/// A root with a route `/0`, `/1` and so on for each of the `settings`. The two shards send these bodies.
+fn start(bodies: [&'static str; 2], settings: &[&str]) -> (Root, Server) {
+    let leaf = Server::streaming(move |request, stream| {
+        let shard: usize = request.header("scatter-shard").unwrap().parse().unwrap();
+        respond(stream, 200, JSON, bodies[shard])
+    });
+    let address = leaf.address;
+    let route = |(number, settings)| {
+        format!("path: /{number}, shards: 2, leaf: {{url: 'http://{address}'}}, {settings}")
+    };
+    let routes: Vec<String> = settings.iter().enumerate().map(route).collect();
+    let routes: Vec<&str> = routes.iter().map(String::as_str).collect();
+    (Root::start(&routes), leaf)
+}
+
+#[test]
+fn a_page_behind_the_limit_of_a_leaf_is_degraded() {
+    let bodies = [r#"{"hits":[9,8],"total":5}"#, r#"{"hits":[2,1],"total":2}"#];
+    let topk = "{topk: {at: /hits, by: '', n: 2, page: {n: size, offset: from}}}";
+    let (root, _leaf) = start(
+        bodies,
+        &[&format!("merge: [{topk}, {{sum: {{at: /total}}}}]")],
+    );
+    assert_eq!(root.get("/0").header("scatter-degraded"), None);
+
+    let answer = root.get("/0?from=2");
+    assert_eq!(answer.header("scatter-degraded"), Some("?1"));
+    assert_eq!(answer.header("cache-control"), Some("no-store"));
+    let warning = root.child.logged(WARNING).to_string();
+    assert!(warning.contains("shard 0 sent 2 entries"), "{warning}");
+
+    let metrics = http::get(root.probe, "/metrics").unwrap().text();
+    for outcome in ["ok", "degraded"] {
+        let line = format!("requests_total{{route=\"/0\",outcome=\"{outcome}\"}} 1\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+}
+
+#[test]
+fn a_group_with_different_copied_numbers_is_degraded() {
+    let bodies = [r#"[{"k":1,"n":1,"max":10}]"#, r#"[{"k":1,"n":1,"max":99}]"#];
+    let (root, _leaf) = start(bodies, &["merge: {group: {at: '', key: /k, sum: [/n]}}"]);
+    let answer = root.get("/0");
+    assert_eq!(answer.text(), r#"[{"k":1,"n":2,"max":10}]"#);
+    assert_eq!(answer.header("scatter-degraded"), Some("?1"));
+    assert!(root.child.logged(WARNING).to_string().contains("/max"));
+}
+
+#[test]
+fn the_route_says_whether_equal_lists_are_joined() {
+    let settings = [
+        "merge: object, equal-lists: join",
+        "merge: object, equal-lists: once",
+        "merge: object",
+    ];
+    let (root, _leaf) = start([r#"{"a":[],"b":[5]}"#; 2], &settings);
+    assert_eq!(root.get("/0").text(), r#"{"a":[],"b":[5,5]}"#);
+    for path in ["/1", "/2", "/2"] {
+        let answer = root.get(path);
+        assert_eq!(answer.text(), r#"{"a":[],"b":[5]}"#);
+        assert_eq!(answer.header("scatter-degraded"), None);
+    }
+
+    // The line of the reload shows that all earlier lines were read.
+    root.reload(&["path: /, leaf: {url: 'http://127.0.0.1:1'}, merge: raw"]);
+    let mut warnings = root.child.log();
+    warnings.retain(|line| line.contains(WARNING));
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    for part in ["\"/2\"", "at /b", "`equal-lists: join`"] {
+        assert!(warnings[0].contains(part), "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_replica_that_answers_at_once_without_a_result_gets_less_than_its_share() {
+    let healthy = Server::streaming(|_, stream| {
+        // The healthy replica must be the slower one.
+        std::thread::park_timeout(Duration::from_millis(5));
+        respond(stream, 200, JSON, "[1]")
+    });
+    let partial = "Content-Type: application/json\r\nScatter-Partial: ?1\r\n";
+    for (status, headers, body) in [
+        (404, JSON, "{}"),
+        (200, partial, "[]"),
+        (200, "Content-Type: text/html\r\n", "<p>Welcome</p>"),
+    ] {
+        let calls = Arc::new(AtomicUsize::new(0));
+        let counted_calls = Arc::clone(&calls);
+        let broken = Server::streaming(move |_, stream| {
+            counted_calls.fetch_add(1, Relaxed);
+            respond(stream, status, headers, body)
+        });
+        let [good, bad] = [healthy.address, broken.address].map(|at| format!("'http://{at}'"));
+        let root = Root::start(&[&format!(
+            "path: /, shards: 2, leaf: {{shard-urls: [[{good}, {bad}], {good}]}}, merge: concat"
+        )]);
+        for _ in 0..80 {
+            root.get("/");
+        }
+        let calls = calls.load(Relaxed);
+        assert!(calls < 40, "{calls} calls were answered with {body}");
+    }
+}
