@@ -1,15 +1,15 @@
-//! Serves the queue over HTTP: the calls in [`calls`], blobs, a stream of events, and the web page.
+//! Serves the queue over HTTP: the calls in [`crate::calls`], blobs, a stream of events, and the web page.
 
-pub(crate) mod calls;
+mod buckets;
+mod members;
+mod openapi;
 mod page;
 mod results;
-mod tokens;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, Extension, Path as Named, Query, RawPathParams, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -17,19 +17,23 @@ use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, on};
 use axum::{Json, Router};
-use calls::{Access, CALLS, Call, LastState, Received};
 use futures_util::{TryStreamExt, stream};
 use management::{Problem, Slot, refuse_browsers};
+use queue::{
+    CauseList, Changed, Checked, Collected, Content, Leftovers, Outcome, Reply, Report, Request,
+    RunList, StageStatus, Submission, ask,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::json;
 use tokio::sync::watch;
 
-pub(crate) use self::calls::RunOutcome;
-pub(crate) use self::tokens::{Scope, Tokens};
+use crate::answer::Unavailable;
 use crate::blobs::{Blobs, Removed};
-use crate::broker::{Broker, Unavailable};
-use crate::queue::{
-    CauseList, Changed, Checked, Collected, Content, Leftovers, Reply, Request, RunList,
-};
+use crate::broker::{Broker, WorkerList};
+use crate::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
+use crate::outcome::RunOutcome;
+use crate::tokens::{Scope, Tokens};
 
 /// Longest body of a request, except for blobs.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -40,9 +44,6 @@ const BLOB_AGE: Duration = Duration::from_hours(1);
 const CAUSES_WITHIN: Duration = Duration::from_millis(500);
 /// Submissions in one answer.
 const RUNS_LISTED_MAX: usize = 50;
-
-/// Start of the keys of submitted files. Workers write all other blobs.
-pub(crate) const SUBMITTED: &str = "submitted/";
 
 /// The queue, as its HTTP API uses it.
 pub(crate) struct Api {
@@ -55,6 +56,26 @@ pub(crate) struct Api {
     pub(crate) keep_ms: u64,
     /// The result of `run --each`, as soon as it has ended. Other queues do not end.
     pub(crate) outcome: Option<watch::Receiver<Option<RunOutcome>>>,
+}
+
+/// Rights of the token of a request.
+#[derive(JsonSchema, Serialize)]
+struct Access {
+    /// `submit`, `work` or `admin`. Queues without tokens allow everything, which is `admin`.
+    rights: String,
+    /// Whether the queue belongs to `run --each`, and ends when all files were processed.
+    ends: bool,
+}
+
+/// Result of `run --each` with the last state of its queue, which cannot be asked any more.
+#[derive(JsonSchema, Serialize)]
+struct LastState {
+    #[serde(flatten)]
+    outcome: RunOutcome,
+    /// The stage of the run, as in `/v1/status`.
+    stages: Vec<StageStatus>,
+    /// Why files failed, as in `/v1/causes`.
+    failures: CauseList,
 }
 
 // === impl Api ===
@@ -107,66 +128,107 @@ impl Api {
         received: &Received,
     ) -> Result<Response, Problem> {
         self.admit(headers, call.scope)?;
+        self.ensure_same_queue(headers)?;
         let request = (call.handler)(received);
-        let request = request.map_err(|error| Problem::bad_request(error.to_string()))?;
-        if let Request::Submit(submission) = &request {
-            let mut files = submission.items.iter().flat_map(|item| &item.files);
-            if files.any(|file| matches!(file.content, Content::Path(_))) {
-                // A client that may submit files must not read all files of a worker.
-                return Err(Problem::unprocessable(
-                    "a submitted file needs `text` or `blob`; `path` is not allowed, because it \
-                     could name any file of a worker",
-                ));
-            }
+        let mut request = request.map_err(|error| Problem::bad_request(error.to_string()))?;
+        refuse_dangerous(&request)?;
+        if let Request::Claim(claim) = &mut request {
+            buckets::limit(self, claim, headers).await?;
         }
+
+        let is_claim = matches!(request, Request::Claim(_));
         let reply = match request {
+            // The worker must learn of a revoked token even if no item comes, or it would stay ready.
+            Request::Claim(_) => tokio::select! {
+                biased;
+                reply = self.broker.relay(request) => reply.map_err(Into::into),
+                refusal = self.until_refused(headers, call.scope) => return Err(refusal),
+            },
             request if self.broker.is_elsewhere() => {
-                self.broker.ask(request).await.map_err(Into::into)
+                self.broker.relay(request).await.map_err(Into::into)
             }
-            Request::Forget(_) => self.collect().await.map(Reply::Collected),
+            Request::Collect => self.collect().await.map(Reply::Collected),
             Request::Leftovers => self.leftovers().await.map(Reply::Leftovers),
-            Request::Check => self.check().await,
-            Request::Causes => self.causes().await,
-            Request::Runs(_) => self.latest_runs().await,
-            request => self.broker.ask(request).await.map_err(Into::into),
+            Request::Check => self.check().await.map(Reply::Checked),
+            Request::Causes => self.causes().await.map(Reply::Causes),
+            Request::Runs(_) => self.latest_runs().await.map(Reply::Runs),
+            request => self.broker.relay(request).await.map_err(Into::into),
         };
         match reply {
             Ok(Reply::Refused(reason)) if !received.name.is_empty() => {
                 Err(Problem::new(StatusCode::NOT_FOUND, reason))
             }
             Ok(Reply::Refused(reason)) => Err(Problem::unprocessable(reason)),
-            Ok(reply) => Ok(Json(reply).into_response()),
+            Ok(reply) => {
+                // A claim may have waited for long, and its token may have been revoked meanwhile.
+                if is_claim && let Err(refusal) = self.admit(headers, call.scope) {
+                    self.release(reply).await;
+                    return Err(refusal);
+                }
+                let reply = members::keep_requested(reply, headers, is_claim);
+                Ok(Json(reply).into_response())
+            }
             Err(error) => Err(failed(&error)),
         }
     }
 
+    /// Waits until the token of a request has lost these rights.
+    async fn until_refused(&self, headers: &HeaderMap, scope: Scope) -> Problem {
+        const CHECK_EVERY: Duration = Duration::from_secs(1);
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            if let Err(refusal) = self.admit(headers, scope) {
+                return refusal;
+            }
+        }
+    }
+
+    /// Refuses a request that a process of another queue has passed on.
+    fn ensure_same_queue(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        let own_name = self.broker.shared_name.as_deref().map(str::trim);
+        match headers.get(QUEUE_HEADER) {
+            Some(name) if name.to_str().ok() != own_name => Err(Problem::new(
+                StatusCode::MISDIRECTED_REQUEST,
+                "the process at this address serves another queue",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the items of a claim to the queue.
+    async fn release(&self, reply: Reply) {
+        let Reply::Items(page) = reply else {
+            return;
+        };
+        let reports = page
+            .items
+            .iter()
+            .map(|item| Report::new(item, Outcome::Released));
+        // If this fails, the leases of the items end by themselves.
+        let _ = self.broker.ask(ask::Report(reports.collect())).await;
+    }
+
     /// Lists the causes of failed items. The queue reads many items in parts, so that workers get their
     /// answers in between.
-    async fn causes(&self) -> Result<Reply> {
+    async fn causes(&self) -> Result<CauseList> {
         let start = Instant::now();
         let mut counted = 0;
         loop {
-            let reply = self.broker.ask(Request::Causes).await?;
-            let Reply::Causes(list) = &reply else {
-                return Ok(reply);
-            };
+            let list = self.broker.ask(ask::Causes).await?;
             let is_complete = list.counted >= list.dead || list.counted == counted;
             if is_complete || start.elapsed() > CAUSES_WITHIN {
-                return Ok(reply);
+                return Ok(list);
             }
             counted = list.counted;
         }
     }
 
     /// Lists the latest submissions, unfinished ones first.
-    async fn latest_runs(&self) -> Result<Reply> {
+    async fn latest_runs(&self) -> Result<RunList> {
         let mut submissions = Vec::new();
         let mut after = None;
         loop {
-            let reply = self.broker.ask(Request::Runs(after)).await?;
-            let Reply::Runs(part) = reply else {
-                return Ok(reply);
-            };
+            let part = self.broker.ask(ask::Runs(after)).await?;
             submissions.extend(part.submissions);
             submissions.sort_by_key(|it| {
                 let is_finished = !it.run.open && it.run.left == 0;
@@ -176,42 +238,38 @@ impl Api {
 
             after = part.next;
             if after.is_none() {
-                return Ok(Reply::Runs(RunList {
+                return Ok(RunList {
                     submissions,
                     next: None,
-                }));
+                });
             }
         }
     }
 
     /// Compares all records with each other, and with the blobs in the store.
-    async fn check(&self) -> Result<Reply> {
-        let mut reply = self.broker.ask(Request::Check).await?;
+    async fn check(&self) -> Result<Checked> {
+        let mut checked = self.broker.ask(ask::Check).await?;
         // The blobs of an item with a damaged record are unknown.
-        if let Reply::Checked(Checked { problems, .. }) = &mut reply
-            && problems.is_empty()
-            && let Reply::Blobs(wanted) = self.broker.ask(Request::Blobs).await?
-        {
-            let missing = self.blobs.missing(wanted).await?.into_iter();
-            problems.extend(missing.map(|key| {
-                format!("the blob {key} is missing in the store, and an item needs it")
-            }));
+        if checked.problems.is_empty() {
+            let needed = self.broker.ask(ask::Blobs).await?;
+            for key in self.blobs.missing(needed).await? {
+                let problem =
+                    format!("the blob {key} is missing in the store, and an item needs it");
+                checked.problems.push(problem);
+            }
         }
-        Ok(reply)
+        Ok(checked)
     }
 
     /// Removes items that ended long ago, and blobs of this queue that no item needs.
     pub(crate) async fn collect(&self) -> Result<Collected> {
         if self.blobs.has_to_remember() {
-            self.blobs.remember(self.needed_blobs().await?);
+            self.blobs.remember(self.broker.ask(ask::Blobs).await?);
         }
-        let forgotten = self.broker.ask(Request::Forget(self.keep_ms)).await?;
-        let Reply::Changed(Changed { changed, .. }) = forgotten else {
-            bail!("internal error: the queue did not confirm that it has removed old items");
-        };
+        let Changed { changed, .. } = self.broker.ask(ask::Forget(self.keep_ms)).await?;
         // The time is read before the list of needed blobs, so blobs that are not on the list yet are newer.
         let before = SystemTime::now() - BLOB_AGE;
-        let needed = self.needed_blobs().await?;
+        let needed = self.broker.ask(ask::Blobs).await?;
         let Removed { blobs, bytes } = self.blobs.sweep(&needed, before).await?;
         if blobs > 0 {
             tracing::info!(
@@ -230,16 +288,30 @@ impl Api {
     /// Lists blobs that no item needs, and removes nothing.
     async fn leftovers(&self) -> Result<Leftovers> {
         let before = SystemTime::now() - BLOB_AGE;
-        let needed = self.needed_blobs().await?;
+        let needed = self.broker.ask(ask::Blobs).await?;
         self.blobs.leftovers(&needed, before).await
     }
+}
 
-    async fn needed_blobs(&self) -> Result<BTreeSet<String>> {
-        match self.broker.ask(Request::Blobs).await? {
-            Reply::Blobs(needed) => Ok(needed),
-            _ => bail!("internal error: the queue did not list the blobs that its items need"),
-        }
+/// Refuses requests with which a client could do harm that its rights or its intention do not cover.
+fn refuse_dangerous(request: &Request) -> Result<(), Problem> {
+    match request {
+        // A client that may submit files must not read all files of a worker.
+        Request::Submit(submission) if names_a_path(submission) => Err(Problem::unprocessable(
+            "a submitted file needs `text` or `blob`; `path` is not allowed, because it could name any \
+             file of a worker",
+        )),
+        // A forgotten field must not cancel all items.
+        Request::Cancel(choice) if choice.is_all() => Err(Problem::bad_request(
+            "no items chosen; expected ids, stage, run, state or error",
+        )),
+        _ => Ok(()),
     }
+}
+
+fn names_a_path(submission: &Submission) -> bool {
+    let mut files = submission.items.iter().flat_map(|item| &item.files);
+    files.any(|file| matches!(file.content, Content::Path(_)))
 }
 
 /// Whether a request comes from the page that this queue serves. Browsers add `Origin` to requests that
@@ -279,13 +351,14 @@ fn blob_problem(error: &anyhow::Error) -> Problem {
 pub(crate) fn router(api: &Arc<Api>) -> Router {
     let mut router = Router::new()
         .merge(page::router())
-        .route("/openapi.json", get(async || Json(calls::description())))
+        .route("/openapi.json", get(async || Json(openapi::description())))
         .route("/v1/access", get(access))
+        .route("/v1/workers", get(workers))
         .route("/v1/outcome", get(outcome))
         .route("/v1/results", get(results::fetch))
         .route("/v1/events", get(events))
         .route("/v1/blobs/{*key}", get(fetch).put(store));
-    for call in &CALLS {
+    for call in CALLS {
         let answer = async |State(api): State<Arc<Api>>,
                             Extension(slot): Extension<Slot>,
                             names: RawPathParams,
@@ -333,6 +406,15 @@ async fn access(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<
     api.access(&headers).map(Json)
 }
 
+async fn workers(
+    State(api): State<Arc<Api>>,
+    headers: HeaderMap,
+) -> Result<Json<WorkerList>, Problem> {
+    api.admit(&headers, Scope::Submit)?;
+    let list = api.broker.workers().await;
+    list.map(Json).map_err(|error| failed(&error))
+}
+
 /// Waits until all files of `run --each` were processed, and sends the result.
 async fn outcome(
     State(api): State<Arc<Api>>,
@@ -357,13 +439,10 @@ async fn outcome(
         return Err(failed(&"the run was stopped"));
     };
 
-    let failures = match api.causes().await {
-        Ok(Reply::Causes(failures)) => failures,
-        _ => CauseList::default(),
-    };
+    let failures = api.causes().await.unwrap_or_default();
     Ok(Json(LastState {
         outcome,
-        stages: api.broker.figures().status.stages,
+        stages: api.broker.statistics().status.stages,
         failures,
     }))
 }
@@ -371,29 +450,32 @@ async fn outcome(
 /// Sends the status after each change, at most four times a second.
 async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Response, Problem> {
     const PAUSE: Duration = Duration::from_millis(250);
+    type Subscription = (Arc<Api>, HeaderMap, watch::Receiver<u64>);
     api.admit(&headers, Scope::Submit)?;
     let transactions = api.broker.transactions();
-    let next = async move |(api, mut transactions): (Arc<Api>, watch::Receiver<u64>)| {
+    let next = async move |(api, headers, mut transactions): Subscription| {
         // The transactions of another process are not announced here.
         if !api.broker.is_elsewhere() {
             transactions.changed().await.ok()?;
         }
         tokio::time::sleep(PAUSE).await;
+        // The token may have been revoked since the stream began.
+        api.admit(&headers, Scope::Submit).ok()?;
         transactions.borrow_and_update();
         let status = if api.broker.is_elsewhere() {
-            json!(api.broker.ask(Request::Status).await.ok()?)
+            json!(api.broker.ask(ask::Status).await.ok()?)
         } else {
-            json!(api.broker.figures().status)
+            json!(api.broker.statistics().status)
         };
         Some((
             Ok::<_, std::convert::Infallible>(format!("data: {status}\n\n")),
-            (api, transactions),
+            (api, headers, transactions),
         ))
     };
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     Ok((
         kind,
-        Body::from_stream(stream::unfold((api, transactions), next)),
+        Body::from_stream(stream::unfold((api, headers, transactions), next)),
     )
         .into_response())
 }
@@ -434,25 +516,24 @@ async fn store(
     };
     api.admit(&headers, scope)?;
     let mut content = body.into_data_stream();
-    // A worker must not be able to change the results of others.
-    if api
-        .blobs
-        .read(&key)
-        .await
-        .map_err(|error| blob_problem(&error))?
-        .is_some()
-    {
-        // Clients read the answer only after they have sent the whole body.
-        while content.try_next().await.is_ok_and(|chunk| chunk.is_some()) {}
-        return Err(Problem::new(
-            StatusCode::CONFLICT,
-            format!("the blob {key} exists already, and blobs cannot be replaced; use another key"),
-        ));
-    }
     let length = headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
-    let written = api.blobs.write(&key, length, content).await;
-    written
-        .map(|()| StatusCode::CREATED)
-        .map_err(|error| blob_problem(&error))
+
+    // A worker must not be able to change the results of others.
+    let stored = match api.blobs.read(&key).await.map(|blob| blob.is_some()) {
+        Ok(true) => Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("the blob {key} exists already, and blobs cannot be replaced; use another key"),
+        )),
+        Ok(false) => {
+            let written = api.blobs.write(&key, length, &mut content).await;
+            written.map_err(|error| blob_problem(&error))
+        }
+        Err(error) => Err(blob_problem(&error)),
+    };
+    if stored.is_err() {
+        // Clients read the answer only after they have sent the whole body.
+        while content.try_next().await.is_ok_and(|chunk| chunk.is_some()) {}
+    }
+    stored.map(|()| StatusCode::CREATED)
 }

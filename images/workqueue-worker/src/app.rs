@@ -4,38 +4,46 @@ mod folder;
 mod run_page;
 mod saved_queue;
 mod scaling;
+mod shared_queue;
+mod stages;
+mod status;
+mod tokens;
 mod work;
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ArgMatches;
 use management::{
     Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
-    Subcommand, docs, serve_connection,
+    Subcommand, docs, lock, serve_connection,
 };
+use queue::ask;
+use queue::pipeline::Resources;
 use serde_json::json;
 use tokio::net::TcpStream;
 
 use self::saved_queue::SavedQueue;
+use self::tokens::{check_token_file, check_token_is_accepted, read_tokens};
 use self::work::Work;
-use crate::api::{self, Api, Tokens};
-use crate::blobs::{Blobs, Local};
+use crate::api::{self, Api};
+use crate::blobs::{self, Blobs};
 use crate::broker::Broker;
 use crate::client::Client;
 use crate::config::{self, Args, Config};
 use crate::exec::shim::Shim;
 use crate::exec::{ExecTarget, memory, supervisor};
-use crate::pipeline::Resources;
-use crate::queue::{Reply, Request};
+use crate::local::Local;
 use crate::source::Source;
 use crate::store::disk::is_full;
-use crate::store::redis::NotYet;
+use crate::store::kept;
+use crate::store::redis::TemporaryError;
+use crate::tokens::Tokens;
 use crate::traffic::{ApiTraffic, QueueTraffic};
 use crate::worker::{Machine, Worker};
 use crate::{IMAGE, commands, metrics};
@@ -44,9 +52,8 @@ use crate::{IMAGE, commands, metrics};
 const CONNECTIONS_MAX: usize = 1000;
 /// Time after which the API closes a connection, so that clients open a new one.
 const CONNECTION_LIFE_MAX: Duration = Duration::from_hours(1);
-/// How long commands that are stopped with the process may take to end. The process is killed after a
-/// second.
-const LAST_PATIENCE: Duration = Duration::from_millis(900);
+/// How long commands that are stopped with the process may take to end.
+const STOP_TIMEOUT: Duration = management::CLEANUP_TIME;
 /// Time between two removals of old items and blobs.
 const COLLECT_EVERY: Duration = Duration::from_mins(10);
 
@@ -57,12 +64,15 @@ pub fn main() -> ExitCode {
         .next()
         .is_some_and(|first| first == supervisor::NAME)
     {
-        return supervisor::main(arguments).into();
+        return supervisor::main().into();
     }
     management::main(&IMAGE, config::load, dispatch)
 }
 
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
+    if let Err(error) = stages::refuse_misplaced(&loaded) {
+        return Ok(folder::misconfigured(&error));
+    }
     match &loaded.subcommand {
         Subcommand::Run => serve(&loaded, true, true),
         Subcommand::Check(_) => {
@@ -125,6 +135,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     match config {
         Some(config) => {
             tokens.suffice(args.listen)?;
+            check_token_file(&handle, args, &tokens);
             if args.is_shared() {
                 warn_of_local_blobs(&config, &state);
             }
@@ -132,6 +143,9 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             work.queue = Some(broker.clone());
             shared_queue = args.is_shared().then(|| broker.clone());
             observe(&handle, &broker, &state);
+            if args.is_shared() {
+                shared_queue::add_checks(&handle, &broker, &state);
+            }
             reload(&handle, &broker, &config);
 
             let api = Arc::new(Api {
@@ -151,14 +165,20 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         }
         None => {
             let client = Client::new(&args.url, &tokens, runtime.clone())?;
+            let client = client.waiting_for_valid_token();
+            check_token_is_accepted(&handle, &client);
             observe_client(&handle, &client);
             pipeline = runtime.block_on(commands::pipeline(&client));
             source = Arc::new(client);
         }
     }
     if works {
-        let machine = machine(args, &state)?;
-        let watcher = Box::new(commands::tell);
+        let mut machine = machine(args, &state)?;
+        machine.stages = stages::chosen(loaded);
+        if let Err(error) = stages::check(&machine.stages, &pipeline) {
+            return Ok(folder::misconfigured(&error));
+        }
+        let watcher = Box::new(commands::log_attempt);
         let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;
         watch(&handle, &worker);
         saved_queue.set_worker(&worker);
@@ -169,14 +189,14 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     let work = Arc::new(work);
     let reason = handle.run(Arc::<Work>::clone(&work));
     if let Some(worker) = &work.worker {
-        worker.end(LAST_PATIENCE);
+        worker.end(STOP_TIMEOUT);
     }
     if let Some(queue) = shared_queue {
         if let Some(error) = queue.error() {
             tracing::warn!(
                 error,
                 "stopping while the queue cannot be used; if the Redis server comes back without its \
-                 latest changes, they are lost"
+                 latest changes, start this process again with the same --state, which has a copy"
             );
         }
         queue.end();
@@ -200,9 +220,12 @@ fn open_queue(
     }
     let blob_folder = args.state_folder()?.join("blobs");
     let runtime = tokio::runtime::Handle::current();
-    open_patiently(|| {
+    open_with_retries(|| {
         let mut store = args.open_store()?;
-        if !store.is_shared() {
+        if store.is_shared() {
+            let blob_place = blobs::place(config.blobs.as_ref(), &blob_folder);
+            store.join(&config.pipeline, blob_place, config.keep_ms)?;
+        } else {
             store = saved_queue.restore_at_start(store)?;
         }
         let blobs = Blobs::open(config.blobs.as_ref(), &blob_folder, &mut store, &runtime)?;
@@ -216,6 +239,7 @@ fn open_queue(
 fn observe_client(handle: &Handle, client: &Client) {
     handle.set_network(Arc::<QueueTraffic>::clone(&client.traffic));
     handle.set_charts(metrics::CLIENT_CHARTS);
+    handle.set_trouble_charts(metrics::CLIENT_TROUBLE_CHARTS);
     handle.without_saved_state(
         "this process has no items of its own; save the state of the process that serves the queue",
     );
@@ -236,14 +260,14 @@ fn warn_of_local_blobs(config: &Config, state: &Path) {
 }
 
 /// Opens the queue. Waits while the disk is full or the Redis server does not answer; this process is not ready then.
-fn open_patiently<T>(open: impl Fn() -> Result<T>) -> Result<T> {
+fn open_with_retries<T>(open: impl Fn() -> Result<T>) -> Result<T> {
     let mut logged = LoggedReasons::default();
     loop {
         let error = match open() {
             Ok(queue) => return Ok(queue),
             Err(error) => error,
         };
-        if !is_full(&error) && error.downcast_ref::<NotYet>().is_none() {
+        if !is_full(&error) && error.downcast_ref::<TemporaryError>().is_none() {
             return Err(error);
         }
         let reason = format!("{error:#}");
@@ -254,14 +278,6 @@ fn open_patiently<T>(open: impl Fn() -> Result<T>) -> Result<T> {
             );
         }
         std::thread::park_timeout(Duration::from_secs(1));
-    }
-}
-
-/// Reads the access tokens, if there is a file for them.
-fn read_tokens(args: &Args) -> Result<Tokens> {
-    match &args.token_file {
-        Some(path) => Tokens::read(path),
-        None => Ok(Tokens::default()),
     }
 }
 
@@ -329,38 +345,50 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     Ok(reason.into())
 }
 
-/// Makes a reload of the configuration replace the pipeline while the queue runs.
+/// Makes a reload of the configuration replace the pipeline while the queue runs. `ctl config` shows its stages.
 fn reload(handle: &Handle, broker: &Broker, config: &Config) {
+    let stages = Arc::new(Mutex::new(status::stages_json(&config.pipeline)));
+    let shown_stages = Arc::clone(&stages);
+    handle.show("stages", move || lock(&shown_stages).clone());
+
     let broker = broker.clone();
     let before = config.clone();
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let broker = broker.clone();
         let before = before.clone();
+        let stages = Arc::clone(&stages);
         async move {
             let config = Config::load(loaded.shared.config.as_deref());
             let config = config.map_err(|error| error.to_string())?;
+            read_tokens(&loaded.args).map_err(|error| format!("{error:#}"))?;
             let others = [
                 ("retention", config.keep_ms != before.keep_ms),
                 ("blobs", config.blobs != before.blobs),
             ];
             let version = config.pipeline.version.clone();
-            match broker.ask(Request::Adopt(config.pipeline)).await {
-                Ok(Reply::Refused(reason)) => return Err(reason),
-                Ok(_) => {}
-                Err(error) => return Err(error.to_string()),
-            }
+            let new_stages = status::stages_json(&config.pipeline);
+            let adopted = broker.ask(ask::Adopt(config.pipeline)).await;
+            adopted.map_err(|error| error.to_string())?;
+            *lock(&stages) = new_stages;
             let changed = others.into_iter().filter(|(_, changed)| *changed);
             let needs_restart = changed.map(|(name, _)| name.to_owned()).collect();
+            let mut report = json!({ "version": version });
+            if let Some(difference) = broker.pipeline_difference() {
+                report["not_in_use"] = difference.into();
+            }
             Ok(Reloaded {
-                report: json!({ "version": version }),
+                report,
                 needs_restart,
             })
         }
     });
 }
 
-/// Reports the process as not ready while the worker cannot run commands.
+/// Shows the worker in the status, and reports the process as not ready while the worker cannot run commands.
 fn watch(handle: &Handle, worker: &Arc<Worker>) {
+    let shown_worker = Arc::clone(worker);
+    handle.add_facts(move |facts| status::describe_worker(&shown_worker, facts));
+
     let worker = Arc::clone(worker);
     let second = Duration::from_secs(1);
     handle.check("worker", Critical::Yes, second, second, move || {
@@ -389,14 +417,24 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
         total,
         folder: state.join("attempts"),
         place,
+        stages: Vec::new(),
+        takes_items_ahead: false,
     })
 }
 
 /// Adds the metrics and the health check of the queue.
 fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let queue = broker.clone();
-    handle.set_metrics(move |families| metrics::read(&queue.figures(), families));
+    let folder = state.to_owned();
+    handle.set_metrics(move |families| {
+        let statistics = queue.statistics();
+        metrics::read(&statistics, families);
+        metrics::read_shared(&statistics, kept::files(&folder).len(), families);
+    });
     handle.set_charts(metrics::QUEUE_CHARTS);
+    handle.set_trouble_charts(metrics::QUEUE_TROUBLE_CHARTS);
+    let queue = broker.clone();
+    handle.add_facts(move |facts| status::describe_queue(&queue, facts));
 
     let queue = broker.clone();
     let state = state.to_owned();
@@ -413,6 +451,7 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
                 state.display()
             )
         });
-        std::future::ready(queue.error().or(replaced).map_or(Ok(()), Err))
+        let error = queue.error().or_else(|| queue.forwarding_error());
+        std::future::ready(error.or(replaced).map_or(Ok(()), Err))
     });
 }

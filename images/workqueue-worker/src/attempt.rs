@@ -3,6 +3,7 @@
 //! Each attempt has a folder with `in`, `out`, `tmp` and `item.json`, which is emptied for the next attempt.
 //! If a worker finds such a folder when it starts, a crash may have cut off an attempt.
 
+mod bucket;
 mod folder;
 mod outputs;
 mod partial;
@@ -17,25 +18,24 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
+use command_quoting::NameInProgram;
 use management::duration::{self, millis};
+use queue::name::{decoded, is_inside, numbered};
+use queue::pipeline::{self, ExitMeaning, Mode, Run, Stage};
+use queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
 pub(crate) use self::folder::{AttemptFolder, remove};
-pub(crate) use self::outputs::inline;
+pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline};
 pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
-use crate::broker::Unavailable;
-use crate::command::{self, NameInProgram};
-use crate::each::OutputTaken;
+use crate::answer::Unavailable;
 use crate::exec::memory::MemoryNote;
 use crate::exec::persistent::Persistent;
 use crate::exec::push::push;
-use crate::exec::{Ended, ExecTarget, Exit, Log, Record, Stop, Streams, Task};
-use crate::name::{decoded, is_inside, numbered};
-use crate::pipeline::{self, ExitMeaning, Mode, Run, Stage};
-use crate::queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
-use crate::source::Source;
+use crate::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Stop, Streams, Task};
+use crate::source::{OutputTaken, Source};
 
 /// File that describes the item of an attempt. After a crash it tells the worker which attempt was cut off.
 pub(crate) const ITEM: &str = "item.json";
@@ -72,11 +72,13 @@ pub(crate) struct Attempt<'a> {
     pub(crate) run: &'a Run,
     /// Folder that no other attempt uses at the same time.
     pub(crate) folder: &'a AttemptFolder,
-    pub(crate) means: &'a Means,
+    pub(crate) executors: &'a Executors,
+    /// Number of the slot in which the command runs, from 0.
+    pub(crate) slot: u64,
 }
 
 /// How commands are run.
-pub(crate) struct Means {
+pub(crate) struct Executors {
     pub(crate) place: ExecTarget,
     /// Client for stages whose items are sent to a server.
     pub(crate) http: http_client::Client,
@@ -106,7 +108,7 @@ pub(crate) struct Finished {
 }
 
 /// Result of an attempt, from which the next state of its item follows.
-enum Judgement {
+enum AttemptResult {
     Done(Vec<File>),
     Failed(String, Verdict),
     /// The command was stopped, and the item goes back to the queue.
@@ -118,19 +120,22 @@ enum Judgement {
 // === impl Attempt ===
 
 impl Attempt<'_> {
-    /// Runs the command, or gives the item to one that keeps running, and saves the outputs.
+    /// Runs the command, or gives the item to one that keeps running, and saves the outputs. Between these
+    /// steps, `after_command` gets the command that keeps running, if there is one.
     pub(crate) fn make(
         &self,
         source: &dyn Source,
         stop: &Stop,
-        process: &mut Option<Persistent>,
+        mut process: Option<Persistent>,
+        after_command: impl FnOnce(Option<Persistent>),
     ) -> Finished {
         let started = SystemTime::now();
         let clock = Instant::now();
         let mut record = Record::default();
         let mut answer = None;
 
-        let result = self.run_command(source, stop, process, &mut record, &mut answer);
+        let result = self.run_command(source, stop, &mut process, &mut record, &mut answer);
+        after_command(process);
         let log_key = if self.run.keep_log {
             keep_log(self.item, self.folder.path(), source)
         } else {
@@ -148,8 +153,8 @@ impl Attempt<'_> {
         };
         let mut worker_error = None;
         let outcome = match judgement {
-            Judgement::Done(files) => Outcome::Done(files),
-            Judgement::Failed(cause, verdict) => Outcome::Failed(Failure {
+            AttemptResult::Done(files) => Outcome::Done(files),
+            AttemptResult::Failed(cause, verdict) => Outcome::Failed(Failure {
                 cause,
                 verdict,
                 log: record.log.end(LOG_TAIL_BYTES),
@@ -157,8 +162,8 @@ impl Attempt<'_> {
                 after_ms: self.retry_after(),
                 ..Failure::default()
             }),
-            Judgement::Released => Outcome::Released,
-            Judgement::WorkerError(error) => {
+            AttemptResult::Released => Outcome::Released,
+            AttemptResult::WorkerError(error) => {
                 worker_error = Some(error);
                 Outcome::Released
             }
@@ -169,8 +174,8 @@ impl Attempt<'_> {
             streams: record.streams,
             log_key,
             code,
-            exit: record.account.map(|account| account.exit),
-            usage: record.account.map(|account| account.usage),
+            exit: record.exit_report.map(|exit_report| exit_report.exit),
+            usage: record.exit_report.map(|exit_report| exit_report.usage),
             started,
             took,
             worker_error,
@@ -196,15 +201,15 @@ impl Attempt<'_> {
             record.streams = Some(Streams::new(self.folder.path()));
         }
 
-        let place = &self.means.place;
+        let place = &self.executors.place;
         match &self.run.mode {
             Mode::Exec => task
                 .run_and_record(place, stop, record)
                 .with_context(|| place.run_failure()),
             Mode::Http(url) => {
                 let retry_after = self.folder.path().join(RETRY_AFTER);
-                let request = push(&self.means.http, url, &task, &item, stop, &retry_after);
-                self.means.runtime.block_on(request)
+                let request = push(&self.executors.http, url, &task, &item, stop, &retry_after);
+                self.executors.runtime.block_on(request)
             }
             Mode::Persistent => {
                 let process = match process {
@@ -214,7 +219,9 @@ impl Attempt<'_> {
                         process.insert(started.with_context(|| place.run_failure())?)
                     }
                 };
-                let ended = process.ask(&item, task.timeout, stop, &mut record.log)?;
+                let ended = process
+                    .ask(&item, task.timeout, stop, &mut record.log)
+                    .with_context(|| place.run_failure())?;
                 *answer = process.text.take().filter(|_| self.run.stdout);
                 Ok(ended)
             }
@@ -227,10 +234,10 @@ impl Attempt<'_> {
     }
 
     /// Saves the outputs of a command that has succeeded, or says what its end means.
-    fn judge(&self, ended: Ended, answer: Option<String>, source: &dyn Source) -> Judgement {
-        let crashed = |cause: &str| Judgement::Failed(cause.to_owned(), Verdict::Crash);
+    fn judge(&self, ended: Ended, answer: Option<String>, source: &dyn Source) -> AttemptResult {
+        let crashed = |cause: &str| AttemptResult::Failed(cause.to_owned(), Verdict::Crash);
         match ended {
-            Ended::Stopped => Judgement::Released,
+            Ended::Stopped => AttemptResult::Released,
             Ended::OutOfMemory => crashed("out of memory"),
             Ended::Lost => {
                 let folder = self.folder.path();
@@ -239,22 +246,22 @@ impl Attempt<'_> {
                     crashed("the container that ran the command ended")
                 } else {
                     // Another command has probably filled the memory of the container.
-                    Judgement::Released
+                    AttemptResult::Released
                 }
             }
-            Ended::Away(cause) => Judgement::Failed(cause, Verdict::Postponed),
-            Ended::Refused(cause, true) => Judgement::Failed(cause, Verdict::Retry),
-            Ended::Refused(cause, false) => Judgement::Failed(cause, Verdict::Dead),
+            Ended::Away(cause) => AttemptResult::Failed(cause, Verdict::Postponed),
+            Ended::Refused(cause, true) => AttemptResult::Failed(cause, Verdict::Retry),
+            Ended::Refused(cause, false) => AttemptResult::Failed(cause, Verdict::Dead),
             Ended::TimedOut => {
                 let limit = Duration::from_millis(self.run.timeout_ms.unwrap_or(0));
                 let limit = duration::format(limit);
                 let cause = format!("stopped after the timeout of {limit}");
-                Judgement::Failed(cause, Verdict::Retry)
+                AttemptResult::Failed(cause, Verdict::Retry)
             }
             Ended::Exit(code) => match self.meaning(code) {
-                Some((cause, verdict)) => Judgement::Failed(cause, verdict),
+                Some((cause, verdict)) => AttemptResult::Failed(cause, verdict),
                 None => match outputs::take(self, answer, source) {
-                    Ok(files) => Judgement::Done(files),
+                    Ok(files) => AttemptResult::Done(files),
                     Err(error) => judge_output_error(&error),
                 },
             },
@@ -264,7 +271,8 @@ impl Attempt<'_> {
     /// The cause and the verdict for the exit code of a failed command. `None` if the command has succeeded.
     fn meaning(&self, code: u8) -> Option<(String, Verdict)> {
         let cause = match code {
-            129.. => format!("exit {code} (signal {})", code - 128),
+            // Linux has 64 signals. Shells report them with these codes.
+            129..=192 => format!("exit {code} (signal {})", code - 128),
             _ => format!("exit {code}"),
         };
         let verdict = match (self.run.exit_codes.get(&code), code) {
@@ -305,7 +313,7 @@ impl Attempt<'_> {
         let first_input = inputs.first().cloned().unwrap_or_default();
         let text = self.input_text(&first_input)?;
         let output = within(&output_folder, self.named())?;
-        let places = Places {
+        let item_paths = ItemPaths {
             item: self.item,
             input: &first_input,
             input_folder: match (inputs.len(), first_input.parent()) {
@@ -320,8 +328,8 @@ impl Attempt<'_> {
             (Vec::new(), Vec::new())
         } else {
             (
-                places.command(&self.run.command)?,
-                self.environment(&places, &temporary_folder),
+                item_paths.command(&self.run.command)?,
+                self.environment(&item_paths, &temporary_folder),
             )
         };
         let task = Task {
@@ -332,7 +340,7 @@ impl Attempt<'_> {
             timeout: self.run.timeout_ms.map(Duration::from_millis),
             grace: Duration::from_millis(self.run.grace_ms),
         };
-        let mut description = places.described();
+        let mut description = item_paths.described();
         if let Some(text) = text {
             description["text"] = text.into();
         }
@@ -417,16 +425,16 @@ impl Attempt<'_> {
     }
 
     /// The variables that describe the item, and those of the stage.
-    fn environment(&self, places: &Places<'_>, temporary: &Path) -> Vec<(String, OsString)> {
+    fn environment(&self, item_paths: &ItemPaths<'_>, temporary: &Path) -> Vec<(String, OsString)> {
         let item = self.item;
         let text = |text: &str| OsString::from(text);
         let number = |number: u64| OsString::from(number.to_string());
         let variables = [
-            ("WQ_IN", places.input.into()),
-            ("WORK_ITEM_FILE", places.input.into()),
-            ("WQ_IN_DIR", places.input_folder.into()),
-            ("WQ_OUT", places.output.into()),
-            ("WQ_OUT_DIR", places.output_folder.into()),
+            ("WQ_IN", item_paths.input.into()),
+            ("WORK_ITEM_FILE", item_paths.input.into()),
+            ("WQ_IN_DIR", item_paths.input_folder.into()),
+            ("WQ_OUT", item_paths.output.into()),
+            ("WQ_OUT_DIR", item_paths.output_folder.into()),
             ("WQ_ITEM", self.folder.path().join(ITEM).into()),
             ("WQ_PROGRESS", self.folder.path().join("progress").into()),
             ("TMPDIR", temporary.into()),
@@ -438,6 +446,7 @@ impl Attempt<'_> {
             ("WQ_ATTEMPT", number(attempt_number(item))),
             ("WQ_MAX_ATTEMPTS", number(self.stage.retry.max)),
             ("WQ_EPOCH", number(item.epoch)),
+            ("WQ_SLOT", number(self.slot)),
             ("WQ_DEADLINE_MS", number(self.deadline_ms())),
         ];
 
@@ -448,7 +457,7 @@ impl Attempt<'_> {
             }
         }
         for (name, value) in &self.run.env {
-            env.push((name.clone(), places.fill(value)));
+            env.push((name.clone(), item_paths.fill(value)));
         }
         env
     }
@@ -473,33 +482,33 @@ fn decoded_path(text: &str) -> PathBuf {
     PathBuf::from(OsString::from_vec(decoded(text)))
 }
 
-fn judge_error(error: &anyhow::Error) -> Judgement {
+fn judge_error(error: &anyhow::Error) -> AttemptResult {
     let text = format!("{error:#}");
     if error.is::<NameInProgram>() {
         // Another attempt would have the same name.
-        Judgement::Failed(text, Verdict::Dead)
+        AttemptResult::Failed(text, Verdict::Dead)
     } else if is_of_machine(error) {
         // Another machine may do better.
-        Judgement::WorkerError(text)
+        AttemptResult::WorkerError(text)
     } else {
-        Judgement::Failed(text, Verdict::Retry)
+        AttemptResult::Failed(text, Verdict::Retry)
     }
 }
 
-fn judge_output_error(error: &anyhow::Error) -> Judgement {
+fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
     let text = format!("{error:#}");
     if is_of_machine(error) {
-        Judgement::WorkerError(text)
+        AttemptResult::WorkerError(text)
     } else if error.is::<OutputTaken>() {
         // Another attempt would make the same file.
-        Judgement::Failed(text, Verdict::Dead)
+        AttemptResult::Failed(text, Verdict::Dead)
     } else {
-        Judgement::Failed(format!("saving the outputs failed: {text}"), Verdict::Retry)
+        AttemptResult::Failed(format!("saving the outputs failed: {text}"), Verdict::Retry)
     }
 }
 
 /// The files of an item, which are the values of placeholders such as `{in}`.
-pub(crate) struct Places<'a> {
+pub(crate) struct ItemPaths<'a> {
     pub(crate) item: &'a Item,
     pub(crate) input: &'a Path,
     pub(crate) input_folder: &'a Path,
@@ -507,7 +516,7 @@ pub(crate) struct Places<'a> {
     pub(crate) output_folder: &'a Path,
 }
 
-impl Places<'_> {
+impl ItemPaths<'_> {
     /// Description of the item for a command that keeps running.
     fn described(&self) -> Value {
         json!({
@@ -524,22 +533,22 @@ impl Places<'_> {
 
     /// Replaces the placeholders of a command.
     pub(crate) fn command(&self, command: &[String]) -> Result<Vec<OsString>, NameInProgram> {
-        command::fill(command, &|name| self.value(name))
+        command_quoting::fill(command, &|name| self.value(name))
     }
 
     /// The outputs that a command names. Returns `None` if there may be others.
     pub(crate) fn outputs(&self, command: &[String]) -> Option<Vec<PathBuf>> {
-        command::outputs(command, &|name| self.value(name))
+        command_quoting::outputs(command, &|name| self.value(name))
     }
 
     /// The outputs that a command names, also if it adds an extension to their names.
     pub(crate) fn named_outputs(&self, command: &[String]) -> Vec<PathBuf> {
-        command::named_outputs(command, &|name| self.value(name))
+        command_quoting::named_outputs(command, &|name| self.value(name))
     }
 
     /// Replaces the placeholders in a text that no interpreter reads.
     pub(crate) fn fill(&self, text: &str) -> OsString {
-        command::fill_argument(text, &|name| self.value(name))
+        command_quoting::fill_argument(text, &|name| self.value(name))
     }
 
     fn value(&self, name: &str) -> Option<OsString> {
@@ -603,9 +612,11 @@ fn is_of_machine(error: &anyhow::Error) -> bool {
         return true;
     }
     error.chain().any(|cause| {
-        let error = cause.downcast_ref::<io::Error>();
-        let number = error.and_then(Errno::from_io_error);
-        number.is_some_and(|number| MACHINE_ERRORS.contains(&number))
+        let Some(error) = cause.downcast_ref::<io::Error>() else {
+            return false;
+        };
+        let number = Errno::from_io_error(error);
+        NotStarted::is_cause_of(error) || number.is_some_and(|it| MACHINE_ERRORS.contains(&it))
     })
 }
 

@@ -6,6 +6,7 @@
 
 mod failure;
 mod home;
+mod place;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,24 +21,26 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use management::lock;
 use object_storage::{StoreConfig, object_below};
 use object_store::path::Path as Key;
-use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
+use queue::records::Records;
+use queue::{Leftover, Leftovers};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 
 use self::failure::{explained, was_silent};
 use self::home::{Home, is_named_by_queue};
-use crate::broker::{Broker, Unavailable};
-use crate::queue::{Leftover, Leftovers, Reply, Request};
-use crate::source::Source;
+pub(crate) use self::place::place;
+pub(crate) use self::upload::upload;
+use crate::answer::Unavailable;
 use crate::store::queue_store::QueueStore;
+use crate::store::redis::Differences;
 
 /// Files are read in pieces of this size.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// How often a request is sent to a store that is not available.
-const TRIES: u32 = 6;
+pub(crate) const TRIES: u32 = 6;
 /// Pause after the first failed request. Each further pause is longer by the same time.
-const RETRY: Duration = Duration::from_millis(200);
+pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
 /// Folder below the configured URL that has a folder for each queue.
 const QUEUES_FOLDER: &str = "workqueue-blobs";
@@ -52,11 +55,20 @@ pub(crate) struct Blobs {
     store: Arc<dyn ObjectStore>,
     /// The folder of the configured URL. Other programs may have objects there as well.
     shared: Key,
+    /// Changes if the whole queue on Redis is replaced by another one.
+    queue_folder: Arc<Mutex<QueueFolder>>,
+    /// Tells whether the process that serves the queue has another store.
+    differences: Arc<Mutex<Differences>>,
+    runtime: Handle,
+}
+
+/// Where in the store the blobs of a queue are.
+#[derive(Default)]
+struct QueueFolder {
     /// The folder below [`Blobs::shared`] in which only this queue writes.
     own: Key,
     /// Blobs of an earlier version, if it has served this queue.
     earlier: Option<Arc<Earlier>>,
-    runtime: Handle,
 }
 
 /// Blobs that an earlier version has stored directly below the configured URL.
@@ -74,12 +86,6 @@ struct Earlier {
 pub(crate) struct Removed {
     pub(crate) blobs: u64,
     pub(crate) bytes: u64,
-}
-
-/// A queue and its blobs in the same process.
-pub(crate) struct Local {
-    pub(crate) broker: Broker,
-    pub(crate) blobs: Blobs,
 }
 
 /// Blobs that no record needs.
@@ -103,27 +109,42 @@ impl Blobs {
         let config = store.unwrap_or(&default_config);
         let (store, _) = object_storage::connect(config)?;
 
-        let home = records.constant(home::KEY, |records| Home::find(records, &config.id()))?;
-        let earlier = home.earlier.map(|earlier| Earlier {
-            until: SystemTime::UNIX_EPOCH + Duration::from_millis(earlier.until_ms),
-            is_same_store: earlier.store == config.id(),
-            named: Mutex::default(),
-        });
-
         let shared = below(&Key::default(), &config.prefix);
-        let own = shared.clone().join(QUEUES_FOLDER).join(home.folder);
-        tracing::info!(
-            store = config.url(),
-            folder = %own,
-            "the queue stores large files, called blobs, in this folder"
-        );
+
+        let queue_folder: Arc<Mutex<QueueFolder>> = Arc::default();
+        let followed_folder = Arc::clone(&queue_folder);
+        let followed_config = config.clone();
+        let follow = move |record: &[u8]| {
+            *lock(&followed_folder) = QueueFolder::new(Home::parse(record)?, &followed_config);
+            Ok(())
+        };
+        let find = |records: &mut dyn Records| Home::find(records, &config.id());
+        let home = records.constant(home::KEY, find, follow)?;
+        *lock(&queue_folder) = QueueFolder::new(home, config);
+
         Ok(Self {
             store,
-            own,
             shared,
-            earlier: earlier.map(Arc::new),
+            queue_folder,
+            differences: records.differences(),
             runtime: runtime.clone(),
         })
+    }
+
+    fn own(&self) -> Key {
+        lock(&self.queue_folder).own.clone()
+    }
+
+    fn earlier(&self) -> Option<Arc<Earlier>> {
+        lock(&self.queue_folder).earlier.clone()
+    }
+
+    /// Fails if the process that serves the queue has another store. Another process may be able to answer.
+    fn ensure_same_store(&self) -> Result<()> {
+        match lock(&self.differences).blobs.clone() {
+            Some(difference) => Err(Unavailable(difference).into()),
+            None => Ok(()),
+        }
     }
 
     /// Returns the length of a blob and its content, or `None` if there is no such blob.
@@ -135,6 +156,9 @@ impl Blobs {
         key: &str,
     ) -> Result<Option<(u64, impl Stream<Item = object_store::Result<Bytes>> + use<>)>> {
         let found = self.find(key).await.map_err(explained)?;
+        if found.is_none() {
+            self.ensure_same_store()?;
+        }
         Ok(found.map(|found| (found.meta.size, found.into_stream())))
     }
 
@@ -154,8 +178,9 @@ impl Blobs {
     /// The objects that a blob may have in the queue's own folder. Long names are shortened, but earlier versions
     /// have not done that.
     fn own_objects(&self, key: &str) -> Vec<Key> {
-        let object = object_below(&self.own, key);
-        let with_long_name = below(&self.own, key);
+        let own = self.own();
+        let object = object_below(&own, key);
+        let with_long_name = below(&own, key);
         if object == with_long_name {
             return vec![object];
         }
@@ -186,7 +211,7 @@ impl Blobs {
     /// programs that submit an object by its key.
     fn may_be_shared(&self, key: &str) -> bool {
         let is_of_queue = key.trim_start_matches('/').starts_with(QUEUES_FOLDER);
-        !is_of_queue && (self.earlier.is_some() || !is_named_by_queue(key))
+        !is_of_queue && (self.earlier().is_some() || !is_named_by_queue(key))
     }
 
     /// Stores a blob. A client whose answer was lost may store the same blob again.
@@ -204,14 +229,51 @@ impl Blobs {
     where
         anyhow::Error: From<E>,
     {
-        let object = object_below(&self.own, key);
-        upload::upload(&self.store, &object, length, content, &self.runtime)
-            .await
-            .map_err(explained)
+        self.ensure_same_store()?;
+        let object = object_below(&self.own(), key);
+        upload(
+            &self.store,
+            &object,
+            PutOptions::default(),
+            length,
+            content,
+            &self.runtime,
+        )
+        .await
+        .map_err(explained)
+    }
+
+    /// Writes a blob to a file, in a thread that may block.
+    pub(crate) fn fetch_file(&self, key: &str, to: &Path) -> Result<()> {
+        self.runtime.block_on(with_retries(async || {
+            let blob = self.read(key).await?;
+            let (_length, mut content) =
+                blob.with_context(|| format!("the blob {key} is missing in the store"))?;
+
+            let mut file = tokio::fs::File::create(to).await?;
+            while let Some(chunk) = content.next().await {
+                let chunk = chunk.map_err(|error| explained(error.into()))?;
+                file.write_all(&chunk).await?;
+            }
+            file.flush().await?;
+            Ok(())
+        }))
+    }
+
+    /// Stores a file as a blob, in a thread that may block.
+    pub(crate) fn store_file(&self, from: &Path, key: &str) -> Result<()> {
+        self.runtime.block_on(with_retries(async || {
+            let file = tokio::fs::File::open(from).await?;
+            let length = file.metadata().await?.len();
+            self.write(key, Some(length), chunks(file)).await
+        }))
     }
 
     /// Returns the keys that have no blob.
     pub(crate) async fn missing(&self, keys: BTreeSet<String>) -> Result<Vec<String>> {
+        if !keys.is_empty() {
+            self.ensure_same_store()?;
+        }
         let mut keys_of_objects: BTreeMap<Key, &String> = BTreeMap::new();
         for key in &keys {
             for object in self.own_objects(key) {
@@ -219,7 +281,7 @@ impl Blobs {
             }
         }
         let mut found_keys = BTreeSet::new();
-        let mut own_objects = self.store.list(Some(&self.own));
+        let mut own_objects = self.store.list(Some(&self.own()));
         while let Some(found) = own_objects.try_next().await? {
             found_keys.extend(keys_of_objects.get(&found.location).copied());
         }
@@ -246,14 +308,14 @@ impl Blobs {
 
     /// Whether [`Blobs::remember`] must be called before items are removed.
     pub(crate) fn has_to_remember(&self) -> bool {
-        let earlier = self.earlier.as_ref();
-        earlier.is_some_and(|earlier| lock(&earlier.named).is_none())
+        self.earlier()
+            .is_some_and(|earlier| lock(&earlier.named).is_none())
     }
 
     /// Stores the keys that records name. A blob of an earlier version is recognised by its key when its record
     /// was removed.
     pub(crate) fn remember(&self, named: BTreeSet<String>) {
-        if let Some(earlier) = &self.earlier {
+        if let Some(earlier) = self.earlier() {
             *lock(&earlier.named) = Some(named);
         }
     }
@@ -296,7 +358,7 @@ impl Blobs {
         }
         let other_queues = self.other_queues().await?;
         leftovers.other_queues = other_queues.iter().map(Key::to_string).collect();
-        if self.earlier.is_none() {
+        if self.earlier().is_none() {
             return Ok(leftovers);
         }
 
@@ -326,9 +388,9 @@ impl Blobs {
         let needed_objects: BTreeSet<Key> = needed_objects.collect();
         let mut unneeded = Vec::new();
         let mut own_objects = BTreeSet::new();
-        let mut listed = self.store.list(Some(&self.own));
+        let mut listed = self.store.list(Some(&self.own()));
         while let Some(object) = listed.try_next().await? {
-            if self.earlier.is_some() {
+            if self.earlier().is_some() {
                 own_objects.insert(object.location.clone());
             }
             let is_old = SystemTime::from(object.last_modified) < before;
@@ -336,7 +398,7 @@ impl Blobs {
                 unneeded.push(object);
             }
         }
-        let Some(earlier) = &self.earlier else {
+        let Some(earlier) = self.earlier() else {
             return Ok(Unneeded {
                 objects: unneeded,
                 still_named: BTreeSet::new(),
@@ -375,8 +437,31 @@ impl Blobs {
             Err(object_store::Error::NotFound { .. }) => Vec::new(),
             found => found?.common_prefixes,
         };
-        queues.retain(|folder| *folder != self.own);
+        queues.retain(|folder| *folder != self.own());
         Ok(queues)
+    }
+}
+
+// === impl QueueFolder ===
+
+impl QueueFolder {
+    fn new(home: Home, config: &StoreConfig) -> Self {
+        let earlier = home.earlier.map(|earlier| Earlier {
+            until: SystemTime::UNIX_EPOCH + Duration::from_millis(earlier.until_ms),
+            is_same_store: earlier.store == config.id(),
+            named: Mutex::default(),
+        });
+        let shared = below(&Key::default(), &config.prefix);
+        let own = shared.join(QUEUES_FOLDER).join(home.folder);
+        tracing::info!(
+            store = config.url(),
+            folder = %own,
+            "the queue stores large files, called blobs, in this folder"
+        );
+        Self {
+            own,
+            earlier: earlier.map(Arc::new),
+        }
     }
 }
 
@@ -422,7 +507,7 @@ pub(crate) fn chunks(
 
 /// Repeats a request while the store is not available. Otherwise a short failure of the store would repeat the
 /// whole command. After a timeout the request is not repeated, because it has taken long enough.
-pub(crate) async fn patiently(request: impl AsyncFn() -> Result<()>) -> Result<()> {
+pub(crate) async fn with_retries(request: impl AsyncFn() -> Result<()>) -> Result<()> {
     for attempt in 1..TRIES {
         match request().await {
             Err(error) if error.is::<Unavailable>() && !was_silent(&error) => {
@@ -432,34 +517,4 @@ pub(crate) async fn patiently(request: impl AsyncFn() -> Result<()>) -> Result<(
         }
     }
     request().await
-}
-
-impl Source for Local {
-    fn send(&self, request: Request) -> oneshot::Receiver<Result<Reply, Unavailable>> {
-        self.broker.send(request)
-    }
-
-    fn fetch(&self, key: &str, to: &Path) -> Result<()> {
-        self.blobs.runtime.block_on(patiently(async || {
-            let blob = self.blobs.read(key).await?;
-            let (_length, mut content) =
-                blob.with_context(|| format!("the blob {key} is missing in the store"))?;
-
-            let mut file = tokio::fs::File::create(to).await?;
-            while let Some(chunk) = content.next().await {
-                let chunk = chunk.map_err(|error| explained(error.into()))?;
-                file.write_all(&chunk).await?;
-            }
-            file.flush().await?;
-            Ok(())
-        }))
-    }
-
-    fn store(&self, from: &Path, key: &str) -> Result<()> {
-        self.blobs.runtime.block_on(patiently(async || {
-            let file = tokio::fs::File::open(from).await?;
-            let length = file.metadata().await?.len();
-            self.blobs.write(key, Some(length), chunks(file)).await
-        }))
-    }
 }

@@ -3,28 +3,32 @@
 //! `thread` handles the requests. If the queue is on Redis and another process serves it, `forward` sends them there.
 
 mod forward;
+mod owner_link;
 mod thread;
+mod workers;
 
 use std::io::{self, PipeWriter, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
-use management::{Handle, NamedMutex};
+use management::{Handle, NamedMutex, lock};
+use queue::ask::Ask;
+use queue::pipeline::Pipeline;
+use queue::{Counters, Reply, Request, Status};
 use tokio::sync::{oneshot, watch};
 
+use self::owner_link::OwnerLink;
 use self::thread::QueueThread;
-use crate::api::Tokens;
-use crate::client::Client;
-use crate::pipeline::Pipeline;
-use crate::queue::{Counters, Reply, Request, Status};
-use crate::source::Answer;
+use self::workers::WaitingWorkers;
+pub(crate) use self::workers::WorkerList;
+use crate::answer::{Answer, Pending, ReplyTo, Unavailable};
 use crate::store::queue_store::QueueStore;
+use crate::store::redis::Differences;
+use crate::tokens::Tokens;
 
-/// Beginning of the message of [`Unavailable`].
-pub(crate) const UNAVAILABLE: &str = "the queue is not available: ";
 /// Longest wait for the end of the thread.
 const ENDED_WITHIN: Duration = Duration::from_secs(1);
 
@@ -33,32 +37,34 @@ const ENDED_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) struct Broker {
     messages: Sender<Message>,
     latest: Arc<Latest>,
+    /// See [`QueueStore::shared_name`].
+    pub(crate) shared_name: Option<Arc<str>>,
     /// Runs the requests to another process.
     runtime: tokio::runtime::Handle,
 }
 
-/// Error: the queue does not answer, or cannot write its data.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{UNAVAILABLE}{0}")]
-pub(crate) struct Unavailable(pub String);
-
 /// The numbers of the queue after its latest transaction in this process.
 #[derive(Clone, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Statistics {
     pub(crate) status: Status,
     pub(crate) counters: Counters,
     /// Confirmed transactions that the Redis server has lost.
     pub(crate) lost_transactions: u64,
+    /// How the settings of this process differ from those with which a queue on Redis is served.
+    pub(crate) differences: Vec<String>,
 }
 
 /// The state after the latest transaction. Other threads read it here without waiting for the queue.
 struct Latest {
     service: watch::Sender<Service>,
-    figures: NamedMutex<Figures>,
+    statistics: NamedMutex<Statistics>,
+    differences: Arc<Mutex<Differences>>,
     /// Number of transactions. Each one wakes the receivers.
     transactions: watch::Sender<u64>,
     /// Whether the process is paused, so that workers get no items.
     is_paused: AtomicBool,
+    /// Whether the process ends, so that the store must not wait for a Redis server.
+    is_ending: Arc<AtomicBool>,
 }
 
 /// Where requests are answered.
@@ -66,8 +72,8 @@ struct Latest {
 enum Service {
     /// This process serves the queue.
     Here,
-    /// Another process serves the queue, and this client reaches it.
-    Elsewhere(Client),
+    /// Another process serves the queue, and this link leads to it.
+    Elsewhere(Arc<OwnerLink>),
     /// The queue cannot be used, for this reason.
     Failed(String),
 }
@@ -75,13 +81,11 @@ enum Service {
 type AnswerSender = oneshot::Sender<Result<Reply, Unavailable>>;
 
 /// A message from another thread to the thread of the queue.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly all messages are requests, and a box would cost an allocation for each"
-)]
 enum Message {
     Ask(PendingRequest),
     Export(PendingExport),
+    /// An operator asks which workers wait for an item.
+    WaitingWorkers(oneshot::Sender<WaitingWorkers>),
     /// The thread must end. It drops the sender then.
     End(Sender<()>),
 }
@@ -115,10 +119,13 @@ impl Broker {
             messages: sender,
             latest: Arc::new(Latest {
                 service: watch::Sender::new(Service::Here),
-                figures: NamedMutex::new("queue figures", Figures::default()),
+                statistics: NamedMutex::new("queue figures", Statistics::default()),
+                differences: store.differences(),
                 transactions: watch::Sender::new(0),
                 is_paused: AtomicBool::new(false),
+                is_ending: store.ending_flag(),
             }),
+            shared_name: store.shared_name().map(Arc::from),
             runtime: tokio::runtime::Handle::current(),
         };
         let thread = QueueThread::open(store, pipeline, &broker, receiver, tokens, handle)?;
@@ -126,15 +133,21 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Sends a request, and waits for the answer. The changes are on the disk then.
-    pub(crate) async fn ask(&self, request: Request) -> Result<Reply, Unavailable> {
-        let answer = self.send(request).await;
-        answer.unwrap_or_else(|_| Err(Unavailable::ending()))
+    /// Sends a request, and waits for the reply. The changes are on the disk then.
+    pub(crate) async fn ask<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        Pending::send(request, |request| self.send(request))
+            .reply()
+            .await
     }
 
     /// Does the same as [`Broker::ask`], in a thread that may block.
-    pub(crate) fn ask_blocking(&self, request: Request) -> Result<Reply, Unavailable> {
-        let answer = self.send(request).blocking_recv();
+    pub(crate) fn ask_blocking<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        Pending::send(request, |request| self.send(request)).blocking_reply()
+    }
+
+    /// Does the same as [`Broker::ask`] for a client's request of any type.
+    pub(crate) async fn relay(&self, request: Request) -> Result<Reply, Unavailable> {
+        let answer = self.send(request).await;
         answer.unwrap_or_else(|_| Err(Unavailable::ending()))
     }
 
@@ -184,6 +197,7 @@ impl Broker {
 
     /// Closes the queue, so that another process can open it at once. All requests must have been answered.
     pub(crate) fn end(&self) {
+        self.latest.is_ending.store(true, Ordering::Relaxed);
         let (ended, receiver) = channel();
         if self.messages.send(Message::End(ended)).is_ok() {
             // Nothing is ever sent. The thread has ended when the sender is gone.
@@ -201,9 +215,22 @@ impl Broker {
         self.latest.error()
     }
 
+    /// Why requests cannot be passed on to the process that serves the queue.
+    pub(crate) fn forwarding_error(&self) -> Option<String> {
+        self.latest.owner_link()?.problem()
+    }
+
+    /// Why the queue does not run the pipeline that this process has loaded.
+    pub(crate) fn pipeline_difference(&self) -> Option<String> {
+        lock(&self.latest.differences).pipeline.clone()
+    }
+
     /// The numbers after the latest transaction. The status is empty while another process serves the queue.
-    pub(crate) fn figures(&self) -> Figures {
-        self.latest.figures.lock().clone()
+    pub(crate) fn statistics(&self) -> Statistics {
+        let mut statistics = self.latest.statistics.lock().clone();
+        let differences = lock(&self.latest.differences);
+        statistics.differences = differences.all().map(str::to_owned).collect();
+        statistics
     }
 
     /// Returns a receiver that is woken by each transaction.
@@ -221,12 +248,11 @@ impl Latest {
             Service::Here | Service::Elsewhere(_) => None,
         }
     }
-}
 
-// === impl Unavailable ===
-
-impl Unavailable {
-    fn ending() -> Self {
-        Self("its process is ending".to_owned())
+    fn owner_link(&self) -> Option<Arc<OwnerLink>> {
+        match &*self.service.borrow() {
+            Service::Elsewhere(link) => Some(Arc::clone(link)),
+            Service::Here | Service::Failed(_) => None,
+        }
     }
 }

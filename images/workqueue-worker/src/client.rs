@@ -1,39 +1,53 @@
 //! The queue of another process, over HTTP.
 
+mod failover;
+mod routes;
+
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail};
 use http_client::Error;
+use management::lock;
+use queue::ask::Ask;
+use queue::{Reply, Request};
 use reqwest::header::CONTENT_LENGTH;
-use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tower::util::MapResponseLayer;
 
-use crate::api::Tokens;
-use crate::api::calls::sent;
-use crate::blobs::{chunks, patiently};
-use crate::broker::{UNAVAILABLE, Unavailable};
-use crate::queue::{Reply, Request};
-use crate::source::{Answer, Source};
+pub(crate) use self::failover::may_be_repeated;
+use self::routes::{Route, Routes};
+use crate::answer::{Answer, ReplyTo, UNAVAILABLE, Unavailable, typed};
+use crate::blobs::{chunks, with_retries};
+use crate::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
+use crate::source::Source;
+use crate::tokens::Tokens;
 use crate::traffic::QueueTraffic;
 
-/// Longest time for a request. Workers may wait for an item for a shorter time.
+/// Longest time for a request.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// Longest time for a request for work, after the time in which the queue may wait for an item.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Sends requests to the queue at a URL.
+/// Sends requests to the queue at one or more URLs.
 #[derive(Clone)]
 pub(crate) struct Client {
-    http: reqwest::Client,
-    url: Url,
-    token: Option<management::Secret>,
+    routes: Arc<Routes>,
+    tokens: Tokens,
+    /// Why the queue has refused the token in its last answer. Only set in a client that waits for a valid token.
+    token_refusal: Option<Arc<Mutex<Option<String>>>>,
+    /// Whether the queue has ever accepted a request of this client.
+    was_accepted: Arc<AtomicBool>,
+    /// Value of the header [`QUEUE_HEADER`].
+    queue_name: Option<String>,
     runtime: Handle,
     pub(crate) traffic: Arc<QueueTraffic>,
 }
@@ -41,40 +55,46 @@ pub(crate) struct Client {
 // === impl Client ===
 
 impl Client {
-    pub(crate) fn new(url: &str, tokens: &Tokens, runtime: Handle) -> Result<Self> {
+    pub(crate) fn new(urls: &str, tokens: &Tokens, runtime: Handle) -> Result<Self> {
         let traffic = Arc::new(QueueTraffic::default());
-        let counted_traffic = Arc::clone(&traffic);
-        let count_connection = MapResponseLayer::new(move |connection| {
-            counted_traffic.connections.fetch_add(1, Relaxed);
-            connection
-        });
-        let http = http_client::builder(&[url])
-            .connect_timeout(Duration::from_secs(10))
-            .connector_layer(count_connection);
-        let http = http_client::build(http)?;
-        let url: Url = url
-            .parse()
-            .context("invalid --url: expected a URL such as http://127.0.0.1:8650")?;
-        ensure!(
-            !url.cannot_be_a_base(),
-            "invalid --url: expected a URL such as http://127.0.0.1:8650"
-        );
+        let routes = Routes::new(urls, Arc::clone(&traffic))?;
         Ok(Self {
-            http,
-            url,
-            token: tokens.best().cloned(),
+            routes: Arc::new(routes),
+            tokens: tokens.clone(),
+            token_refusal: None,
+            was_accepted: Arc::default(),
+            queue_name: None,
             runtime,
             traffic,
         })
     }
 
+    /// Treats a refused token like a queue that does not answer, so that callers keep their results and try again.
+    /// The token files of a queue and of its workers never change at the same moment.
+    pub(crate) fn waiting_for_valid_token(mut self) -> Self {
+        self.token_refusal = Some(Arc::default());
+        self
+    }
+
+    /// Makes the processes of all other queues refuse the requests of this client.
+    pub(crate) fn only_for_queue(mut self, name: Option<String>) -> Self {
+        self.queue_name = name;
+        self
+    }
+
+    /// Why the queue has refused the token in its last answer.
+    pub(crate) fn token_refusal(&self) -> Option<String> {
+        lock(self.token_refusal.as_ref()?).clone()
+    }
+
     fn request(
         &self,
+        route: &Route,
         method: Method,
         path: &[impl AsRef<str>],
         query: &[(String, String)],
     ) -> RequestBuilder {
-        let mut url = self.url.clone();
+        let mut url = route.url.clone();
         if let Ok(mut parts) = url.path_segments_mut() {
             // Ids and keys contain file names, so any character must be encoded.
             parts.pop_if_empty().extend(path);
@@ -82,8 +102,14 @@ impl Client {
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
-        let request = self.http.request(method, url);
-        match &self.token {
+        let request = route.http.request(method, url);
+        let mut request = request
+            .header(INCLUDE_HEADER, USAGE)
+            .header(INCLUDE_HEADER, BUCKETS);
+        if let Some(name) = &self.queue_name {
+            request = request.header(QUEUE_HEADER, name);
+        }
+        match self.tokens.best() {
             Some(token) => request.bearer_auth(token.expose()),
             None => request,
         }
@@ -91,13 +117,14 @@ impl Client {
 
     /// Sends an HTTP request, and counts it.
     async fn execute(&self, request: RequestBuilder) -> reqwest::Result<Response> {
-        let request = request.build()?;
+        let (http, request) = request.build_split();
+        let request = request?;
         let traffic = &self.traffic;
         let body = request.body().and_then(reqwest::Body::as_bytes);
         let body_bytes = body.map_or(0, <[u8]>::len);
 
         let _waiting = traffic.begin();
-        let answer = self.http.execute(request).await;
+        let answer = http.execute(request).await;
         let answer = answer.inspect_err(|_| {
             traffic.errors.fetch_add(1, Relaxed);
         })?;
@@ -112,13 +139,18 @@ impl Client {
         Ok(answer)
     }
 
-    /// The URL without its password.
+    /// The URL in use, without its password.
     pub(crate) fn shown(&self) -> String {
-        management::secret::redact_text(self.url.as_str())
+        self.routes.current().shown()
     }
 
-    /// Sends a request, and returns the answer.
-    pub(crate) async fn ask(&self, request: Request) -> Result<Reply, Unavailable> {
+    /// Sends a request, and waits for the reply.
+    pub(crate) async fn ask<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        typed::<A>(self.relay(request.into()).await?)
+    }
+
+    /// Does the same as [`Client::ask`] for a request of any type.
+    async fn relay(&self, request: Request) -> Result<Reply, Unavailable> {
         let without_usage = match &request {
             Request::Report(reports) if reports.iter().any(|report| report.usage.is_some()) => {
                 let mut reports = reports.clone();
@@ -127,50 +159,62 @@ impl Client {
             }
             _ => None,
         };
-        let reply = self.ask_once(request).await?;
+        let reply = self.call_any(request).await?;
         match (reply, without_usage) {
             // The queue was replaced by an earlier version while the command was running.
             (Reply::Refused(reason), Some(request)) if reason.contains("`usage`") => {
-                self.ask_once(request).await
+                self.call_any(request).await
             }
             (reply, _) => Ok(reply),
         }
     }
 
-    async fn ask_once(&self, request: Request) -> Result<Reply, Unavailable> {
-        let reply = self.call(request).await;
-        reply.map_err(|error| self.unavailable(&error))
-    }
-
     /// Adds the URL of the queue to an error of [`Client::call`].
     pub(crate) fn unavailable(&self, error: &Error) -> Unavailable {
-        Unavailable(format!("{}: {error}", self.shown()))
+        Unavailable(failover::describe(&self.routes.current(), error))
     }
 
     /// Sends a request once. The error says whether the queue may have received it.
     pub(crate) async fn call(&self, request: Request) -> Result<Reply, Error> {
+        self.call_at(&self.routes.current(), request).await
+    }
+
+    async fn call_at(&self, route: &Route, request: Request) -> Result<Reply, Error> {
+        let time_limit = match &request {
+            Request::Claim(claim) => Duration::from_millis(claim.wait_ms) + CLAIM_TIMEOUT,
+            _ => TIMEOUT,
+        };
         let Some((method, path, value)) = sent(request) else {
             return Err(Error::Lost(
                 "this request is only possible inside the process of the queue".to_owned(),
             ));
         };
-        let asked = match method {
-            "get" => self.request(Method::GET, &path, &pairs(&value)),
-            _ if value.is_null() => self.request(Method::POST, &path, &[]),
-            _ => self.request(Method::POST, &path, &[]).json(&value),
+        let http_request = match method {
+            "get" => self.request(route, Method::GET, &path, &pairs(&value)),
+            _ if value.is_null() => self.request(route, Method::POST, &path, &[]),
+            _ => self.request(route, Method::POST, &path, &[]).json(&value),
         };
-        let answer = self.execute(asked.timeout(TIMEOUT)).await?;
+        let answer = self.execute(http_request.timeout(time_limit)).await?;
         let status = answer.status();
         let body = http_client::body(answer, ANSWER_BYTES_MAX).await?;
         self.traffic.bytes.add_received(body.len());
+        if let Some(refusal) = &self.token_refusal {
+            let reason = refuses_token(status).then(|| problem_detail(status, &body));
+            lock(refusal).clone_from(&reason);
+            if let Some(reason) = reason {
+                return Err(Error::NotSent(reason));
+            }
+        }
+        let is_token_replaced =
+            status == StatusCode::UNAUTHORIZED && self.was_accepted.load(Relaxed);
+        if is_token_replaced || status == StatusCode::MISDIRECTED_REQUEST {
+            return Err(Error::NotSent(problem_detail(status, &body)));
+        }
         if status.is_success() {
+            self.was_accepted.store(true, Relaxed);
             return serde_json::from_slice(&body).map_err(|error| Error::Lost(error.to_string()));
         }
-        let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let detail = problem["detail"]
-            .as_str()
-            .unwrap_or(status.as_str())
-            .to_owned();
+        let detail = problem_detail(status, &body);
         match status.is_client_error() {
             true => Ok(Reply::Refused(detail)),
             false => Err(Error::Lost(
@@ -181,29 +225,55 @@ impl Client {
 
     /// Stores a file as a blob.
     pub(crate) async fn upload(&self, from: &Path, key: &str) -> Result<()> {
-        patiently(async || {
+        let open = async || {
             let file = tokio::fs::File::open(from).await?;
-            // From the length, the queue chooses the size of parts for the object store.
             let length = file.metadata().await?.len();
-            let body = reqwest::Body::wrap_stream(chunks(file.take(length)));
-            let request = self.blob(Method::PUT, key);
-            let request = request.header(CONTENT_LENGTH, length).body(body);
-            let answer = self.execute(request).await;
-            if answer.is_ok() {
-                self.traffic.bytes.add_sent(usize::try_from(length)?);
-            }
-            match answer {
-                // No other client uses this key, so an earlier try has succeeded and its answer was lost.
-                Ok(answer) if answer.status() == StatusCode::CONFLICT => Ok(()),
-                answer => well(answer).await.map(drop),
-            }
+            Ok((
+                length,
+                reqwest::Body::wrap_stream(chunks(file.take(length))),
+            ))
+        };
+        self.upload_from(open, key).await
+    }
+
+    /// Stores a blob. `open` returns its length and its content, for each try.
+    pub(crate) async fn upload_from(
+        &self,
+        open: impl AsyncFn() -> Result<(u64, reqwest::Body)>,
+        key: &str,
+    ) -> Result<()> {
+        with_retries(async || {
+            let (length, body) = open().await?;
+            self.transfer(|route| self.upload_at(route, length, body, key))
+                .await
         })
         .await
     }
 
-    fn blob(&self, method: Method, key: &str) -> RequestBuilder {
+    async fn upload_at(
+        &self,
+        route: Arc<Route>,
+        length: u64,
+        body: reqwest::Body,
+        key: &str,
+    ) -> Result<()> {
+        // From the length, the queue chooses the size of parts for the object store.
+        let request = self.blob(&route, Method::PUT, key);
+        let request = request.header(CONTENT_LENGTH, length).body(body);
+        let answer = self.execute(request).await;
+        if answer.is_ok() {
+            self.traffic.bytes.add_sent(usize::try_from(length)?);
+        }
+        match answer {
+            // No other client uses this key, so an earlier try has succeeded and its answer was lost.
+            Ok(answer) if answer.status() == StatusCode::CONFLICT => Ok(()),
+            answer => ensure_success(answer).await.map(drop),
+        }
+    }
+
+    fn blob(&self, route: &Route, method: Method, key: &str) -> RequestBuilder {
         let path: Vec<&str> = ["v1", "blobs"].into_iter().chain(key.split('/')).collect();
-        self.request(method, &path, &[])
+        self.request(route, method, &path, &[])
     }
 
     /// Writes the content of a blob to `to`.
@@ -212,38 +282,55 @@ impl Client {
         key: &str,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<()> {
-        let answer = self.execute(self.blob(Method::GET, key)).await;
-        let mut answer = well(answer).await?;
-        while let Some(chunk) = answer.chunk().await.map_err(away)? {
+        self.transfer(|route| self.download_at(route, key, to))
+            .await
+    }
+
+    async fn download_at(
+        &self,
+        route: Arc<Route>,
+        key: &str,
+        to: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<()> {
+        let answer = self.execute(self.blob(&route, Method::GET, key)).await;
+        let mut answer = ensure_success(answer).await?;
+        while let Some(chunk) = answer.chunk().await.map_err(connection_error)? {
             self.traffic.bytes.add_received(chunk.len());
             to.write_all(&chunk).await?;
         }
         Ok(to.flush().await?)
     }
-}
 
-/// The fields of an object as parameters of a URL. A list becomes several parameters with the same name.
-pub(crate) fn pairs(fields: &Value) -> Vec<(String, String)> {
-    let text = |value: &Value| {
-        value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned)
-    };
-    let mut pairs = Vec::new();
-    for (name, value) in fields.as_object().into_iter().flatten() {
-        match value {
-            Value::Null => {}
-            Value::Array(values) => {
-                pairs.extend(values.iter().map(|value| (name.clone(), text(value))));
-            }
-            value => pairs.push((name.clone(), text(value))),
+    /// Uploads or downloads a blob. If the address fails, the next try uses another one.
+    async fn transfer<F: Future<Output = Result<()>>>(
+        &self,
+        start: impl FnOnce(Arc<Route>) -> F,
+    ) -> Result<()> {
+        let route = self.routes.current();
+        let result = match self.unless_hanging(&route, start(Arc::clone(&route))).await {
+            Ok(result) => result,
+            Err(error) => Err(Unavailable(failover::describe(&route, &error)).into()),
+        };
+        if result.as_ref().is_err_and(anyhow::Error::is::<Unavailable>) {
+            self.leave(&route);
         }
+        result
     }
-    pairs
 }
 
-async fn well(answer: reqwest::Result<Response>) -> Result<Response> {
-    let answer = answer.map_err(away)?;
+fn refuses_token(status: StatusCode) -> bool {
+    [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status)
+}
+
+/// The reason in the body of an error.
+fn problem_detail(status: StatusCode, body: &[u8]) -> String {
+    let problem: Value = serde_json::from_slice(body).unwrap_or_default();
+    let detail = problem["detail"].as_str().unwrap_or(status.as_str());
+    detail.to_owned()
+}
+
+async fn ensure_success(answer: reqwest::Result<Response>) -> Result<Response> {
+    let answer = answer.map_err(connection_error)?;
     let status = answer.status();
     if status.is_success() {
         return Ok(answer);
@@ -251,14 +338,15 @@ async fn well(answer: reqwest::Result<Response>) -> Result<Response> {
     let body = http_client::body(answer, CHUNK_BYTES)
         .await
         .unwrap_or_default();
-    let said = format!("it answered {status}: {}", String::from_utf8_lossy(&body));
-    match status.is_server_error() {
-        true => Err(Unavailable(said).into()),
-        false => bail!("the queue refused to store or return a file: {said}"),
+    let reason = format!("it answered {status}: {}", String::from_utf8_lossy(&body));
+    // The token was accepted for the request that has led here, so it is being replaced.
+    match status.is_server_error() || status == StatusCode::UNAUTHORIZED {
+        true => Err(Unavailable(reason).into()),
+        false => bail!("the queue refused to store or return a file: {reason}"),
     }
 }
 
-fn away(error: reqwest::Error) -> Unavailable {
+fn connection_error(error: reqwest::Error) -> Unavailable {
     Unavailable(Error::from(error).to_string())
 }
 
@@ -268,13 +356,13 @@ impl Source for Client {
         let client = self.clone();
         self.runtime.spawn(async move {
             // The caller may have gone.
-            let _ = answer.send(client.ask(request).await);
+            let _ = answer.send(client.relay(request).await);
         });
         receiver
     }
 
     fn fetch(&self, key: &str, to: &Path) -> Result<()> {
-        self.runtime.block_on(patiently(async || {
+        self.runtime.block_on(with_retries(async || {
             let mut file = tokio::fs::File::create(to).await?;
             self.download(key, &mut file).await
         }))

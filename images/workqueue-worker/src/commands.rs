@@ -1,14 +1,17 @@
 //! Runs the commands that ask a queue, such as `status` and `requeue`.
 
+mod checksum;
+mod content;
 mod gc;
 mod inputs;
+mod sources;
 mod submit;
 mod transfer;
 mod wait;
 mod watch;
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -17,35 +20,33 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
+use queue::ask::Ask;
+use queue::pipeline::{Kind, Pipeline, Scope};
+use queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, State, ask};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::info;
 
-use crate::IMAGE;
-use crate::api::Tokens;
+use crate::answer::{Unavailable, unless_refused};
 use crate::attempt::Finished;
-use crate::broker::Unavailable;
 use crate::client::Client;
 use crate::config::Args;
-use crate::pipeline::{Kind, Pipeline, Scope};
-use crate::queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, Reply, Request, State};
+use crate::tokens::Tokens;
+use crate::{IMAGE, own_program, print};
 
 pub(crate) use transfer::{export, import};
 
 /// Exit code if items were given up, or `fsck` has found problems.
 const FINDING: u8 = 1;
 /// Exit code if the queue does not answer: `EX_UNAVAILABLE` of sysexits.h.
-const AWAY: u8 = 69;
+const QUEUE_UNAVAILABLE: u8 = 69;
 /// Exit code when the time of `--timeout` is over, as that of the program `timeout`.
 const TIMED_OUT: u8 = 124;
-/// Error when the answer of the queue does not fit the request.
-const UNEXPECTED_ANSWER: &str =
-    "the queue sent an unexpected answer; is it of another version than this command?";
 /// Pause between two questions to the queue while a command waits for a change.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 
 /// A command that asks the queue.
-struct Asked<'a> {
+struct QueueCommand<'a> {
     matches: &'a ArgMatches,
     client: Client,
     /// Whether the answer is printed as JSON.
@@ -57,9 +58,7 @@ struct Asked<'a> {
 /// # Errors
 /// The command is wrong, or the queue has refused it.
 pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
     let tokens = args
         .token_file
         .as_deref()
@@ -67,41 +66,41 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
         .transpose()?
         .unwrap_or_default();
     let client = Client::new(&args.url, &tokens, runtime.handle().clone())?;
-    let asked = Asked {
+    let command = QueueCommand {
         matches,
         client,
         json: matches.get_flag("json"),
     };
     let result = runtime.block_on(async {
         match name {
-            "submit" => asked.submit().await,
-            "status" => asked.status().await,
-            "wait" => asked.wait().await,
-            "logs" => asked.logs().await,
+            "submit" => command.submit().await,
+            "status" => command.status().await,
+            "wait" => command.wait().await,
+            "logs" => command.logs().await,
             "requeue" => {
-                let choice = asked.choice_with_stage().await?;
-                asked.change(choice, Request::Requeue).await
+                let choice = command.choice_with_stage().await?;
+                command.change(choice, ask::Requeue).await
             }
-            "cancel" if asked.choice().is_all() => {
+            "cancel" if command.choice().is_all() => {
                 bail!("no items chosen to cancel; give their ids, or use --stage, --run or --error")
             }
-            "cancel" => asked.change(asked.choice(), Request::Cancel).await,
+            "cancel" => command.change(command.choice(), ask::Cancel).await,
             "pause" => {
-                asked
+                command
                     .pause(Some("requested by `workqueue-worker pause`"))
                     .await
             }
-            "resume" => asked.pause(None).await,
-            "drain" => asked.drain().await,
-            "gc" => asked.collect().await,
-            _ => asked.check().await,
+            "resume" => command.pause(None).await,
+            "drain" => command.drain().await,
+            "gc" => command.collect().await,
+            _ => command.check().await,
         }
     });
     match result {
         Ok(code) => Ok(code.into()),
         Err(error) if error.downcast_ref::<Unavailable>().is_some() => {
             management::logging::last_words(IMAGE.name, &error);
-            Ok(AWAY.into())
+            Ok(QUEUE_UNAVAILABLE.into())
         }
         Err(error) => Err(error),
     }
@@ -110,19 +109,18 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
 /// Asks a queue for its pipeline, and waits until the queue answers.
 pub(crate) async fn pipeline(client: &Client) -> Pipeline {
     loop {
-        match client.ask(Request::Pipeline).await {
-            Ok(Reply::Pipeline(pipeline)) => return pipeline,
-            answer => info!(
-                ?answer,
-                "waiting for the queue at --url; trying again every second"
-            ),
+        match client.ask(ask::Pipeline).await {
+            Ok(pipeline) => return pipeline,
+            Err(error) => {
+                info!(%error, "waiting for the queue at --url; trying again every second")
+            }
         }
         sleep(Duration::from_secs(1)).await;
     }
 }
 
 /// Logs how an attempt has ended, with the end of the command's output.
-pub(crate) fn tell(item: &Item, finished: &Finished) {
+pub(crate) fn log_attempt(item: &Item, finished: &Finished) {
     let took_ms = finished.took.as_millis();
     let log = finished.log.end(4096);
     let code = finished.code;
@@ -159,7 +157,6 @@ pub(crate) fn tell(item: &Item, finished: &Finished) {
 
 /// Prints the graph of a pipeline.
 pub(crate) fn check(pipeline: &Pipeline) {
-    let mut out = io::stdout().lock();
     for (at, stage) in pipeline.stages.iter().enumerate() {
         let kind = match &stage.kind {
             Kind::Run => "run",
@@ -184,7 +181,7 @@ pub(crate) fn check(pipeline: &Pipeline) {
             needs.join(", ")
         };
         // There may be no reader.
-        let _ = writeln!(out, "{} {} ({kind}) <- {from}", at + 1, stage.name);
+        let _ = print::result(format!("{} {} ({kind}) <- {from}", at + 1, stage.name));
     }
 }
 
@@ -201,7 +198,7 @@ pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
     let path = folder.join(IMAGE.name);
     let part = folder.join(format!(".{}.{}", IMAGE.name, std::process::id()));
     let copy = || {
-        fs::copy(std::env::current_exe()?, &part)?;
+        fs::copy(own_program::path(), &part)?;
         fs::set_permissions(&part, fs::Permissions::from_mode(0o555))?;
         fs::rename(&part, &path)
     };
@@ -220,11 +217,11 @@ pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
         path.display(),
         tried.status
     );
-    writeln!(io::stdout(), "{}", path.display())?;
+    print::result(path.display())?;
     Ok(ExitCode::SUCCESS)
 }
 
-impl Asked<'_> {
+impl QueueCommand<'_> {
     fn text(&self, name: &str) -> Option<String> {
         self.matches
             .try_get_one::<String>(name)
@@ -236,13 +233,6 @@ impl Asked<'_> {
     /// The stage of `pause`, `resume` and `drain`, which is an argument or the value of `--stage`.
     fn stage(&self) -> Option<String> {
         self.text("stage").or_else(|| self.text("stage-flag"))
-    }
-
-    async fn ask(&self, request: Request) -> Result<Reply> {
-        match self.client.ask(request).await? {
-            Reply::Refused(reason) => bail!("{reason}"),
-            reply => Ok(reply),
-        }
     }
 
     fn choice(&self) -> Choice {
@@ -273,14 +263,10 @@ impl Asked<'_> {
         if choice.stage.is_some() {
             return Ok(choice);
         }
-        let Reply::Status(status) = self.ask(Request::Status).await? else {
-            bail!(UNEXPECTED_ANSWER);
-        };
+        let status = self.client.ask(ask::Status).await?;
         let is_stage = status.stages.iter().any(|stage| stage.name == *name);
-        let is_item = matches!(
-            self.client.ask(Request::Item(name.clone())).await?,
-            Reply::Item(_)
-        );
+        let item = self.client.ask(ask::Item(name.clone())).await;
+        let is_item = unless_refused(item)?.is_some();
         if is_stage && !is_item {
             choice.stage = choice.ids.pop();
         }
@@ -288,21 +274,18 @@ impl Asked<'_> {
     }
 
     /// Prints a line as text or, with `--json`, as JSON.
-    fn say(&self, text: &str, value: &Value) -> Result<()> {
-        let mut out = io::stdout().lock();
+    fn print_result(&self, text: &str, value: &Value) -> Result<()> {
         match self.json {
-            true => writeln!(out, "{value}")?,
-            false => writeln!(out, "{text}")?,
+            true => print::result(value)?,
+            false => print::result(text)?,
         }
         Ok(())
     }
 
     async fn status(&self) -> Result<u8> {
-        let Reply::Status(status) = self.ask(Request::Status).await? else {
-            return other();
-        };
+        let status = self.client.ask(ask::Status).await?;
         if self.json {
-            self.say("", &json!(status))?;
+            self.print_result("", &json!(status))?;
             return Ok(0);
         }
         for stage in &status.stages {
@@ -323,7 +306,7 @@ impl Asked<'_> {
             if let Some(reason) = &stage.paused {
                 text.push_str(&format!(" paused: {reason}"));
             }
-            self.say(&text, &Value::Null)?;
+            self.print_result(&text, &Value::Null)?;
         }
 
         let outdated: u64 = status.stages.iter().map(|stage| stage.outdated).sum();
@@ -342,16 +325,13 @@ impl Asked<'_> {
             choice.state = Some(State::Dead);
         }
         loop {
-            let reply = self.ask(Request::List(choice.clone())).await?;
-            let Reply::Items(Page { items, next }) = reply else {
-                return other();
-            };
+            let Page { items, next } = self.client.ask(ask::List(choice.clone())).await?;
             for item in items {
                 if self.json {
-                    self.say("", &json!(item))?;
+                    self.print_result("", &json!(item))?;
                     continue;
                 }
-                self.say(
+                self.print_result(
                     &format!("{} {} {}", item.id, item.stage, item.state.as_str()),
                     &Value::Null,
                 )?;
@@ -362,7 +342,7 @@ impl Asked<'_> {
                     } else {
                         ""
                     };
-                    self.say(
+                    self.print_result(
                         &format!("  {} after {} ms\n{log}", attempt.cause, attempt.took_ms),
                         &Value::Null,
                     )?;
@@ -382,17 +362,18 @@ impl Asked<'_> {
     }
 
     /// Changes all chosen items, some with each request, and prints their number.
-    async fn change(&self, mut choice: Choice, request: fn(Choice) -> Request) -> Result<u8> {
+    async fn change<A: Ask<Reply = Changed>>(
+        &self,
+        mut choice: Choice,
+        request: fn(Choice) -> A,
+    ) -> Result<u8> {
         let mut changed = 0;
         loop {
-            let reply = self.ask(request(choice.clone())).await?;
-            let Reply::Changed(more) = reply else {
-                return other();
-            };
+            let more = self.client.ask(request(choice.clone())).await?;
             changed += more.changed;
             choice.after = more.next;
             if choice.after.is_none() {
-                self.say(&format!("items={changed}"), &json!({ "items": changed }))?;
+                self.print_result(&format!("items={changed}"), &json!({ "items": changed }))?;
                 return Ok(0);
             }
         }
@@ -403,14 +384,10 @@ impl Asked<'_> {
             stage: self.stage(),
             reason: reason.map(str::to_owned),
         };
-        let reply = self.ask(Request::Pause(pause)).await?;
-        let Reply::Changed(Changed {
+        let Changed {
             changed: stages, ..
-        }) = reply
-        else {
-            return other();
-        };
-        self.say(&format!("stages={stages}"), &json!({ "stages": stages }))?;
+        } = self.client.ask(ask::Pause(pause)).await?;
+        self.print_result(&format!("stages={stages}"), &json!({ "stages": stages }))?;
         Ok(0)
     }
 
@@ -419,9 +396,7 @@ impl Asked<'_> {
             .await?;
         let stage = self.stage();
         loop {
-            let Reply::Status(status) = self.ask(Request::Status).await? else {
-                return other();
-            };
+            let status = self.client.ask(ask::Status).await?;
             let meant = |name: &str| stage.as_ref().is_none_or(|stage| stage == name);
             let stages = status.stages.iter().filter(|stage| meant(&stage.name));
             let leased = stages.filter_map(|stage| stage.items.get(&State::Leased));
@@ -433,17 +408,13 @@ impl Asked<'_> {
     }
 
     async fn check(&self) -> Result<u8> {
-        let reply = self.ask(Request::Check).await?;
-        let Reply::Checked(Checked {
+        let Checked {
             checked: items,
             problems,
             mended,
-        }) = reply
-        else {
-            return other();
-        };
+        } = self.client.ask(ask::Check).await?;
         for problem in &problems {
-            let _ = writeln!(io::stderr(), "{problem}");
+            print::note(problem);
         }
         let mut result = json!({"items": items, "problems": problems});
         if mended > 0 {
@@ -453,11 +424,7 @@ impl Asked<'_> {
             result["mended"] = mended.into();
         }
         let text = format!("fsck: items={items} problems={}", problems.len());
-        self.say(&text, &result)?;
+        self.print_result(&text, &result)?;
         Ok(FINDING * u8::from(!problems.is_empty()))
     }
-}
-
-fn other() -> Result<u8> {
-    bail!(UNEXPECTED_ANSWER)
 }

@@ -3,7 +3,10 @@
 mod args;
 mod command;
 mod file;
+#[cfg(test)]
+mod generated;
 mod place;
+mod redis_args;
 mod scale;
 mod stage;
 

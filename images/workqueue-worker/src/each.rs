@@ -6,11 +6,12 @@ mod display;
 mod joblog;
 mod owners;
 mod results;
+mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf, absolute};
@@ -20,19 +21,22 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
+use command_quoting::NameInProgram;
 use management::lock;
+use queue::name::{decoded, encoded, hash};
+use queue::notify::{Event, Target};
+use queue::pipeline::{Pipeline, Retry, Run, Stage};
+use queue::{Content, Failure, File, Item, Outcome, Submitted, Verdict};
 
 pub(crate) use self::display::{Counts, Display};
 use self::joblog::JobLog;
-pub(crate) use self::owners::{EachSource, OutputTaken};
+pub(crate) use self::owners::EachSource;
 use self::results::NamedOutputs;
-use crate::api::RunOutcome;
-use crate::attempt::{Finished, Places};
-use crate::command::{self, NameInProgram};
-use crate::name::{decoded, encoded, hash};
-use crate::notify::{Event, Target, send_patiently};
-use crate::pipeline::{Pipeline, Retry, Run, Stage};
-use crate::queue::{Content, Failure, File, Item, Outcome, Submitted, Verdict};
+use crate::attempt::{Finished, ItemPaths};
+use crate::notify::send_with_retries;
+use crate::outcome::RunOutcome;
+use crate::print;
+use crate::rows::Row;
 use crate::walk::{self, FileFilter, FoundFile, Skipped, walk};
 
 /// The only stage.
@@ -50,6 +54,8 @@ pub(crate) struct Each {
     input: PathBuf,
     pub(crate) output: PathBuf,
     filter: FileFilter,
+    /// The rows of the input, if that is a list or a table.
+    rows: Option<Vec<Row>>,
     command: Vec<String>,
     retry: Retry,
     only_missing: bool,
@@ -85,7 +91,9 @@ impl Each {
         let Some(mut folders) = matches.get_many::<PathBuf>("each") else {
             return Ok(None);
         };
-        let input = resolved(folders.next())?;
+        let typed_input = folders.next();
+        let rows = rows::read(matches, typed_input)?;
+        let input = resolved(typed_input)?;
         let output = resolved(folders.next())?;
         ensure!(
             input != output,
@@ -95,10 +103,16 @@ impl Each {
         let command = matches
             .get_many::<String>("command")
             .context("missing command; add it at the end, as in `-- cp {in} {out}`")?;
-        let command = command::with_shell(command.cloned().collect());
+        let is_file = |text: &str| Path::new(text).exists();
+        let command = command_quoting::with_shell(command.cloned().collect(), is_file);
 
         let display = Display::default();
-        if let Some((theirs, ours)) = command::missing_placeholder(&command) {
+        if let Some((theirs, ours)) = command_quoting::missing_placeholder(&command) {
+            let ours = match &rows {
+                Some(_) if matches.get_flag("lines") => "{meta.line}",
+                Some(_) => "{meta.COLUMN}",
+                None => ours,
+            };
             display.message(&format!(
                 "the command has the placeholder {theirs} of GNU parallel, which is passed on as it \
                  is; write {ours} instead"
@@ -112,6 +126,7 @@ impl Each {
             input,
             output,
             filter: FileFilter::new(matches)?,
+            rows,
             command,
             retry: Retry {
                 max: matches.get_one("max-attempts").copied().unwrap_or(1),
@@ -155,6 +170,22 @@ impl Each {
     /// # Errors
     /// The folder cannot be read, or two files would have the same output.
     pub(crate) fn plan(&self) -> Result<Vec<Planned>> {
+        let mut planned = match &self.rows {
+            Some(rows) => self.plan_rows(rows)?,
+            None => self.plan_folder()?,
+        };
+        let mut inputs_by_output = BTreeMap::new();
+        for file in &planned {
+            self.refuse_same_output(file, &mut inputs_by_output)?;
+        }
+        if self.only_missing {
+            let existing = results::existing(planned.iter().map(|file| &file.outputs));
+            planned.retain(|file| !file.outputs.are_among(&existing));
+        }
+        Ok(planned)
+    }
+
+    fn plan_folder(&self) -> Result<Vec<Planned>> {
         let found = walk(&self.input, &self.filter, &[&self.output])
             .with_context(|| format!("reading the folder {} failed", self.input.display()))?;
         walk::print_skipped(&found.skipped);
@@ -166,18 +197,11 @@ impl Each {
         let has_errors = found.skipped.iter().any(Skipped::is_error);
         self.has_unreadable.store(has_errors, Ordering::Relaxed);
 
-        let mut planned = Vec::with_capacity(found.files.len());
-        let mut inputs_by_output = BTreeMap::new();
-        for file in found.files {
-            let file = self.plan_file(file)?;
-            self.refuse_same_output(&file, &mut inputs_by_output)?;
-            planned.push(file);
-        }
-        if self.only_missing {
-            let existing = results::existing(planned.iter().map(|file| &file.outputs));
-            planned.retain(|file| !file.outputs.are_among(&existing));
-        }
-        Ok(planned)
+        found
+            .files
+            .into_iter()
+            .map(|file| self.plan_file(file))
+            .collect()
     }
 
     /// Describes a file again that was being written before. There is no value if the file is gone.
@@ -221,8 +245,8 @@ impl Each {
         };
         lock(&self.known).insert(submitted.id.clone());
 
-        let outputs = self.with_places(&submitted, &path, |places| {
-            NamedOutputs::new(&self.command, places)
+        let outputs = self.with_paths(&submitted, &path, |item_paths| {
+            NamedOutputs::new(&self.command, item_paths)
         });
         // A modification time in the future says nothing.
         let is_old = |at: SystemTime| at.elapsed().map_or(true, |age| age >= AT_REST);
@@ -248,8 +272,8 @@ impl Each {
             )
         })?;
         let arguments = self.output_arguments(&command).into_iter();
-        let together = self.with_places(&file.submitted, path, |places| {
-            places.outputs(&self.command)
+        let together = self.with_paths(&file.submitted, path, |item_paths| {
+            item_paths.outputs(&self.command)
         });
         for outputs in arguments.map(|output| vec![output]).chain(together) {
             let output = outputs.last().cloned().unwrap_or_default();
@@ -306,15 +330,16 @@ impl Each {
 
     /// Calls `use_places` with the names in braces of a file, as if its outputs were made in their final
     /// places.
-    fn with_places<T>(
+    fn with_paths<T>(
         &self,
         submitted: &Submitted,
         path: &Path,
-        use_places: impl FnOnce(&Places<'_>) -> T,
+        use_paths: impl FnOnce(&ItemPaths<'_>) -> T,
     ) -> T {
         let item = Item {
             id: submitted.id.clone(),
             files: submitted.files.clone(),
+            meta: submitted.meta.clone(),
             ..Item::default()
         };
         let name = submitted
@@ -322,7 +347,7 @@ impl Each {
             .first()
             .map(|file| decoded(&file.name))
             .unwrap_or_default();
-        use_places(&Places {
+        use_paths(&ItemPaths {
             item: &item,
             input: path,
             input_folder: path.parent().unwrap_or(&self.input),
@@ -333,7 +358,9 @@ impl Each {
 
     /// The command of a file.
     fn filled(&self, submitted: &Submitted, path: &Path) -> Result<Vec<OsString>, NameInProgram> {
-        self.with_places(submitted, path, |places| places.command(&self.command))
+        self.with_paths(submitted, path, |item_paths| {
+            item_paths.command(&self.command)
+        })
     }
 
     /// The arguments that are paths of outputs.
@@ -360,7 +387,7 @@ impl Each {
         if left > 0 {
             event.text.push_str(&format!(", {left} not processed"));
         }
-        if let Err(error) = send_patiently(target, &event).await {
+        if let Err(error) = send_with_retries(target, &event).await {
             self.display
                 .message(&format!("sending the notification failed: {error:#}"));
         }
@@ -369,13 +396,15 @@ impl Each {
     /// Prints the command of a file.
     pub(crate) fn show(&self, planned: &Planned) -> io::Result<()> {
         let command = self.shown(&planned.submitted, &planned.path);
-        writeln!(io::stdout(), "{command}")
+        print::result(command)
     }
 
     /// The command of a file as one would type it.
     fn shown(&self, submitted: &Submitted, path: &Path) -> String {
         // Files whose commands cannot be filled are refused before.
-        let words = self.filled(submitted, path).unwrap_or_default();
+        let words = self.with_paths(submitted, path, |item_paths| {
+            item_paths.command(&self.command).unwrap_or_default()
+        });
         let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         words.join(" ")
     }
@@ -429,8 +458,8 @@ impl Each {
 
     /// Names the outputs that a command was told to write and has not written, although it has succeeded.
     fn warn_of_missing_outputs(&self, item: &Item, name: &Path, files: &[File]) {
-        let outputs = self.with_places(&submitted(item), &self.input.join(name), |places| {
-            NamedOutputs::new(&self.command, places)
+        let outputs = self.with_paths(&submitted(item), &self.input.join(name), |item_paths| {
+            NamedOutputs::new(&self.command, item_paths)
         });
         let written = self.paths_of(files);
         let missing = outputs.missing(&written);
@@ -502,6 +531,7 @@ fn submitted(item: &Item) -> Submitted {
     Submitted {
         id: item.id.clone(),
         files: item.files.clone(),
+        meta: item.meta.clone(),
         ..Submitted::default()
     }
 }

@@ -3,8 +3,11 @@
 //! The parent of the command is another copy of this program, the [`supervisor`]. When the command ends,
 //! the supervisor ends all processes that the command has started, also daemons.
 
+mod descriptors;
+mod local;
 mod log;
 pub(crate) mod memory;
+mod order;
 pub(crate) mod persistent;
 pub(crate) mod push;
 mod record;
@@ -13,22 +16,21 @@ mod spool;
 pub(crate) mod supervisor;
 
 use std::ffi::OsString;
-use std::fs;
 use std::io::{self, ErrorKind, PipeReader, Read, Write};
 use std::net::Shutdown;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::io::Errno;
 use tokio::sync::Notify;
 
+use local::Local;
+pub(crate) use local::end_idle_supervisors;
 pub(crate) use log::Log;
 use memory::MeasuredItem;
 use record::Stream;
@@ -38,9 +40,6 @@ pub(crate) use record::{Exit, Record, Streams};
 /// supervisor could keep the output open for ever.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 * 1024;
-
-/// Process ids of the running supervisors.
-static SUPERVISORS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 /// A command, and its limits.
 #[derive(Debug)]
@@ -77,6 +76,11 @@ pub(crate) enum Ended {
     /// The command has reported an error, and whether another attempt may help.
     Refused(String, bool),
 }
+
+/// The command did not run, for a reason that has nothing to do with its item, such as too many processes.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NotStarted(String);
 
 /// Lets another thread stop a running command.
 #[derive(Debug)]
@@ -119,13 +123,19 @@ enum Process {
     Elsewhere(UnixStream),
 }
 
-/// A command in this container.
-#[derive(Debug)]
-struct Local {
-    child: Child,
-    /// Becomes readable when the supervisor ends.
-    end: OwnedFd,
-    oom_kills: u64,
+// === impl NotStarted ===
+
+impl NotStarted {
+    /// Whether an error says that a command was not started.
+    pub(crate) fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<Self>())
+    }
+}
+
+impl From<NotStarted> for io::Error {
+    fn from(error: NotStarted) -> Self {
+        Self::other(error)
+    }
 }
 
 // === impl Stop ===
@@ -176,8 +186,20 @@ impl ExecTarget {
     fn start(&self, spawn: &Spawn, stdio: [OwnedFd; 3]) -> io::Result<Process> {
         Ok(match self {
             Self::Here => Process::Here(Local::start(spawn, stdio)?),
-            Self::Shim(socket) => Process::Elsewhere(shim::start(socket, spawn, &stdio)?),
+            Self::Shim(socket) => {
+                let stream = shim::start(socket, spawn, &stdio);
+                Process::Elsewhere(stream.map_err(|error| NotStarted(error.to_string()))?)
+            }
         })
+    }
+}
+
+// === impl Spawn ===
+
+impl Spawn {
+    /// Whether the command handles one item after the other.
+    fn is_persistent(&self) -> bool {
+        self.stdin == Path::new(supervisor::FORWARDED)
     }
 }
 
@@ -194,9 +216,7 @@ impl Process {
     /// Kills a command that did not end when it was asked to. The `shim` does this for its commands.
     fn give_up(&mut self) {
         if let Self::Here(local) = self {
-            // The supervisor may have ended already.
-            let _ = local.child.kill();
-            let _ = local.wait();
+            local.give_up();
         }
     }
 
@@ -204,89 +224,21 @@ impl Process {
     /// its commands.
     fn measure_for(&self, item: Option<MeasuredItem>) {
         let Self::Here(local) = self else { return };
+        let Some(supervisor) = local.id() else { return };
         match item {
-            Some(item) => memory::add(local.child.id(), item),
-            None => memory::remove(local.child.id()),
+            Some(item) => memory::add(supervisor, item),
+            None => memory::remove(supervisor),
         }
     }
 
-    /// Becomes readable when the command has ended.
-    fn end(&self) -> BorrowedFd<'_> {
+    /// Becomes ready when the command has ended.
+    fn end_event(&self) -> PollFd<'_> {
         match self {
-            Self::Here(local) => local.end.as_fd(),
-            Self::Elsewhere(stream) => stream.as_fd(),
+            Self::Here(local) => local.end_event(),
+            // The `shim` sends nothing before the end.
+            Self::Elsewhere(stream) => PollFd::new(stream, PollFlags::IN),
         }
     }
-}
-
-impl Local {
-    /// Starts a command with its supervisor. The command gets none of the variables that configure this
-    /// program.
-    fn start(spawn: &Spawn, [stdin, stdout, stderr]: [OwnedFd; 3]) -> io::Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command
-            .arg(supervisor::NAME)
-            .args([&spawn.stdin, &spawn.stdout])
-            .args(&spawn.words);
-        let prefix = crate::IMAGE.variable("");
-        for (name, _) in std::env::vars_os() {
-            if name.as_encoded_bytes().starts_with(prefix.as_bytes()) {
-                command.env_remove(name);
-            }
-        }
-        command.envs(spawn.env.iter().map(|(name, value)| (name, value)));
-        command.stdin(stdin).stdout(stdout).stderr(stderr);
-        // Ctrl-C on a terminal is for the worker, which then decides about its commands.
-        command.process_group(0);
-        // The lock keeps `bury` from taking the new supervisor for an orphan.
-        let mut supervisors = management::lock(&SUPERVISORS);
-        let (oom_kills, child) = (oom_kills(), command.spawn()?);
-        let pid = Pid::from_child(&child);
-        supervisors.push(pid);
-        drop(supervisors);
-        if let Some(item) = MeasuredItem::of(spawn) {
-            memory::add(child.id(), item);
-        }
-        let end = pidfd_open(pid, PidfdFlags::empty())?;
-        Ok(Self {
-            child,
-            end,
-            oom_kills,
-        })
-    }
-
-    fn wait(&mut self) -> io::Result<Ended> {
-        let status = self.child.wait()?;
-        memory::remove(self.child.id());
-        let mut supervisors = management::lock(&SUPERVISORS);
-        supervisors.retain(|&pid| pid != Pid::from_child(&self.child));
-        if status.signal().is_some() {
-            // A supervisor that was killed leaves its processes to this one.
-            supervisor::bury(&supervisors);
-        }
-        drop(supervisors);
-        let code = status.code().and_then(|code| u8::try_from(code).ok());
-        Ok(match code.unwrap_or(supervisor::KILLED) {
-            supervisor::KILLED if oom_kills() > self.oom_kills => Ended::OutOfMemory,
-            code => Ended::Exit(code),
-        })
-    }
-}
-
-/// Number of processes in this container that the kernel has killed because the memory was full.
-fn oom_kills() -> u64 {
-    const FILES: [&str; 2] = [
-        "/sys/fs/cgroup/memory.events",
-        "/sys/fs/cgroup/memory/memory.oom_control",
-    ];
-    let text = FILES
-        .iter()
-        .find_map(|path| fs::read_to_string(path).ok())
-        .unwrap_or_default();
-    let count = text.lines().find_map(|line| line.strip_prefix("oom_kill "));
-    count
-        .and_then(|count| count.parse().ok())
-        .unwrap_or_default()
 }
 
 // === impl Task ===
@@ -346,7 +298,7 @@ impl Task {
             stderr_writer.into(),
         ];
         let mut process = place.start(&spawn, stdio)?;
-        let watched = self.watch(process.end(), &mut control, pipes, stop, record);
+        let watched = self.watch(&process, &mut control, pipes, stop, record);
 
         // The supervisor kills the processes that are left when it reads the end of this stream.
         let _ = control.shutdown(Shutdown::Write);
@@ -361,7 +313,7 @@ impl Task {
                 return Err(error);
             }
         };
-        record.read_account(control);
+        record.read_exit_report(control);
         Ok(ended)
     }
 
@@ -369,7 +321,7 @@ impl Task {
     /// ended early, if it was.
     fn watch(
         &self,
-        end: BorrowedFd<'_>,
+        process: &Process,
         control: &mut UnixStream,
         mut pipes: Vec<Pipe>,
         stop: &Stop,
@@ -386,14 +338,14 @@ impl Task {
                 .map(|reader| PollFd::new(reader, PollFlags::IN))
                 .collect();
             if !has_ended {
-                watched.push(PollFd::from_borrowed_fd(end, PollFlags::IN));
+                watched.push(process.end_event());
             }
             if reason.is_none() {
                 watched.push(PollFd::new(&stop.event, PollFlags::IN));
             }
             let left = deadline.map(|at| timespec(at.saturating_duration_since(Instant::now())));
             match poll(&mut watched, left.as_ref()) {
-                Err(rustix::io::Errno::INTR) => continue,
+                Err(Errno::INTR) => continue,
                 Err(error) => return Err(error.into()),
                 Ok(_) => {}
             }
@@ -406,17 +358,17 @@ impl Task {
             } else if reason.is_none() && stop.is_asked() {
                 reason = Some(Ended::Stopped);
                 deadline = Some(Instant::now() + self.grace);
-                tell(control, supervisor::TERMINATE);
+                send_order(control, supervisor::TERMINATE);
             } else if is_late && has_ended {
                 return Ok(reason);
             } else if is_late && reason.is_some() {
                 has_ended = true;
                 deadline = Some(Instant::now() + LAST_WORDS);
-                tell(control, supervisor::KILL);
+                send_order(control, supervisor::KILL);
             } else if is_late {
                 reason = Some(Ended::TimedOut);
                 deadline = Some(Instant::now() + self.grace);
-                tell(control, supervisor::TERMINATE);
+                send_order(control, supervisor::TERMINATE);
             }
 
             for at in (0..pipes.len()).rev().filter(|at| is_ready[*at]) {
@@ -432,8 +384,23 @@ impl Task {
     }
 }
 
+/// Whether an error is one with which old kernels, sandboxes and file systems refuse a call that they do not offer.
+pub(crate) fn is_not_offered(error: Errno) -> bool {
+    matches!(
+        error,
+        Errno::NOSYS | Errno::INVAL | Errno::PERM | Errno::ACCESS | Errno::OPNOTSUPP
+    )
+}
+
+/// Names of the variables that configure this program.
+fn own_variables() -> impl Iterator<Item = OsString> {
+    let prefix = crate::IMAGE.variable("");
+    let names = std::env::vars_os().map(|(name, _)| name);
+    names.filter(move |name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
+}
+
 /// Sends an order to a supervisor, which may have ended just now.
-fn tell(control: &mut UnixStream, order: &[u8]) {
+fn send_order(control: &mut UnixStream, order: &[u8]) {
     let _ = control.write_all(order);
 }
 

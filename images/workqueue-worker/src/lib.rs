@@ -3,39 +3,48 @@
 //! An item of work is a file, and a command that makes other files of it. Each result counts once,
 //! however often workers crash, hang or come back.
 //!
-//! Reading order: `config` and [`pipeline`] (what was asked for), [`queue`] (the state machine), [`store`]
-//! and `broker` (where it is kept, and asked), [`notify`] (webhooks), `worker`, `attempt` and `exec` (running commands), `blobs`,
-//! `name` and `walk` (files), `api` and `client` (over HTTP), `each` and `commands` (the command line),
-//! `scale` (the number of workers). [`app`] wires them.
+//! The crate `queue` makes the decisions, and the crate `command-quoting` puts file names into commands.
+//!
+//! Reading order: `config` (what was asked for), `store` and `broker` (where the queue is kept, and asked), `answer`
+//! (what comes back), `notify` (webhooks), `worker`, `attempt` and `exec` (running commands), `blobs`, `bucket`,
+//! `rows` and `walk` (files), `calls`, `api` and `client` (over HTTP), `each` and `commands` (the command line), `scale` (the number of
+//! workers). [`app`] wires them.
 
 pub mod app;
 mod config;
 
-pub mod pipeline;
-pub mod queue;
-
+mod answer;
 mod broker;
-pub mod notify;
-pub mod store;
+mod notify;
+mod store;
 
 mod attempt;
 mod blobs;
-mod command;
+mod bucket;
 mod exec;
-mod name;
+mod local;
+mod own_program;
+mod rows;
 mod source;
 mod walk;
 mod worker;
 
 mod api;
+mod calls;
 mod client;
 mod commands;
 mod each;
 mod metrics;
+mod outcome;
+mod print;
 mod scale;
+mod tokens;
 mod traffic;
 
 use management::Image;
+
+// The benchmarks measure the queue on a disk without a process around it.
+pub use store::disk::Disk;
 
 /// The constants of this image.
 pub const IMAGE: Image = Image {

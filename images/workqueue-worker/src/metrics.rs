@@ -1,14 +1,18 @@
 //! The image's own metrics.
 
 use management::{Chart, Families, Metric};
+use queue::{StageStatus, State};
 
-use crate::broker::Figures;
-use crate::queue::{StageStatus, State};
+use crate::broker::Statistics;
 
 /// The charts on the admin port of a process that has a queue.
 pub(crate) const QUEUE_CHARTS: &[Chart] = &[
     Chart::new("Items done", "workqueue_worker_done_total"),
     Chart::new("Items ready or running", "workqueue_worker_demand_items"),
+];
+
+/// The charts of a queue that are red while attempts fail.
+pub(crate) const QUEUE_TROUBLE_CHARTS: &[Chart] = &[
     Chart::new("Failed attempts", "workqueue_worker_failures_total"),
     Chart::new("Expired leases", "workqueue_worker_leases_lost_total"),
 ];
@@ -17,14 +21,19 @@ pub(crate) const QUEUE_CHARTS: &[Chart] = &[
 pub(crate) const CLIENT_CHARTS: &[Chart] = &[
     Chart::new("Messages to and from the queue", "net_messages_total"),
     Chart::new("Traffic with the queue", "net_bytes_total"),
-    Chart::new("Failed requests to the queue", "net_errors_total"),
 ];
 
+/// The charts of such a process that are red while its requests fail.
+pub(crate) const CLIENT_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+    "Failed requests to the queue",
+    "net_errors_total",
+)];
+
 /// Adds the current values of all metrics.
-pub(crate) fn read(figures: &Figures, families: &mut Families) {
-    let Figures {
+pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
+    let Statistics {
         status, counters, ..
-    } = figures;
+    } = statistics;
     let items = status.stages.iter().flat_map(|stage| {
         let sample = |(state, count): (&State, &u64)| {
             ([stage.name.clone(), state.as_str().to_owned()], *count)
@@ -83,7 +92,21 @@ pub(crate) fn read(figures: &Figures, families: &mut Families) {
     families.counter(
         "workqueue_worker_transactions_lost_total",
         "Confirmed changes of the queue that the Redis server lost in a restart or failover",
-        figures.lost_transactions,
+        statistics.lost_transactions,
+    );
+}
+
+/// Adds the metrics that tell about a queue on Redis. For a queue in files, they are 0.
+pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families: &mut Families) {
+    families.gauge(
+        "workqueue_worker_differing_settings",
+        "Settings of this process, such as the pipeline, that differ from those in use by the queue on Redis",
+        statistics.differences.len() as u64,
+    );
+    families.gauge(
+        "workqueue_worker_kept_copies",
+        "Files in --state with a copy of the queue whose changes the Redis server has lost. Import or remove them",
+        kept_copies as u64,
     );
 }
 
@@ -100,6 +123,7 @@ fn demand(stage: &StageStatus) -> u64 {
 #[must_use]
 pub(crate) fn declared() -> Vec<Metric> {
     let mut families = Families::default();
-    read(&Figures::default(), &mut families);
+    read(&Statistics::default(), &mut families);
+    read_shared(&Statistics::default(), 0, &mut families);
     families.declared()
 }

@@ -8,13 +8,14 @@ mod filter;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::{self, Display};
 use std::fs::{self, DirEntry, Metadata};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
 pub(crate) use self::filter::FileFilter;
+use crate::print;
 
 /// The queue that `run --each` keeps among its results. Its files are never inputs.
 pub(crate) const STATE_FOLDER: &str = ".workqueue";
@@ -244,17 +245,14 @@ impl Display for Skipped {
 
 /// Names skipped entries on standard error, a line each.
 pub(crate) fn print_skipped(skipped: &[Skipped]) {
-    let mut stderr = io::stderr().lock();
     for entry in skipped.iter().take(NAMED_MAX) {
-        // There may be no reader.
-        let _ = writeln!(stderr, "left out: {entry}");
+        print::note(format!("left out: {entry}"));
     }
     if skipped.len() > NAMED_MAX {
         let others = skipped.len() - NAMED_MAX;
-        let _ = writeln!(
-            stderr,
+        print::note(format!(
             "left out: {others} more entries, for reasons such as these"
-        );
+        ));
     }
 }
 

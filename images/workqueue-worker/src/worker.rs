@@ -2,36 +2,45 @@
 //!
 //! Each item has a lease, which the worker renews while the command runs. A thread runs one command after the
 //! other in a folder of its own, and waits in between.
+//!
+//! A thread needs a slot only while its command runs. So a worker with more items than slots runs the next command
+//! while the results of the last ones are written to the disk.
+
+mod backoff;
+mod slots;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use management::{Handle, Load, NamedMutex, lock};
+use queue::name::decoded;
+use queue::pipeline::{Pipeline, Resources, Run};
+use queue::{Beat, Claim, Claimed, Failure, Held, Item, Outcome, Report, Verdict, ask};
 use rustix::fs::OFlags;
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::attempt::{self, Attempt, AttemptFolder, Finished, Means};
+use self::backoff::Backoff;
+use self::slots::{Slot, Slots};
+use crate::answer::AskError;
+use crate::attempt::{self, Attempt, AttemptFolder, Executors, Finished};
 use crate::exec::memory::MemoryNote;
 use crate::exec::persistent::Persistent;
-use crate::exec::{ExecTarget, Stop, memory, supervisor};
-use crate::name::decoded;
-use crate::pipeline::{Pipeline, Resources, Run};
-use crate::queue::{
-    Beat, Claim, Failure, Held, Item, Outcome, Page, Reply, Report, Request, Verdict,
-};
+use crate::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
 use crate::source::{RETRY, Source, is_held};
 
 /// How long the queue may wait for an item before it answers a request for work.
@@ -42,8 +51,13 @@ const BEAT_EVERY: Duration = Duration::from_secs(5);
 const PROGRESS_CHARS_MAX: usize = 200;
 /// How many bytes are read from the end of the file with the progress.
 const PROGRESS_BYTES_MAX: u64 = 4096;
-/// Pause after an error because of which this worker cannot run commands.
-const ERROR_PAUSE: Duration = Duration::from_secs(5);
+/// After an error, the worker looks this often whether it may start further commands.
+const BACKOFF_STEP: Duration = Duration::from_millis(250);
+/// After a command that is shorter than this, a worker may take items ahead. Beside longer commands, the wait for the
+/// disk does not matter.
+const SHORT_COMMAND: Duration = Duration::from_millis(50);
+/// How many more items than slots a worker has that takes items ahead.
+const ITEMS_AHEAD: u64 = 8;
 
 /// Called after each attempt.
 pub(crate) type Watcher = Box<dyn Fn(&Item, &Finished) + Send + Sync>;
@@ -58,6 +72,16 @@ pub(crate) struct Machine {
     /// Folder with the files of the running commands.
     pub(crate) folder: PathBuf,
     pub(crate) place: ExecTarget,
+    /// Names of the stages whose items the worker takes. Empty for all stages.
+    pub(crate) stages: Vec<String>,
+    /// Whether the worker may have more items than slots. That is only right if no other worker could run them.
+    pub(crate) takes_items_ahead: bool,
+}
+
+/// Content of `item.json` while an item waits for a slot. Such an item cannot be the cause of a crash.
+#[derive(Deserialize, Serialize)]
+struct WaitingItem<I> {
+    waiting: I,
 }
 
 /// An item, for a thread that runs its command.
@@ -70,17 +94,11 @@ struct Work {
     stop: Arc<Stop>,
 }
 
-/// A thread that waits for an item.
+/// A thread that waits for an item. The thread ends when this is dropped.
 struct IdleThread {
     works: Sender<Work>,
     /// Folder in which the thread runs its commands.
     folder: PathBuf,
-}
-
-/// An error because of which this worker cannot run commands.
-struct WorkerError {
-    reason: String,
-    since: Instant,
 }
 
 /// Runs commands until it is told to stop.
@@ -93,16 +111,18 @@ pub(crate) struct Worker {
     machine: Machine,
     /// Keeps other workers out of the folder. They would report the running commands as crashed.
     _lock: fs::File,
-    means: Means,
+    executors: Executors,
     watcher: Watcher,
     state: NamedMutex<State>,
     idle_threads: Mutex<Vec<IdleThread>>,
     /// Stops of finished items, for the next items. Each new `Stop` would cost three system calls.
     spare_stops: Mutex<Vec<Arc<Stop>>>,
-    /// Commands that keep running and wait for an item, by the positions of their stages.
-    processes: Mutex<BTreeMap<usize, Vec<Persistent>>>,
-    /// While there is an error, no commands are started.
-    error: Mutex<Option<WorkerError>>,
+    /// Commands that keep running and wait for an item, by the position of their stage and their slot.
+    processes: Mutex<BTreeMap<(usize, u64), Persistent>>,
+    slots: Slots,
+    /// Whether the last command was shorter than [`SHORT_COMMAND`].
+    has_short_commands: AtomicBool,
+    backoff: Mutex<Backoff>,
     /// Wakes the task that asks for work, because a command has ended or a pause is over.
     changed: Notify,
 }
@@ -149,16 +169,23 @@ impl Worker {
             .with_context(|| format!("creating the folder {} failed", folder.display()))?;
         let lock = fs::File::open(folder)?;
         let state = folder.parent().unwrap_or(folder).display();
-        lock.try_lock().with_context(|| {
-            format!("another worker uses the folder {state}; give each worker its own --state")
-        })?;
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                bail!("another worker uses the folder {state}; give each worker its own --state")
+            }
+            Err(TryLockError::Error(error)) => bail!(
+                "locking the folder {state} failed: {error}; set --state to a folder on a file \
+                 system that supports flock"
+            ),
+        }
         supervisor::adopt_orphans()?;
         let http = http_client::Client::new(|builder| builder)?;
         let since_epoch = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let name = format!("{:x}-{}", since_epoch.as_micros(), std::process::id());
-        let means = Means {
+        let executors = Executors {
             place: machine.place.clone(),
             http,
             runtime: Runtime::current(),
@@ -168,15 +195,17 @@ impl Worker {
             name,
             source,
             pipeline: NamedMutex::new("pipeline", Arc::new(pipeline)),
+            slots: Slots::new(machine.slots),
+            has_short_commands: AtomicBool::new(false),
             machine,
             _lock: lock,
-            means,
+            executors,
             watcher,
             state: NamedMutex::new("running items", State::default()),
             idle_threads: Mutex::default(),
             spare_stops: Mutex::default(),
             processes: Mutex::default(),
-            error: Mutex::default(),
+            backoff: Mutex::default(),
             changed: Notify::new(),
         };
         worker.report_interrupted()?;
@@ -188,6 +217,16 @@ impl Worker {
         let beating_worker = Arc::clone(&worker);
         handle.spawn("beat", async move { beating_worker.renew_leases().await });
         Ok(worker)
+    }
+
+    /// The name under which the queue knows this worker.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// How many commands may run at the same time.
+    pub(crate) fn slots(&self) -> u64 {
+        self.machine.slots
     }
 
     /// The number of running commands, and of all that were started.
@@ -205,16 +244,17 @@ impl Worker {
         self.changed.notify_one();
     }
 
-    /// Stops the running commands, and waits up to `patience` until their items are back in the queue.
-    pub(crate) fn end(&self, patience: Duration) {
+    /// Stops the running commands, and waits up to `time_limit` until their items are back in the queue.
+    pub(crate) fn end(&self, time_limit: Duration) {
         self.pause(true);
         for running in self.state.lock().running.values() {
             running.stop.ask();
         }
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         while self.state.lock().unfinished > 0 && Instant::now() < deadline {
             thread::park_timeout(Duration::from_millis(5));
         }
+        end_idle_supervisors();
     }
 
     /// Reports the commands that were cut off when an earlier process of this worker was killed. Their items
@@ -227,6 +267,8 @@ impl Worker {
             let description = fs::read(folder.join(attempt::ITEM)).unwrap_or_default();
             if let Ok(item) = serde_json::from_slice::<Item>(&description) {
                 self.report_interrupted_item(&item, &folder, memory.is_suspect(&item.id));
+            } else if let Ok(WaitingItem { waiting }) = serde_json::from_slice(&description) {
+                self.report_interrupted_item(&waiting, &folder, false);
             }
             if let Err(error) = attempt::remove(&entry) {
                 warn!(folder = %folder.display(), %error, "removing the files of a finished \
@@ -256,9 +298,8 @@ impl Worker {
         };
 
         // If the queue does not get this report, the lease expires.
-        let answer = self.source.send(Request::Report(vec![report]));
-        let answer = answer.blocking_recv();
-        let was_running = matches!(answer, Ok(Ok(Reply::Held(Held { held }))) if held == [true]);
+        let answer = self.source.ask(ask::Report(vec![report])).blocking_reply();
+        let was_running = answer.is_ok_and(|Held { held }| held == [true]);
         if was_running {
             info!(
                 item = item.id,
@@ -276,33 +317,43 @@ impl Worker {
         Some(OsString::from_vec(decoded(folder)).into())
     }
 
-    /// Asks the queue for items whenever there is room for another command.
+    /// Asks the queue for items whenever another command may start.
     async fn claim_items(self: &Arc<Self>) {
+        let mut wait_ms = WAIT_MS;
         loop {
-            let Some(claim) = self.next_claim() else {
-                self.changed.notified().await;
+            let slots = self.usable_slots();
+            let Some(claim) = self.next_claim(self.items_max(slots), wait_ms) else {
+                if slots < self.machine.slots {
+                    let _ = timeout(BACKOFF_STEP, self.changed.notified()).await;
+                } else {
+                    self.changed.notified().await;
+                }
                 continue;
             };
-            match self.source.send(Request::Claim(claim)).await {
-                Ok(Ok(Reply::Items(Page { items, .. }))) => {
+            let answer = self.source.ask(ask::Claim(claim)).reply().await;
+            // After a refused token, only an answer makes the worker ready again, so the queue must not hold it back.
+            let has_failed = matches!(answer, Err(AskError::Unavailable(_)));
+            wait_ms = if has_failed { 0 } else { WAIT_MS };
+
+            match answer {
+                Ok(Claimed::Items(items)) => {
                     for item in items {
                         self.start_item(item);
                     }
                 }
-                Ok(Ok(Reply::Pipeline(pipeline))) => self.adopt(pipeline),
-                Ok(Ok(other)) => {
+                Ok(Claimed::Pipeline(pipeline)) => self.adopt(pipeline),
+                Err(error @ (AskError::Refused(_) | AskError::Unexpected)) => {
                     warn!(
-                        ?other,
+                        %error,
                         "the queue refused a request for work; trying again in a second"
                     );
                     sleep(RETRY).await;
                 }
-                Ok(Err(error)) => {
+                Err(AskError::Unavailable(error)) => {
                     warn!(%error, "asking the queue for work failed; trying again in a second");
                     sleep(RETRY).await;
                 }
-                // The queue ends with the process.
-                Err(_) => sleep(RETRY).await,
+                Err(AskError::Ending) => sleep(RETRY).await,
             }
         }
     }
@@ -314,40 +365,51 @@ impl Worker {
             version = pipeline.version,
             "received a new pipeline from the queue; running commands finish as they began"
         );
+        for stage in &self.machine.stages {
+            if pipeline.index(stage).is_none() {
+                warn!(
+                    stage,
+                    "the new pipeline lacks a stage that --stage names; this worker gets only items of its other stages"
+                );
+            }
+        }
         *self.pipeline.lock() = Arc::new(pipeline);
         let old_processes = std::mem::take(&mut *lock(&self.processes));
-        for process in old_processes.into_values().flatten() {
+        for process in old_processes.into_values() {
             // Ending a command can take some time.
-            self.means.runtime.spawn_blocking(|| process.end());
+            self.executors.runtime.spawn_blocking(|| process.end());
         }
     }
 
-    /// The next request for items. Returns `None` if there is no room for another command.
-    fn next_claim(&self) -> Option<Claim> {
-        if self.error().is_some() {
-            return None;
-        }
+    /// How many items the worker may have while it can use this many slots.
+    fn items_max(&self, usable_slots: u64) -> u64 {
+        let is_ahead = self.machine.takes_items_ahead
+            && usable_slots == self.machine.slots
+            && self.has_short_commands.load(Relaxed);
+        usable_slots.saturating_add(if is_ahead { ITEMS_AHEAD } else { 0 })
+    }
+
+    /// The next request for items. Returns `None` if no further command may start.
+    fn next_claim(&self, items_max: u64, wait_ms: u64) -> Option<Claim> {
         let state = self.state.lock();
-        let free_slots = self
-            .machine
-            .slots
-            .saturating_sub(state.running.len() as u64);
+        let free_slots = items_max.saturating_sub(state.running.len() as u64);
         if free_slots == 0 || state.is_paused {
             return None;
         }
         let used = state.used;
         drop(state);
-        Some(self.claim(free_slots, used, WAIT_MS))
+        Some(self.claim(free_slots, used, wait_ms))
     }
 
-    /// The request of a thread for the item after this one. The room of this one counts as free, because its
+    /// The request of a thread for the item after this one. The slot of this one counts as free, because its
     /// command has ended. Returns `None` if the worker starts no commands.
     fn claim_after(&self, lease: &LeaseKey) -> Option<Claim> {
-        if self.error().is_some() {
+        if self.usable_slots() == 0 {
             return None;
         }
         let state = self.state.lock();
-        if state.is_paused {
+        let has_too_many = state.running.len() as u64 > self.items_max(self.machine.slots);
+        if state.is_paused || has_too_many {
             return None;
         }
         let mut used = state.used;
@@ -365,7 +427,7 @@ impl Worker {
         let total = self.machine.total;
         Claim {
             worker: self.name.clone(),
-            stages: Vec::new(),
+            stages: self.machine.stages.clone(),
             version: self.pipeline.lock().version.clone(),
             max,
             free: Resources {
@@ -379,7 +441,10 @@ impl Worker {
 
     /// Gives an item to a waiting thread, or to a new one.
     fn start_item(self: &Arc<Self>, item: Item) {
-        if let Err(error) = self.give_to_thread(&item) {
+        if self.usable_slots() == 0 {
+            // The item was on its way when an error began the pause.
+            self.release(&item);
+        } else if let Err(error) = self.give_to_thread(&item) {
             self.set_error(format!("preparing a command failed: {error}"));
             self.release(&item);
         }
@@ -392,7 +457,7 @@ impl Worker {
             None => self.start_thread()?,
         };
         match self.add_running(item.clone(), thread.folder.clone()) {
-            // The thread has a sender of its own channel, so the channel never closes.
+            // The thread waits as long as its sender exists, so the channel is open.
             Ok(work) => thread
                 .works
                 .send(work)
@@ -445,7 +510,7 @@ impl Worker {
         };
         state.used.cpu -= ended.needs.cpu;
         state.used.memory -= ended.needs.memory;
-        if (state.running.len() as u64) < self.machine.slots {
+        if (state.running.len() as u64) < self.items_max(self.machine.slots) {
             self.changed.notify_one();
         }
     }
@@ -458,30 +523,38 @@ impl Worker {
         drop(state);
 
         let folder = self.machine.folder.join(format!("{}-{number}", self.name));
-        let mut attempt_folder = AttemptFolder::create(folder.clone())?;
+        let attempt_folder = AttemptFolder::create(folder.clone())?;
 
         let (sender, works) = channel();
         let worker = Arc::clone(self);
-        let sender_of_thread = sender.clone();
-        let folder_of_thread = folder.clone();
         thread::Builder::new()
             .name("attempt".to_owned())
-            .spawn(move || {
-                for work in works {
-                    if worker.run_items(work, &mut attempt_folder).is_err() {
-                        // This thread ends, and a new one gets an empty folder.
-                        return;
-                    }
-                    lock(&worker.idle_threads).push(IdleThread {
-                        works: sender_of_thread.clone(),
-                        folder: folder_of_thread.clone(),
-                    });
-                }
-            })?;
+            .spawn(move || worker.run_thread(works, attempt_folder))?;
         Ok(IdleThread {
             works: sender,
             folder,
         })
+    }
+
+    /// Runs the items that a thread gets, and waits in between.
+    fn run_thread(&self, mut works: Receiver<Work>, mut folder: AttemptFolder) {
+        while let Ok(work) = works.recv() {
+            if self.run_items(work, &mut folder).is_err() {
+                // This thread ends, and a new one gets an empty folder.
+                return;
+            }
+            let mut idle_threads = lock(&self.idle_threads);
+            if self.usable_slots() == 0 {
+                // The machine may be short of threads or descriptors.
+                return;
+            }
+            let (sender, receiver) = channel();
+            works = receiver;
+            idle_threads.push(IdleThread {
+                works: sender,
+                folder: folder.path().to_owned(),
+            });
+        }
     }
 
     /// Runs the command of an item, and then those of further items, as long as the queue has some.
@@ -491,11 +564,11 @@ impl Worker {
     fn run_items(&self, first: Work, attempt_folder: &mut AttemptFolder) -> io::Result<()> {
         let mut next = Some(first);
         while let Some(work) = next {
-            if work.stop.is_asked() {
+            let Some(slot) = self.wait_for_slot(&work, attempt_folder) else {
                 self.give_back(&work);
                 return Ok(());
-            }
-            let report = self.run_item(&work, attempt_folder);
+            };
+            let report = self.run_item(&work, slot, attempt_folder);
             // The files are removed first, because the queue may need the room on the disk.
             let cleared = attempt_folder.clear();
             let folder = attempt_folder.path();
@@ -518,29 +591,45 @@ impl Worker {
         Ok(())
     }
 
+    /// Takes a slot for an item. Returns `None` if its command must not start.
+    fn wait_for_slot(&self, work: &Work, folder: &AttemptFolder) -> Option<Slot<'_>> {
+        let mut has_waited = false;
+        let slot = self.slots.take(|| {
+            has_waited = true;
+            let description = serde_json::to_vec(&WaitingItem {
+                waiting: &work.item,
+            });
+            // Without this file, the item comes back after a crash when its lease expires.
+            let _ = folder.write_item(&description.unwrap_or_default());
+        });
+        let is_too_late = has_waited && (self.usable_slots() == 0 || self.state.lock().is_paused);
+        (!is_too_late && !work.stop.is_asked()).then_some(slot)
+    }
+
     /// Starts no commands for a while, because this worker cannot run them.
     fn set_error(&self, reason: String) {
-        let error = WorkerError {
-            reason: reason.clone(),
-            since: Instant::now(),
-        };
-        let previous_error = lock(&self.error).replace(error);
-        if previous_error.is_none() {
+        if self.usable_slots() > 0 {
             warn!(
                 reason,
                 "this worker cannot run commands; trying again in 5 seconds"
             );
         }
+        lock(&self.backoff).fail(reason, Instant::now());
+
+        // Waiting threads may hold the very processes and descriptors that commands lack.
+        lock(&self.idle_threads).clear();
+        lock(&self.spare_stops).clear();
+        end_idle_supervisors();
     }
 
     /// Why this worker cannot run commands. `None` if it can.
     pub(crate) fn error(&self) -> Option<String> {
-        let mut error = lock(&self.error);
-        let is_over = |error: &mut WorkerError| error.since.elapsed() > ERROR_PAUSE;
-        if error.take_if(is_over).is_some() {
-            self.changed.notify_one();
-        }
-        error.as_ref().map(|error| error.reason.clone())
+        lock(&self.backoff).error(Instant::now()).map(str::to_owned)
+    }
+
+    /// How many commands may run at this moment.
+    fn usable_slots(&self) -> u64 {
+        lock(&self.backoff).slots(self.machine.slots, Instant::now())
     }
 
     /// Returns an item whose command was not started.
@@ -554,11 +643,11 @@ impl Worker {
     fn release(&self, item: &Item) {
         let report = Report::new(item, Outcome::Released);
         // If the queue does not get this report, the lease expires.
-        drop(self.source.send(Request::Report(vec![report])));
+        drop(self.source.ask(ask::Report(vec![report])));
     }
 
     /// Runs the command of an item, and returns the report for the queue.
-    fn run_item(&self, work: &Work, folder: &AttemptFolder) -> Request {
+    fn run_item(&self, work: &Work, slot: Slot<'_>, folder: &AttemptFolder) -> ask::Report {
         let item = &work.item;
         let stage = &work.pipeline.stages[work.stage];
         let default_run = Run::default();
@@ -567,16 +656,20 @@ impl Worker {
             stage,
             run: stage.run.as_ref().unwrap_or(&default_run),
             folder,
-            means: &self.means,
+            executors: &self.executors,
+            slot: slot.number,
         };
 
-        let mut processes = lock(&self.processes);
-        let mut process = processes.get_mut(&work.stage).and_then(Vec::pop);
-        drop(processes);
-        let finished = attempt.make(self.source.as_ref(), &work.stop, &mut process);
-        if let Some(process) = process {
-            self.keep_process(process, work);
-        }
+        let process = lock(&self.processes).remove(&(work.stage, slot.number));
+        let started = Instant::now();
+        let finished = attempt.make(self.source.as_ref(), &work.stop, process, |process| {
+            self.has_short_commands
+                .store(started.elapsed() < SHORT_COMMAND, Relaxed);
+            if let Some(process) = process {
+                self.keep_process(process, work, slot.number);
+            }
+            drop(slot);
+        });
         (self.watcher)(item, &finished);
 
         if let Some(error) = finished.worker_error {
@@ -591,30 +684,29 @@ impl Worker {
             log_key: finished.log_key,
             ..Report::new(item, outcome)
         };
-        Request::Report(vec![report.with_usage(item, finished.usage)])
+        ask::Report(vec![report.with_usage(item, finished.usage)])
     }
 
-    /// Keeps a command for the next item of its stage. A command that has failed, or that belongs to an old
+    /// Keeps a command for the next item of its stage in its slot. A command that has failed, or that belongs to an old
     /// pipeline, is ended.
-    fn keep_process(&self, process: Persistent, work: &Work) {
+    fn keep_process(&self, process: Persistent, work: &Work, slot: u64) {
         let is_current = Arc::ptr_eq(&work.pipeline, &self.pipeline.lock());
         if !process.ready || !is_current {
             process.end();
             return;
         }
-        let mut processes = lock(&self.processes);
-        processes.entry(work.stage).or_default().push(process);
+        lock(&self.processes).insert((work.stage, slot), process);
     }
 
     /// Sends the report of an item. Returns the next item, if the queue has one.
-    fn report(&self, item: &Item, folder: &Path, report: Request) -> Option<Work> {
+    fn report(&self, item: &Item, folder: &Path, report: ask::Report) -> Option<Work> {
         let lease = lease_key(item);
-        let report_answer = self.source.send(report.clone());
+        let report_answer = self.source.ask(report.clone());
         // Both requests are sent before an answer is read, so the queue handles them in one transaction.
         let claim = self.claim_after(&lease);
-        let claim_answer = claim.map(|claim| self.source.send(Request::Claim(claim)));
+        let claim_answer = claim.map(|claim| self.source.ask(ask::Claim(claim)));
         // The queue answers this request last, so the thread sleeps only once.
-        let claimed = claim_answer.and_then(|answer| answer.blocking_recv().ok()?.ok());
+        let claimed = claim_answer.and_then(|answer| answer.blocking_reply().ok());
 
         if !is_held(item, self.source.as_ref(), &report, report_answer) {
             info!(
@@ -624,12 +716,12 @@ impl Worker {
             );
         }
         let next = match claimed {
-            Some(Reply::Items(page)) => page.items.into_iter().next(),
-            Some(Reply::Pipeline(pipeline)) => {
+            Some(Claimed::Items(items)) => items.into_iter().next(),
+            Some(Claimed::Pipeline(pipeline)) => {
                 self.adopt(pipeline);
                 None
             }
-            _ => None,
+            None => None,
         };
         let next = next.and_then(|next| self.add_next(next, folder));
         self.remove_running(&lease);
@@ -653,8 +745,8 @@ impl Worker {
             if beats.is_empty() {
                 continue;
             }
-            let answer = self.source.send(Request::Beat(beats.clone())).await;
-            let Ok(Ok(Reply::Held(Held { held }))) = answer else {
+            let answer = self.source.ask(ask::Beat(beats.clone())).reply().await;
+            let Ok(Held { held }) = answer else {
                 // The next renewal follows before the leases expire.
                 continue;
             };

@@ -7,7 +7,7 @@ use management::page::{self, File};
 const INDEX: File = File::new("index.html", include_str!("page/index.html"));
 
 /// The files that the page needs beside those that all pages share.
-const FILES: [File; 9] = [
+const FILES: [File; 11] = [
     File::new("style.css", include_str!("page/style.css")),
     File::new("failures.js", include_str!("page/failures.js")),
     File::new("item.js", include_str!("page/item.js")),
@@ -17,6 +17,8 @@ const FILES: [File; 9] = [
     File::new("progress.js", include_str!("page/progress.js")),
     File::new("queue.js", include_str!("page/queue.js")),
     File::new("speed.js", include_str!("page/speed.js")),
+    File::new("throughput.js", include_str!("page/throughput.js")),
+    File::new("workers.js", include_str!("page/workers.js")),
 ];
 
 /// The routes of all files. They need no token, because they tell nothing about the queue.

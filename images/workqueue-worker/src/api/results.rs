@@ -11,12 +11,14 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use management::Problem;
+use queue::name::decoded;
+use queue::{Content, File, ask};
 use serde::Deserialize;
 
-use super::{Api, Scope, failed, file_answer};
+use super::{Api, failed, file_answer};
+use crate::answer::unless_refused;
 use crate::blobs::chunks;
-use crate::name::decoded;
-use crate::queue::{Content, File, Reply, Request};
+use crate::tokens::Scope;
 
 /// Chooses a result.
 #[derive(Deserialize)]
@@ -37,8 +39,8 @@ pub(super) async fn fetch(
     api.admit(&headers, Scope::Submit)?;
     let absent = |detail: String| Problem::new(StatusCode::NOT_FOUND, detail);
 
-    let reply = api.broker.ask(Request::Item(query.item.clone())).await;
-    let Reply::Item(item) = reply.map_err(|error| failed(&error))? else {
+    let reply = api.broker.ask(ask::Item(query.item.clone())).await;
+    let Some(item) = unless_refused(reply).map_err(|error| failed(&error))? else {
         return Err(absent(format!("there is no item {}", query.item)));
     };
     let Some(File { content, .. }) = item.outputs.iter().find(|file| file.name == query.name)
@@ -52,6 +54,11 @@ pub(super) async fn fetch(
         )));
     };
 
+    if crate::bucket::is_url(path) {
+        return Err(absent(format!(
+            "the result is in a bucket; download it from {path}"
+        )));
+    }
     let published = published_file(&api, &item.stage, path).await?;
     let Some(path) = published else {
         return Err(absent(format!(
@@ -68,8 +75,8 @@ pub(super) async fn fetch(
 /// Returns the real path of a file if it is in the folder to which the stage publishes. Workers report
 /// the paths of results, and a worker must not be able to name any other file of this machine.
 async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<PathBuf>, Problem> {
-    let reply = api.broker.ask(Request::Pipeline).await;
-    let Reply::Pipeline(pipeline) = reply.map_err(|error| failed(&error))? else {
+    let reply = api.broker.ask(ask::Pipeline).await;
+    let Some(pipeline) = unless_refused(reply).map_err(|error| failed(&error))? else {
         return Ok(None);
     };
     let stage = pipeline.index(stage).map(|index| &pipeline.stages[index]);

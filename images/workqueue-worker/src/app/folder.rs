@@ -1,33 +1,37 @@
 //! Runs a command for all files of a folder, and ends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use management::settings::Source;
 use management::{Builder, Handle, Loaded, lock};
+use queue::{Choice, Item, Page, Pause, State, Submission, ask};
 
 use super::run_page::RunPage;
-use super::{LAST_PATIENCE, Work, machine, observe, watch};
-use crate::IMAGE;
-use crate::api::RunOutcome;
-use crate::api::Tokens;
-use crate::blobs::{Blobs, Local};
+use super::{STOP_TIMEOUT, Work, machine, observe, watch};
+use crate::answer::AskError;
+use crate::blobs::Blobs;
 use crate::broker::Broker;
 use crate::config::Args;
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
-use crate::queue::{Choice, Item, Page, Pause, Reply, Request, State, Submission};
+use crate::local::Local;
+use crate::outcome::RunOutcome;
 use crate::store::queue_store::QueueStore;
+use crate::tokens::Tokens;
 use crate::worker::Worker;
+use crate::{IMAGE, print};
 
 /// Items in one request.
 const CHUNK: usize = 1000;
 /// Pause before the next look at files that another program is writing.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// While more than this many files are left, the counts of the queue are read only after [`BUSY_PAUSE`].
+const MANY_FILES: u64 = 50;
+const BUSY_PAUSE: Duration = Duration::from_millis(20);
 /// How long a run waits, from its start, for files that another program is writing. After that time they
 /// are processed as they are, as soon as all other files have ended.
 const GROWING_MAX: Duration = Duration::from_secs(5);
@@ -81,7 +85,12 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         "warn".clone_into(&mut shared.log);
     }
     let builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
-    let handle = builder.any_port_if_taken().start()?;
+    // Variables may have been set for a queue or a worker in the same container, and flags are meant for this command.
+    let handle = if is_typed(loaded, "probe-addr") || is_typed(loaded, "admin-addr") {
+        builder.any_port_if_taken().start()?
+    } else {
+        builder.beside_running_process().start()?
+    };
     let runtime = handle.start_runtime("io", None)?;
     let _entered = runtime.enter();
 
@@ -104,16 +113,18 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     // The worker must not begin with files of an earlier call.
     forget_others(&planned, &broker)?;
     // An earlier call may have named a program that cannot be run.
-    broker.ask_blocking(Request::Pause(Pause::default()))?;
+    broker.ask_blocking(ask::Pause(Pause::default()))?;
 
     let local = Local {
         broker: broker.clone(),
         blobs,
     };
-    let source = Arc::new(EachSource::new(local, Arc::clone(&each)));
+    let source = Arc::new(EachSource::new(local, Arc::clone(&each), page.is_some()));
     let watching = Arc::clone(&each);
     let watcher = Box::new(move |item: &_, finished: &_| watching.ended(item, finished));
-    let machine = machine(&loaded.args, &state)?;
+    let mut machine = machine(&loaded.args, &state)?;
+    // With one slot, users rely on the order of results. With `--halt`, no command may start after the last failure.
+    machine.takes_items_ahead = machine.slots > 1 && each.halt.is_none();
     let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;
     watch(&handle, &worker);
     handle.set_ready(true);
@@ -149,7 +160,8 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
                 }
             }
             driver.handle.shutdown();
-        })?;
+        })
+        .context("starting a thread failed; raise the limit of processes")?;
 
     let work = Work {
         worker: Some(Arc::clone(&worker)),
@@ -157,29 +169,21 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         listener: page.map(|page| Arc::clone(&page.listener)),
     };
     let reason = handle.run(Arc::new(work));
-    worker.end(LAST_PATIENCE);
+    worker.end(STOP_TIMEOUT);
     each.display.finish();
 
-    let RunOutcome {
-        done,
-        dead,
-        cancelled,
-        left,
-    } = tally(&broker, &lock(&files))?;
-    writeln!(
-        std::io::stdout(),
-        "done={done} dead={dead} cancelled={cancelled} left={left}"
-    )?;
+    let outcome = tally(&broker, &lock(&files))?;
+    print::result(&outcome)?;
     if let Some(error) = lock(&failure).take() {
         return Ok(misconfigured(&error));
     }
     if reason.code() != 0 {
         return Ok(reason.code().into());
     }
-    if left > 0 {
+    if outcome.left > 0 {
         return Ok(LEFT.into());
     }
-    if dead > 0 || each.has_unreadable() {
+    if outcome.dead > 0 || each.has_unreadable() {
         return Ok(DEAD.into());
     }
     Ok(ExitCode::SUCCESS)
@@ -189,6 +193,12 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
 fn is_default(loaded: &Loaded<Args>, name: &str) -> bool {
     let value = loaded.effective.get(name);
     value.is_none_or(|value| value.source == Source::Default)
+}
+
+/// Whether a flag sets this value.
+fn is_typed(loaded: &Loaded<Args>, name: &str) -> bool {
+    let value = loaded.effective.get(name);
+    value.is_some_and(|value| value.source == Source::Flag)
 }
 
 // === impl Driver ===
@@ -211,7 +221,7 @@ impl Driver {
                 looked = Instant::now();
             }
 
-            let status = self.broker.figures().status;
+            let status = self.broker.statistics().status;
             let Some(stage) = status.stages.first() else {
                 continue;
             };
@@ -241,9 +251,13 @@ impl Driver {
                 continue;
             }
 
+            if self.each.halt.is_none() && left > MANY_FILES {
+                // Waking up after each of many short commands would take processor time from them.
+                thread::park_timeout(BUSY_PAUSE);
+            }
             // The progress bar and growing files need a look from time to time.
-            let turn = async { tokio::time::timeout(LOOK_EVERY, transactions.changed()).await };
-            if let Ok(Err(_)) = self.runtime.block_on(turn) {
+            let change = async { tokio::time::timeout(LOOK_EVERY, transactions.changed()).await };
+            if let Ok(Err(_)) = self.runtime.block_on(change) {
                 // The queue ends with the process.
                 return Ok(());
             }
@@ -300,11 +314,7 @@ fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
             ..Choice::default()
         };
         loop {
-            let Reply::Items(Page { items, next }) =
-                broker.ask_blocking(Request::List(choice.clone()))?
-            else {
-                bail!("internal error: the queue did not list the items of earlier runs");
-            };
+            let Page { items, next } = broker.ask_blocking(ask::List(choice.clone()))?;
             let others = items.into_iter().map(|item| item.id);
             let ids: Vec<_> = others.filter(|id| !wanted.contains(id.as_str())).collect();
             if !ids.is_empty() {
@@ -312,7 +322,7 @@ fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
                     ids,
                     ..Choice::default()
                 };
-                broker.ask_blocking(Request::Cancel(others))?;
+                broker.ask_blocking(ask::Cancel(others))?;
             }
             choice.after = next;
             if choice.after.is_none() {
@@ -326,13 +336,14 @@ fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
 /// Submits files. Those of earlier calls are tried again if they were given up, or if outputs are missing.
 fn submit(planned: &[Planned], each: &Each, broker: &Broker, files: &Mutex<Files>) -> Result<()> {
     let items = planned.iter().map(|planned| planned.submitted.clone());
-    let reply = broker.ask_blocking(Request::Submit(Submission {
+    let reply = broker.ask_blocking(ask::Submit(Submission {
         items: items.collect(),
         ..Submission::default()
-    }))?;
-    let Reply::Submitted(receipt) = reply else {
-        bail!("the queue did not accept the input files: {reply:?}")
-    };
+    }));
+    if let Err(refusal @ AskError::Refused(_)) = &reply {
+        bail!("the queue did not accept the input files: {refusal}");
+    }
+    let receipt = reply?;
 
     let ids: Vec<String> = planned
         .iter()
@@ -361,26 +372,24 @@ fn submit(planned: &[Planned], each: &Each, broker: &Broker, files: &Mutex<Files
         }
     }
     if !again.is_empty() {
-        let reply = broker.ask_blocking(Request::Requeue(Choice {
+        let reply = broker.ask_blocking(ask::Requeue(Choice {
             ids: again,
             ..Choice::default()
-        }))?;
-        if let Reply::Refused(reason) = reply {
+        }));
+        if let Err(AskError::Refused(reason)) = &reply {
             bail!("the queue did not start files of an earlier call again: {reason}");
         }
+        reply?;
     }
     Ok(())
 }
 
 fn list(broker: &Broker, ids: Vec<String>) -> Result<Vec<Item>> {
-    let reply = broker.ask_blocking(Request::List(Choice {
+    let page = broker.ask_blocking(ask::List(Choice {
         ids,
         ..Choice::default()
     }))?;
-    match reply {
-        Reply::Items(Page { items, .. }) => Ok(items),
-        _ => bail!("internal error: the queue did not list the files of this run: {reply:?}"),
-    }
+    Ok(page.items)
 }
 
 fn tally(broker: &Broker, files: &Files) -> Result<RunOutcome> {

@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use anyhow::{Context, Result, bail};
 use management::{Handle, SavedState, State, lock};
+use queue::has_had_items;
+use queue::records::INCOMPLETE;
 
 use crate::broker::Broker;
-use crate::queue::has_had_items;
+use crate::store::export;
 use crate::store::queue_store::QueueStore;
-use crate::store::{INCOMPLETE, export};
 use crate::worker::Worker;
 
 /// The state of a process that serves a queue. It has the same content as the file of `export`.
@@ -67,7 +68,7 @@ impl SavedState for SavedQueue {
             // An item that is saved as running would count as a crash after the restore. The pause keeps the queue
             // from giving the returned items to a worker that waits.
             broker.pause(true);
-            worker.end(super::LAST_PATIENCE);
+            worker.end(super::STOP_TIMEOUT);
         }
         broker.export(output, is_last)
     }

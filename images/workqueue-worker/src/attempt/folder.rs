@@ -39,8 +39,11 @@ impl AttemptFolder {
     /// Creates the folder, with the folders that each attempt needs.
     pub(crate) fn create(path: PathBuf) -> io::Result<Self> {
         fs::create_dir(&path)?;
+        let directory = File::open(&path).inspect_err(|_| {
+            let _ = fs::remove_dir(&path);
+        })?;
         let mut folder = Self {
-            directory: File::open(&path)?,
+            directory,
             path,
             item_file: OnceCell::new(),
             times: None,
@@ -61,7 +64,8 @@ impl AttemptFolder {
     /// stay the same, and reading these times is much faster than reading the folders.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
         let times = self.change_times().ok();
-        if times != self.times {
+        // Without `statx`, the times are never known, and the folders are read after each attempt.
+        if times.is_none() || times != self.times {
             self.item_file = OnceCell::new();
             self.times = times;
             self.times_since = Instant::now();
@@ -97,7 +101,7 @@ impl AttemptFolder {
 
     /// Writes `item.json` over the old content. This is faster than a new file, because the disk space stays the
     /// same.
-    pub(super) fn write_item(&self, content: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_item(&self, content: &[u8]) -> io::Result<()> {
         let file = match self.item_file.get() {
             Some(file) => file,
             None => {
@@ -113,6 +117,18 @@ impl AttemptFolder {
             file.set_len(length)?;
         }
         Ok(())
+    }
+}
+
+impl Drop for AttemptFolder {
+    /// Removes the folder of a thread that ends or could not be started. A worker may be short of descriptors then,
+    /// so the folder is not read. Anything else in it stays until the next start.
+    fn drop(&mut self) {
+        let _ = fs::remove_file(self.path.join(ITEM));
+        for name in FOLDERS {
+            let _ = fs::remove_dir(self.path.join(name));
+        }
+        let _ = fs::remove_dir(&self.path);
     }
 }
 

@@ -1,23 +1,24 @@
-//! Finds the output files of a command, and saves them in the queue, in the blob store or in a folder.
+//! Finds the output files of a command, and saves them in the queue, in the blob store, in a folder or in a bucket.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use queue::exact::quote_long_numbers;
+use queue::name::{decoded, encoded};
+use queue::{Beat, Content, File, Item, Meta, ask};
 
+use super::bucket::BucketTarget;
 use super::publish::{publish, refuse};
 use super::{Attempt, within};
-use crate::name::{decoded, encoded};
-use crate::queue::exact::quote_long_numbers;
-use crate::queue::{Beat, Content, File, Item, Meta, Request};
 use crate::source::{Output, Source, is_held};
 
 /// Largest text that is stored in the item itself, and most bytes of all these texts together. Other files
 /// become blobs.
-const INLINE_BYTES_MAX: u64 = 32 * 1024;
+pub(crate) const INLINE_BYTES_MAX: u64 = 32 * 1024;
 const INLINE_BYTES_IN_ALL: u64 = 1024 * 1024;
 /// Longest metadata of a file.
 const META_BYTES_MAX: u64 = 64 * 1024;
@@ -53,22 +54,10 @@ pub(super) fn take(
         .run
         .publish
         .as_ref()
-        .filter(|_| !attempt.item.partial);
+        .filter(|_| !attempt.item.partial && attempt.run.bucket.is_none());
     let target = target.map(|to| PathBuf::from(OsString::from_vec(decoded(to))));
     if let Some(to) = target.as_ref().filter(|_| !paths.is_empty()) {
-        // Published files cannot be taken back, so the lease must be valid.
-        let Item { id, epoch, .. } = attempt.item;
-        let beat = Beat {
-            id: id.clone(),
-            epoch: *epoch,
-            progress: String::new(),
-        };
-        let beat = Request::Beat(vec![beat]);
-        let held = is_held(attempt.item, source, &beat, source.send(beat.clone()));
-        ensure!(
-            held,
-            "the lease of the item had expired, so nothing was published"
-        );
+        ensure_lease(attempt, source)?;
         fs::create_dir_all(to)
             .with_context(|| format!("creating the folder {} failed", to.display()))?;
         // All outputs are checked before the first one is published.
@@ -84,24 +73,24 @@ pub(super) fn take(
         }
         source.reserve(attempt.item, &outputs)?;
     }
-    let (mut files, mut room) = (Vec::new(), INLINE_BYTES_IN_ALL);
+    let bucket = publish_to_bucket(attempt, source, &folder, &paths)?;
+    let mut files = Vec::new();
+    let mut inline_budget = INLINE_BYTES_IN_ALL;
     for path in &paths {
-        let name = path.strip_prefix(&folder).unwrap_or(path);
-        let name = encoded(name.as_os_str().as_bytes());
-        let described = name
-            .strip_suffix(META)
-            .is_some_and(|of| folder.join(of).is_file());
-        if described {
+        if is_meta_file(path) {
             continue;
         }
+        let relative = path.strip_prefix(&folder).unwrap_or(path);
+        let name = encoded(relative.as_os_str().as_bytes());
         let size = path.metadata()?.len();
         let meta = meta(path)?;
-        let content = match &target {
-            Some(to) => Content::Path(publish(attempt, path, &within(to, &name)?)?),
+        let content = match (&target, &bucket) {
+            (_, Some(bucket)) => Content::Path(bucket.url(relative)?),
+            (Some(to), _) => Content::Path(publish(attempt, path, &within(to, &name)?)?),
             // Many small texts would make a large item.
-            None => match inline(path, size).filter(|_| size <= room) {
+            _ => match inline(path, size).filter(|_| size <= inline_budget) {
                 Some(text) => {
-                    room -= size;
+                    inline_budget -= size;
                     Content::Text(text)
                 }
                 None => Content::Blob({
@@ -120,6 +109,58 @@ pub(super) fn take(
         });
     }
     Ok(files)
+}
+
+/// Uploads the outputs if the stage publishes to a bucket. Returns the bucket, unless the queue must store the
+/// outputs too.
+fn publish_to_bucket<'a>(
+    attempt: &'a Attempt<'a>,
+    source: &dyn Source,
+    folder: &Path,
+    paths: &[PathBuf],
+) -> Result<Option<BucketTarget<'a>>> {
+    let Some(bucket) = attempt
+        .run
+        .bucket
+        .as_ref()
+        .filter(|_| !attempt.item.partial)
+    else {
+        return Ok(None);
+    };
+    let mut outputs = Vec::with_capacity(paths.len());
+    for path in paths.iter().filter(|path| !is_meta_file(path)) {
+        outputs.push((path.as_path(), path.strip_prefix(folder)?));
+    }
+    ensure_lease(attempt, source)?;
+    let target = BucketTarget::open(attempt, &bucket.url)?;
+    target.publish(&outputs)?;
+    Ok((!bucket.is_passed_on).then_some(target))
+}
+
+fn ensure_lease(attempt: &Attempt<'_>, source: &dyn Source) -> Result<()> {
+    if source.keeps_leases() {
+        return Ok(());
+    }
+    // Published files cannot be taken back, so the lease must be valid.
+    let Item { id, epoch, .. } = attempt.item;
+    let beat = Beat {
+        id: id.clone(),
+        epoch: *epoch,
+        progress: String::new(),
+    };
+    let beat = ask::Beat(vec![beat]);
+    let held = is_held(attempt.item, source, &beat, source.ask(beat.clone()));
+    ensure!(
+        held,
+        "the lease of the item had expired, so nothing was published"
+    );
+    Ok(())
+}
+
+/// Whether a file has the metadata of another output.
+fn is_meta_file(path: &Path) -> bool {
+    let output = path.as_os_str().as_bytes().strip_suffix(META.as_bytes());
+    output.is_some_and(|output| Path::new(OsStr::from_bytes(output)).is_file())
 }
 
 fn find(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {

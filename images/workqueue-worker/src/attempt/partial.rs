@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::queue::Item;
+use queue::Item;
 
 /// Name of an output while it is copied.
 pub(super) fn partial_name(item: &Item) -> String {
@@ -34,7 +34,7 @@ mod tests {
     use std::fs;
 
     use super::{partial_name, remove_partial};
-    use crate::queue::Item;
+    use queue::Item;
 
     #[test]
     fn only_the_copies_of_the_item_are_removed() {

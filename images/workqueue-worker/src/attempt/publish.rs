@@ -12,13 +12,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr};
+use queue::Item;
+use queue::name::encoded;
+use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, link, rename, renameat_with, setxattr};
 use rustix::io::Errno;
 
 use super::Attempt;
 use super::partial::partial_name;
-use crate::name::encoded;
-use crate::queue::Item;
+use crate::exec::is_not_offered;
 
 /// Attribute of a published file: the name of the submission, a line end, and the name of the submitted file.
 const ORIGIN: &str = "user.workqueue-worker.origin";
@@ -94,7 +95,7 @@ fn copy(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {
 
 /// Renames an output, and replaces an existing file if that is allowed.
 fn move_to_results(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {
-    let mut result = renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE);
+    let mut result = rename_unless_exists(from, to);
     if result == Err(Errno::EXIST) {
         // Another worker may have published the file since the outputs were checked.
         refuse(attempt, from, to)?;
@@ -102,9 +103,33 @@ fn move_to_results(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> 
             // The file has the same content.
             return Ok(());
         }
-        result = renameat_with(CWD, from, CWD, to, RenameFlags::empty());
+        result = rename(from, to);
     }
     result.with_context(|| format!("moving an output to {} failed", to.display()))
+}
+
+/// Renames a file. Fails with [`Errno::EXIST`] if another file has the new name.
+fn rename_unless_exists(from: &Path, to: &Path) -> Result<(), Errno> {
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        Err(error) if is_not_offered(error) => {}
+        result => return result,
+    }
+    // NFS and gVisor lack that flag. A hard link does not replace a file either.
+    match link(from, to) {
+        Err(error) if is_not_offered(error) => {}
+        Err(error) => return Err(error),
+        Ok(()) => {
+            // The file is published. Its old name is removed with the attempt at the latest.
+            let _ = fs::remove_file(from);
+            return Ok(());
+        }
+    }
+    // Without hard links, looking and renaming are two steps.
+    match rustix::fs::lstat(to) {
+        Ok(_) => Err(Errno::EXIST),
+        Err(Errno::NOENT) => rename(from, to),
+        Err(error) => Err(error),
+    }
 }
 
 /// Writes down from which submitted file an output came.
@@ -128,13 +153,16 @@ fn other_input(attempt: &Attempt<'_>, published: &Path) -> Option<String> {
 
 /// The value of the attribute [`ORIGIN`]. `run --each` looks after the names of its results itself.
 fn origin(attempt: &Attempt<'_>) -> Option<String> {
-    let Item { run, root, .. } = attempt.item;
     let is_needed = attempt.run.replace && attempt.run.inputs.is_none();
+    is_needed.then(|| format!("{}\n{}", attempt.item.run, submitted_name(attempt.item)))
+}
+
+/// Name of the submitted file from which an item came.
+pub(super) fn submitted_name(item: &Item) -> &str {
     // The id of a submitted file is its name, `@` and its version.
-    let name = root
+    item.root
         .rsplit_once('@')
-        .map_or(root.as_str(), |(name, _)| name);
-    is_needed.then(|| format!("{run}\n{name}"))
+        .map_or(&item.root, |(name, _)| name)
 }
 
 /// Whether two files have the same content.

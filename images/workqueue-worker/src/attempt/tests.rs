@@ -4,8 +4,9 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use super::{AttemptFolder, FOLDERS, ITEM, Places, within};
-use crate::queue::Item;
+use queue::Item;
+
+use super::{AttemptFolder, FOLDERS, ITEM, ItemPaths, within};
 
 #[test]
 fn names_in_braces_are_replaced_and_others_stay() {
@@ -15,7 +16,7 @@ fn names_in_braces_are_replaced_and_others_stay() {
     };
     item.meta.insert("size".to_owned(), 7.into());
     let path = |path| Path::new(path);
-    let places = Places {
+    let item_paths = ItemPaths {
         item: &item,
         input: path("/i/a b.tar.gz"),
         input_folder: path("/i"),
@@ -27,10 +28,11 @@ fn names_in_braces_are_replaced_and_others_stay() {
         ("x={out.}.jpg", "x=/o/a b.tar.jpg"),
         ("{in_dir}:{out_dir}:{name.}", "/i:/o:a b.tar"),
         ("{meta.size}{meta.none}{id}", "7a>b"),
+        ("parallel echo {%}", "parallel echo {%}"),
         ("{print $1} {", "{print $1} {"),
         ("{{in}}", "{/i/a b.tar.gz}"),
     ] {
-        assert_eq!(places.fill(word), expected, "{word}");
+        assert_eq!(item_paths.fill(word), expected, "{word}");
     }
 }
 
@@ -47,7 +49,7 @@ fn no_name_leads_out_of_its_folder() {
 }
 
 #[test]
-fn nothing_of_an_attempt_is_there_for_the_next() {
+fn an_attempt_leaves_no_file_for_the_next_one() {
     let parent = tempfile::tempdir().unwrap();
     let other = tempfile::tempdir().unwrap();
     let mut folder = AttemptFolder::create(parent.path().join("attempt")).unwrap();

@@ -8,7 +8,7 @@ use std::io;
 use anyhow::Error;
 use object_storage::{Problem, ProblemKind};
 
-use crate::broker::Unavailable;
+use crate::answer::Unavailable;
 
 /// Adds [`Unavailable`] to the error of a store that may answer later, and a readable reason to all errors of a
 /// store. Other errors, such as those of a local file, stay as they are.

@@ -5,9 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use management::duration::millis;
+use queue::records::{LAST_KEY, Records};
 use serde::{Deserialize, Serialize};
-
-use crate::store::{LAST_KEY, Records};
 
 /// The record. Keys of the queue's other records begin with other letters.
 pub(super) const KEY: &[u8] = b"blobs";
@@ -34,13 +33,17 @@ pub(super) struct EarlierHome {
 // === impl Home ===
 
 impl Home {
+    pub(super) fn parse(record: &[u8]) -> Result<Self> {
+        serde_json::from_slice(record).context(
+            "the data of the queue is damaged: the place of its stored files cannot be read; \
+             restore the state folder from a backup",
+        )
+    }
+
     /// Reads the record of a queue, or writes it if there is none.
     pub(super) fn find(records: &mut dyn Records, store: &str) -> Result<Self> {
         if let Some(record) = records.get(KEY)? {
-            return serde_json::from_slice(&record).context(
-                "the data of the queue is damaged: the place of its stored files cannot be read; \
-                 restore the state folder from a backup",
-            );
+            return Self::parse(&record);
         }
         let has_records = !records.scan(&[], LAST_KEY, 1)?.is_empty();
         let now = SystemTime::now()
@@ -86,28 +89,28 @@ fn is_attempt(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Memory;
+    use queue::records::MemoryRecords;
 
     #[test]
     fn a_queue_keeps_its_folder() {
-        let mut records = Memory::default();
+        let mut records = MemoryRecords::default();
         let home = Home::find(&mut records, "s3://bucket").unwrap();
         assert_eq!(home.earlier, None);
         assert_eq!(Home::find(&mut records, "s3://other").unwrap(), home);
-        let other = Home::find(&mut Memory::default(), "s3://bucket").unwrap();
+        let other = Home::find(&mut MemoryRecords::default(), "s3://bucket").unwrap();
         assert_ne!(other.folder, home.folder);
     }
 
     #[test]
     fn records_without_a_folder_are_of_an_earlier_version() {
-        let mut records = Memory::default();
+        let mut records = MemoryRecords::default();
         records.put(b"s", b"{}").unwrap();
         let home = Home::find(&mut records, "s3://bucket").unwrap();
         assert_eq!(home.earlier.unwrap().store, "s3://bucket");
     }
 
     #[test]
-    fn names_of_others_are_told_apart() {
+    fn keys_of_other_programs_are_not_taken_for_blobs_of_the_queue() {
         for key in [
             "12.3/a/b.jpg",
             "logs/12.3",

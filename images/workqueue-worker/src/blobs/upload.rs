@@ -6,7 +6,7 @@ use anyhow::Result;
 use axum::body::Bytes;
 use futures_util::{Stream, StreamExt};
 use object_store::path::Path as Key;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{MultipartUpload, ObjectStore, PutMultipartOptions, PutOptions, PutPayload};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -33,10 +33,12 @@ struct Upload {
     runtime: Handle,
 }
 
-/// Stores what `content` has. `length` is its number of bytes, if that is known before.
-pub(super) async fn upload<E>(
+/// Stores what `content` has. `length` is its number of bytes, if that is known before. The mode of
+/// `options` holds only for content that needs no parts.
+pub(crate) async fn upload<E>(
     store: &Arc<dyn ObjectStore>,
     object: &Key,
+    options: PutOptions,
     length: Option<u64>,
     content: impl Stream<Item = Result<Bytes, E>> + Unpin,
     runtime: &Handle,
@@ -52,12 +54,13 @@ where
     let first = parts.next().await?;
     let second = parts.next().await?;
     if second.content_length() == 0 {
-        store.put(object, first).await?;
+        store.put_opts(object, first, options).await?;
         return Ok(());
     }
 
+    let options = PutMultipartOptions::from(options.attributes);
     let mut upload = Upload {
-        parts: Some(store.put_multipart(object).await?),
+        parts: Some(store.put_multipart_opts(object, options).await?),
         object: object.clone(),
         runtime: runtime.clone(),
     };

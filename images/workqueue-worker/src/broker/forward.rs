@@ -3,10 +3,12 @@
 use std::time::{Duration, Instant};
 
 use http_client::Error;
+use queue::{Outcome, Reply, Report, Request};
 
-use super::{Broker, PendingRequest, Service, Unavailable};
-use crate::client::Client;
-use crate::queue::{Outcome, Reply, Report, Request};
+use super::owner_link::WRONG_ADDRESS;
+use super::{Broker, PendingRequest, Service};
+use crate::answer::Unavailable;
+use crate::client::{Client, may_be_repeated};
 
 /// How long a request waits if the owner refuses connections. After a crash, its lease ends in this time.
 const TAKEN_OVER_WITHIN: Duration = Duration::from_secs(15);
@@ -44,29 +46,21 @@ impl Broker {
                 continue;
             }
 
-            let result = result.map_err(|error| unreachable(&owner, &error));
+            let result = result.map_err(|error| unreachable(&owner.client, &error));
             if let Err(Ok(reply)) = pending.answer.send(result)
                 && is_claim
             {
-                release(&owner, reply).await;
+                release(&owner.client, reply).await;
             }
             return;
         }
     }
 }
 
-/// Whether a request gets the right answer also if the last owner has already carried it out.
-fn may_be_repeated(request: &Request) -> bool {
-    !matches!(
-        request,
-        Request::Submit(_) | Request::Requeue(_) | Request::Cancel(_) | Request::Forget(_)
-    )
-}
-
 fn unreachable(owner: &Client, error: &Error) -> Unavailable {
     let Unavailable(reason) = owner.unavailable(error);
     let remedy = match error {
-        Error::NotSent(_) => "; if this address is wrong, set --advertise-url for that process",
+        Error::NotSent(_) => WRONG_ADDRESS,
         Error::Lost(_) => "",
     };
     Unavailable(format!(

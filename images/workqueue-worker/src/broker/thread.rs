@@ -6,7 +6,9 @@
 //! If there is no item for a worker, its request waits here. The worker gets the first item that another
 //! transaction makes ready.
 
+mod pipeline;
 mod recovery;
+mod unstorable;
 
 use std::io::{BufWriter, Write};
 use std::sync::Arc;
@@ -18,18 +20,25 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::Result;
 use management::duration::millis;
 use management::{Handle, Heartbeat, LoggedReasons};
+use queue::pipeline::Pipeline;
+use queue::records::MemoryRecords;
+use queue::{
+    Claim, Counters, Item, Outcome, Page, Queue, Reply, Report, Request, Status, TransactionResult,
+};
+use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
+use self::pipeline::open_queue;
 use self::recovery::Closed;
-use super::{
-    AnswerSender, Broker, Latest, Message, PendingExport, PendingRequest, Service, Unavailable,
-};
-use crate::api::Tokens;
+use self::unstorable::Suspects;
+use super::workers::WaitingWorkers;
+use super::{AnswerSender, Broker, Latest, Message, PendingExport, PendingRequest, Service};
+use crate::answer::Unavailable;
 use crate::notify::Notifier;
-use crate::pipeline::Pipeline;
-use crate::queue::{Claim, Done, Outcome, Page, Queue, Reply, Report, Request, Status};
+use crate::store::export;
 use crate::store::queue_store::QueueStore;
-use crate::store::{Memory, export};
+use crate::store::redis::RENEW_EVERY;
+use crate::tokens::Tokens;
 
 /// Most requests in one transaction.
 const BATCH_MAX: usize = 512;
@@ -37,12 +46,9 @@ const BATCH_MAX: usize = 512;
 const STOPPED_MIN: Duration = Duration::from_secs(2);
 /// Longest time that a worker may wait for an item.
 const WAIT_MAX_MS: u64 = 60_000;
-/// Why a submission is refused while the Redis server has no room.
+/// Why a submission is refused while the Redis server has no free memory.
 const MEMORY_FULL: &str = "the memory of the Redis server is full, so new items are refused; raise its `maxmemory`, \
                            or shorten `retention` so that finished items are removed sooner";
-
-/// Asks the queue from another thread.
-type AskQueue = Box<dyn Fn(Request) -> Option<Reply> + Send>;
 
 /// A worker that waits for an item.
 struct WaitingWorker {
@@ -57,6 +63,9 @@ pub(super) struct QueueThread {
     queue: Queue,
     /// Set while this process cannot use the records, because of an error or because another process has them.
     closed: Option<Closed>,
+    /// Set if an owner that does not store its settings has shown another pipeline. Says why this process must not
+    /// take over that queue.
+    other_pipeline: Option<String>,
     clock: QueueClock,
     messages: Receiver<Message>,
     /// Set when the thread must end.
@@ -66,18 +75,19 @@ pub(super) struct QueueThread {
     /// Whether the last export before the end of the process was written.
     is_saved_for_good: bool,
     waiting_workers: Vec<WaitingWorker>,
-    /// Items that go back to the queue, because their workers disconnected before they got the answer.
-    returned_items: Vec<Report>,
+    /// Items that go back to the queue, because their workers did not get the answer with them.
+    returned_items: Vec<Item>,
+    suspects: Suspects,
     latest: Arc<Latest>,
     /// Delivers notifications, in a thread of its own that starts with the first event.
-    notifier: Option<Notifier<AskQueue>>,
+    notifier: Option<Notifier>,
     /// Wakes the thread of the notifier.
     wake_notifier: Option<Sender<()>>,
     /// The last event for which the notifier was woken.
     last_event: u64,
     /// Why the queue could not be opened again.
     logged_errors: LoggedReasons,
-    /// Whether the last submission was refused because the Redis server had no room.
+    /// Whether the last submission was refused because the Redis server had no free memory.
     is_full: bool,
     /// Tokens and runtime for requests to another process that serves the queue.
     tokens: Tokens,
@@ -108,27 +118,29 @@ impl QueueThread {
             .unwrap_or_default();
         let now_ms = millis(since_epoch);
         let queue = if store.is_open() {
-            store.write(|records| Queue::open(records, pipeline, now_ms))?
+            open_queue(&mut store, pipeline, Counters::default(), now_ms)?
         } else {
             // The empty queue only keeps the pipeline until this process takes over.
-            Queue::open(&mut Memory::default(), pipeline, now_ms)?
+            Queue::open(&mut MemoryRecords::default(), pipeline, now_ms)?
         };
 
         let broker_of_notifier = broker.clone();
-        let ask: AskQueue = Box::new(move |request| broker_of_notifier.ask_blocking(request).ok());
+        let send = Box::new(move |request| broker_of_notifier.send(request));
         let mut thread = Self {
             store,
             clock: QueueClock::starting_at(queue.now()),
             queue,
             closed: None,
+            other_pipeline: None,
             messages,
             end: None,
             exports: Vec::new(),
             is_saved_for_good: false,
             waiting_workers: Vec::new(),
             returned_items: Vec::new(),
+            suspects: Suspects::new(),
             latest: Arc::clone(&broker.latest),
-            notifier: Some(Notifier::new(ask, broker.runtime.clone())),
+            notifier: Some(Notifier::new(send, broker.runtime.clone())),
             wake_notifier: None,
             last_event: 0,
             logged_errors: LoggedReasons::default(),
@@ -140,6 +152,7 @@ impl QueueThread {
         if !thread.store.is_open() {
             thread.open_again();
         } else if thread.store.is_shared() {
+            thread.latest.statistics.lock().lost_transactions = thread.store.lost_transactions();
             info!("this process serves the queue");
         }
         Ok(thread)
@@ -160,6 +173,10 @@ impl QueueThread {
                 Ok(Message::Ask(first)) => Some(first),
                 Ok(Message::Export(export)) => {
                     self.exports.push(export);
+                    None
+                }
+                Ok(Message::WaitingWorkers(answer)) => {
+                    self.tell_waiting_workers(answer);
                     None
                 }
                 Ok(Message::End(end)) => {
@@ -188,6 +205,7 @@ impl QueueThread {
                 self.export(pending);
             }
             if self.end.is_some() {
+                self.store.close();
                 return;
             }
         }
@@ -209,13 +227,29 @@ impl QueueThread {
         }
     }
 
+    fn tell_waiting_workers(&self, answer: oneshot::Sender<WaitingWorkers>) {
+        let connected = self
+            .waiting_workers
+            .iter()
+            .filter(|worker| !worker.answer.is_closed());
+        let workers = connected.map(|worker| (worker.claim.worker.clone(), worker.claim.max));
+        // The caller may have gone.
+        let _ = answer.send(workers.collect());
+    }
+
     /// How long the thread may sleep if no request arrives.
     fn pause_until(&self, due_ms: Option<u64>) -> Duration {
+        // The sooner an owner notices a restart of the Redis server, the less another process can do on an older state.
+        let pause_max = if self.store.is_shared() {
+            RENEW_EVERY
+        } else {
+            Heartbeat::PAUSE_MAX
+        };
         let Some(due_ms) = due_ms else {
-            return Heartbeat::PAUSE_MAX;
+            return pause_max;
         };
         let left_ms = due_ms.saturating_sub(self.clock.now_ms());
-        Duration::from_millis(left_ms).min(Heartbeat::PAUSE_MAX)
+        Duration::from_millis(left_ms).min(pause_max)
     }
 
     /// Adds the requests that have arrived meanwhile to the first one.
@@ -227,6 +261,7 @@ impl QueueThread {
             match next {
                 Message::Ask(next) => batch.push(next),
                 Message::Export(export) => self.exports.push(export),
+                Message::WaitingWorkers(answer) => self.tell_waiting_workers(answer),
                 Message::End(end) => self.end = Some(end),
             }
         }
@@ -247,21 +282,32 @@ impl QueueThread {
         if let Some(retry_ms) = self.refuse_while_closed(&mut batch) {
             return Some(retry_ms);
         }
-        let mended = match self.prepare_store(&mut batch) {
-            Ok(mended) => mended,
+        if let Some(retry_ms) = self.store_suspects(&mut batch) {
+            return Some(retry_ms);
+        }
+        let leases_with_results = self.leases_with_results(&batch);
+        let repaired = match self.prepare_store(&mut batch) {
+            Ok(repaired) => repaired,
             Err(error) => {
                 let answers = batch.into_iter().map(|pending| pending.answer);
                 return Some(self.fail(&error, answers.collect()));
             }
         };
 
+        let reloaded = batch
+            .iter()
+            .rev()
+            .find_map(|pending| match &pending.request {
+                Request::Adopt(pipeline) => Some(pipeline.clone()),
+                _ => None,
+            });
+
         let now_ms = self.clock.now_ms();
         // The workers that have waited longest come first.
         let mut workers = std::mem::take(&mut self.waiting_workers);
         workers.retain(|worker| !worker.answer.is_closed());
 
-        let returned_items = Request::Report(std::mem::take(&mut self.returned_items));
-        let mut requests = vec![returned_items];
+        let mut requests = vec![self.release_returned_items()];
         let mut answers = Vec::new();
         for PendingRequest { request, answer } in batch {
             if let Request::Claim(claim) = request {
@@ -276,20 +322,25 @@ impl QueueThread {
         let served_workers = if is_paused { &[] } else { workers.as_slice() };
         let claims = served_workers.iter().map(|worker| &worker.claim);
         let queue = &mut self.queue;
-        let transaction = self
-            .store
-            .write(|records| queue.transact(records, requests, claims, now_ms));
-        let done = match transaction {
-            Ok(done) => done,
-            Err(error) => {
-                answers.extend(workers.into_iter().map(|worker| worker.answer));
-                return Some(self.fail(&error, answers));
+        let mut done = TransactionResult::default();
+        let written = self.store.write(|records| {
+            done = queue.transact(records, requests, claims, now_ms)?;
+            Ok(())
+        });
+        if let Err(error) = written.and_then(|()| self.publish_reload(reloaded.as_ref())) {
+            // The store may have the transaction after all, with leases of which no worker knows.
+            for reply in done.claim_replies {
+                self.return_items(reply);
             }
-        };
+            self.suspect(leases_with_results);
+            answers.extend(workers.into_iter().map(|worker| worker.answer));
+            return Some(self.fail(&error, answers));
+        }
+        self.returned_items.clear();
 
-        let Done {
+        let TransactionResult {
             replies,
-            mut given,
+            mut claim_replies,
             status,
             due,
         } = done;
@@ -298,14 +349,14 @@ impl QueueThread {
         // The first reply is that for the returned items.
         for (answer, mut reply) in answers.into_iter().zip(replies.into_iter().skip(1)) {
             if let Reply::Checked(checked) = &mut reply {
-                checked.mended = mended;
+                checked.mended = repaired;
             }
             // The caller may have gone.
             let _ = answer.send(Ok(reply));
         }
         // During a pause, the queue has not seen the claims of the workers.
-        given.resize_with(workers.len(), || Reply::Items(Page::default()));
-        self.give_items(workers, given);
+        claim_replies.resize_with(workers.len(), || Reply::Items(Page::default()));
+        self.give_items(workers, claim_replies);
         if !self.returned_items.is_empty() {
             return Some(now_ms);
         }
@@ -316,12 +367,12 @@ impl QueueThread {
     }
 
     /// Does what some requests need from a Redis server before their transaction. Submissions are refused and leave
-    /// the batch if its memory is full. For `fsck`, its records are mended; returns their number.
+    /// the batch if its memory is full. For `fsck`, its records are repaired; returns their number.
     fn prepare_store(&mut self, batch: &mut Vec<PendingRequest>) -> Result<u64> {
         let adds_items = |pending: &PendingRequest| matches!(&pending.request, Request::Submit(submission) if !submission.items.is_empty());
         if batch.iter().any(adds_items) {
             let was_full = self.is_full;
-            self.is_full = !self.store.has_room()?;
+            self.is_full = !self.store.has_free_memory()?;
             if self.is_full && !was_full {
                 warn!("{MEMORY_FULL}");
             }
@@ -335,7 +386,7 @@ impl QueueThread {
         if !requests.any(|request| matches!(request, Request::Check)) {
             return Ok(0);
         }
-        self.store.mend(&|| self.heartbeat.beat())
+        self.store.repair(&|| self.heartbeat.beat())
     }
 
     /// Tells the readers and the notifier what a transaction has changed.
@@ -344,10 +395,10 @@ impl QueueThread {
             self.latest.service.send_replace(Service::Here);
             info!("the queue can write its data again");
         }
-        let mut figures = self.latest.figures.lock();
-        figures.status = status;
-        figures.counters = self.queue.counters;
-        drop(figures);
+        let mut statistics = self.latest.statistics.lock();
+        statistics.status = status;
+        statistics.counters = self.queue.counters;
+        drop(statistics);
         self.latest.transactions.send_modify(|number| *number += 1);
 
         let last_event = self.queue.last_event();
@@ -385,15 +436,35 @@ impl QueueThread {
                 continue;
             }
 
-            let unsent = worker.answer.send(Ok(reply));
-            if let Err(Ok(Reply::Items(Page { items, .. }))) = unsent {
+            if let Err(Ok(unsent)) = worker.answer.send(Ok(reply)) {
                 // The worker has disconnected, so others get its items.
-                for item in &items {
-                    self.returned_items
-                        .push(Report::new(item, Outcome::Released));
-                }
+                self.return_items(unsent);
             }
         }
+    }
+
+    /// Lets the next transaction end the leases in a reply that no worker has got.
+    fn return_items(&mut self, reply: Reply) {
+        if let Reply::Items(page) = reply {
+            self.returned_items.extend(page.items);
+        }
+    }
+
+    /// The request that ends the leases of the returned items.
+    fn release_returned_items(&mut self) -> Request {
+        // If a lease was never stored, another owner of the queue may have given out one with the same epoch.
+        self.returned_items.retain(|item| {
+            let leased = self.queue.leased_item(&item.id, item.epoch);
+            leased.is_some_and(|leased| {
+                leased.worker == item.worker && leased.started_ms == item.started_ms
+            })
+        });
+        let items = self.returned_items.iter();
+        Request::Report(
+            items
+                .map(|item| Report::new(item, Outcome::Released))
+                .collect(),
+        )
     }
 }
 

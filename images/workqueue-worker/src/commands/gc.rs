@@ -1,33 +1,25 @@
 //! `gc`: removes items that ended long ago and the blobs that no item needs, or lists these blobs.
 
-use std::io::{self, Write};
-
-use anyhow::Result;
+use anyhow::{Result, bail};
+use queue::{Collected, Leftover, Leftovers, ask};
+use reqwest::StatusCode;
 use serde_json::json;
 
-use super::{Asked, other};
-use crate::queue::{Changed, Collected, Leftover, Leftovers, Reply, Request};
+use super::QueueCommand;
+use crate::answer::AskError;
+use crate::print;
 
-impl Asked<'_> {
+impl QueueCommand<'_> {
     pub(super) async fn collect(&self) -> Result<u8> {
         if self.matches.get_flag("dry-run") {
             return self.list_leftovers().await;
         }
-        let collected = match self.ask(Request::Forget(0)).await? {
-            Reply::Collected(collected) => collected,
-            // Queues of earlier versions do not report blobs.
-            Reply::Changed(Changed { changed, .. }) => Collected {
-                changed,
-                ..Collected::default()
-            },
-            _ => return other(),
-        };
         let Collected {
             changed: items,
             blobs,
             bytes,
-        } = collected;
-        self.say(
+        } = self.client.ask(ask::Collect).await?;
+        self.print_result(
             &format!("gc: items={items}"),
             &json!({"items": items, "blobs": blobs, "bytes": bytes}),
         )?;
@@ -40,11 +32,17 @@ impl Asked<'_> {
     }
 
     async fn list_leftovers(&self) -> Result<u8> {
-        let Reply::Leftovers(leftovers) = self.ask(Request::Leftovers).await? else {
-            return other();
+        let leftovers = match self.client.ask(ask::Leftovers).await {
+            Err(AskError::Refused(reason)) if reason == StatusCode::METHOD_NOT_ALLOWED.as_str() => {
+                bail!(
+                    "the queue is of an earlier version, which cannot list what `gc` would remove; \
+                 nothing was removed"
+                )
+            }
+            reply => reply?,
         };
         if self.json {
-            self.say("", &json!(leftovers))?;
+            self.print_result("", &json!(leftovers))?;
             return Ok(0);
         }
 
@@ -56,14 +54,12 @@ impl Asked<'_> {
             unclear,
             other_queues,
         } = leftovers;
-        let mut out = io::stdout().lock();
         for Leftover { name, bytes } in &removable {
-            writeln!(out, "remove {bytes} {name}")?;
+            print::result(format!("remove {bytes} {name}"))?;
         }
         for Leftover { name, bytes } in &unclear {
-            writeln!(out, "keep {bytes} {name}")?;
+            print::result(format!("keep {bytes} {name}"))?;
         }
-        drop(out);
 
         self.explain(&format!(
             "`gc` would remove {} ({bytes} bytes) that no item needs",
@@ -89,8 +85,7 @@ impl Asked<'_> {
     /// Prints a sentence for people to standard error. Programs read the answer from standard output.
     fn explain(&self, sentence: &str) {
         if !self.json {
-            // There may be no reader.
-            let _ = writeln!(io::stderr(), "{sentence}");
+            print::note(sentence);
         }
     }
 }

@@ -1,26 +1,39 @@
 //! The files that `submit` sends: those that are named, and those in named folders.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use object_store::ObjectMeta;
+use queue::Meta;
+use queue::name::{encoded, hash};
 
-use crate::name::{encoded, hash};
+use crate::bucket::Bucket;
 use crate::walk::{FileFilter, SkipReason, Skipped, walk};
 
 /// A file to submit.
 #[derive(Clone)]
 pub(super) struct Input {
-    pub(super) path: PathBuf,
+    pub(super) origin: Origin,
     /// Encoded name below the folder that was named.
     pub(super) name: String,
     pub(super) size: u64,
     /// Tells the file from other files, and from other versions of itself.
     pub(super) id: String,
+    pub(super) meta: Meta,
+}
+
+/// Where the content of an input is.
+#[derive(Clone)]
+pub(super) enum Origin {
+    File(PathBuf),
+    Object(Arc<Bucket>, Box<ObjectMeta>),
+    /// The text of a line or a row.
+    Row(String),
 }
 
 /// The files of a call.
@@ -68,10 +81,6 @@ pub(super) fn read_inputs<'a>(
             inputs.files.push(input);
         }
     }
-
-    // A file may be named, and be in a folder that is named too.
-    let mut ids = BTreeSet::new();
-    inputs.files.retain(|input| ids.insert(input.id.clone()));
     Ok(inputs)
 }
 
@@ -92,7 +101,8 @@ impl Input {
             metadata.mtime_nsec()
         );
         Ok(Self {
-            path: path.to_owned(),
+            origin: Origin::File(path.to_owned()),
+            meta: Meta::new(),
             id: format!("{name}@{:016x}", hash(&version)),
             name,
             size,

@@ -4,28 +4,34 @@
 //! submission that is open. The next call with these files finds it and sends the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::sync::Once;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use management::duration::millis;
+use queue::pipeline::Stage;
+use queue::{
+    Again, Choice, Content, File, IDS_MAX, KnownItem, Receipt, Run, Submission, Submitted, ask,
+};
 use serde_json::json;
 
 use super::gc::count;
-use super::inputs::{Input, Inputs, read_inputs};
+use super::inputs::{Input, Inputs};
+use super::sources;
 use super::wait::{Awaited, explain};
-use super::{Asked, FINDING, UNEXPECTED_ANSWER};
-use crate::api::SUBMITTED;
-use crate::attempt::inline;
-use crate::pipeline::Stage;
-use crate::queue::known::IDS_MAX;
-use crate::queue::{
-    Again, Choice, Content, File, KnownItem, Receipt, Reply, Request, Run, Submission, Submitted,
-};
-use crate::walk::{FileFilter, print_skipped};
+use super::{FINDING, QueueCommand};
+use crate::answer::{AskError, unless_refused};
+use crate::attempt::INLINE_BYTES_MAX;
+use crate::rows::ensure_columns;
+use crate::walk::print_skipped;
 
 /// Most files in one request.
 const FILES_MAX: usize = 500;
 /// A request gets no further files when their contents have this size.
 const REQUEST_BYTES: usize = 4 * 1024 * 1024;
+/// How many files are downloaded or uploaded at the same time.
+const TRANSFERS_MAX: usize = 4;
 
 /// A submission that has some of the files of this call.
 struct KnownRun {
@@ -46,14 +52,16 @@ pub(super) struct SendOptions {
     pub(super) remember: bool,
 }
 
-impl Asked<'_> {
+impl QueueCommand<'_> {
     pub(super) async fn submit(&self) -> Result<u8> {
         if self.matches.get_flag("watch") {
             return self.watch().await;
         }
-        let paths = self.matches.get_many::<PathBuf>("path");
-        let filter = FileFilter::new(self.matches)?;
-        let inputs = read_inputs(paths.into_iter().flatten(), &filter)?;
+        let mut inputs = sources::find(self.matches).await?;
+        let meta = sources::flag_meta(self.matches);
+        for input in &mut inputs.files {
+            sources::add_meta(input, &meta)?;
+        }
         print_skipped(&inputs.skipped);
         let is_incomplete = inputs.is_incomplete();
         ensure!(
@@ -62,8 +70,11 @@ impl Asked<'_> {
         );
 
         // A queue that cannot be reached at first is an error. Later the command waits for its return.
-        self.client.ask(Request::Known(Vec::new())).await?;
+        unless_refused(self.client.ask(ask::Known(Vec::new())).await)?;
         let Inputs { files, .. } = inputs;
+        if self.matches.contains_id("rows") {
+            self.ensure_columns(&files).await?;
+        }
         let options = SendOptions {
             stays_open: is_incomplete,
             again: None,
@@ -85,6 +96,18 @@ impl Asked<'_> {
             return Ok(FINDING);
         }
         Ok(code)
+    }
+
+    /// Fails if the command of a first stage uses a column that no row has.
+    async fn ensure_columns(&self, rows: &[Input]) -> Result<()> {
+        let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
+        for stage in pipeline.entries().map(|index| &pipeline.stages[index]) {
+            let Some(run) = &stage.run else { continue };
+            let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
+            ensure_columns(&words, rows.iter().map(|row| &row.meta))
+                .with_context(|| format!("nothing was submitted to stage {}", stage.name))?;
+        }
+        Ok(())
     }
 
     /// Submits the files that the queue does not have, and prints how many it has accepted. Returns the
@@ -112,6 +135,7 @@ impl Asked<'_> {
 
         let mut receipt = self.send(run, &new_files, options).await?;
         self.ensure_kept(&receipt).await?;
+        let unlisted = receipt.known;
         receipt.known += known_files.len() as u64;
         let is_repeated = !options.remember && self.matches.get_flag("again");
         if is_repeated && !known_files.is_empty() {
@@ -131,20 +155,41 @@ impl Asked<'_> {
             repeated.context("some files are not processed again")?;
         }
         let Receipt { run, new, known } = receipt;
-        self.say(
+        self.print_result(
             &format!("run={run} new={new} known={known}"),
             &json!({"run": run, "new": new, "known": known}),
         )?;
         if !is_repeated && !options.remember {
             explain_known(&known_runs);
         }
+        if unlisted > 0 && !options.remember {
+            self.explain_unlisted(unlisted, is_repeated).await?;
+        }
         Ok(run)
+    }
+
+    /// Tells the user about known files if the queue is of an earlier version, which cannot list or repeat them.
+    async fn explain_unlisted(&self, files: u64, is_repeated: bool) -> Result<()> {
+        if self.known(Vec::new()).await?.is_some() {
+            return Ok(());
+        }
+        let files = count(files, "file");
+        ensure!(
+            !is_repeated,
+            "not processed again: {files}, because the queue is of an earlier version without \
+             --again; upgrade the queue, or change the files, for example with `touch`"
+        );
+        explain(&format!(
+            "submitted before: {files}. The queue is of an earlier version, so --wait neither waits \
+             for these files nor counts them"
+        ));
+        Ok(())
     }
 
     /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
     async fn ensure_kept(&self, receipt: &Receipt) -> Result<()> {
-        let request = Request::Run(receipt.run.clone());
-        let Reply::Run(run) = self.ask_until_answered(&request).await? else {
+        let request = ask::Run(receipt.run.clone());
+        let Some(run) = unless_refused(self.ask_until_answered(&request).await)? else {
             return Ok(());
         };
         // Queues of earlier versions do not count submitted files.
@@ -202,8 +247,8 @@ impl Asked<'_> {
                 continue;
             }
             // A submission is forgotten when all of it ended long ago.
-            let request = Request::Run(name.clone());
-            if let Reply::Run(run) = self.ask_until_answered(&request).await? {
+            let request = ask::Run(name.clone());
+            if let Some(run) = unless_refused(self.ask_until_answered(&request).await)? {
                 runs.push(KnownRun { name, run, files });
             }
         }
@@ -216,9 +261,7 @@ impl Asked<'_> {
         if interrupted.run.submitted <= interrupted.files.len() as u64 {
             return Ok(());
         }
-        let Reply::Pipeline(pipeline) = self.ask_patiently(&Request::Pipeline).await? else {
-            bail!(UNEXPECTED_ANSWER);
-        };
+        let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
         if !pipeline.stages.iter().any(Stage::collects_runs) {
             return Ok(());
         }
@@ -230,10 +273,8 @@ impl Asked<'_> {
             ..Choice::default()
         };
         loop {
-            let request = Request::List(choice.clone());
-            let Reply::Items(page) = self.ask_patiently(&request).await? else {
-                bail!(UNEXPECTED_ANSWER);
-            };
+            let request = ask::List(choice.clone());
+            let page = self.ask_until_answered(&request).await?;
             let submitted = page.items.iter().filter(|item| item.id == item.root);
             for item in submitted.filter(|item| !ids.contains(item.id.as_str())) {
                 if names.contains(item.name.as_str()) {
@@ -302,13 +343,14 @@ impl Asked<'_> {
         moment: &str,
         options: SendOptions,
     ) -> Result<(usize, Receipt)> {
+        let part = &files[..part_length(files)];
+        let contents =
+            stream::iter(part).map(|input| self.content(input, moment, options.again.is_some()));
+        let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
+        let delay = self.matches.get_one::<Duration>("delay");
+
         let mut items = Vec::new();
-        let mut bytes = 0;
-        for input in files.iter().take(FILES_MAX) {
-            let content = self.content(input, moment, options.again.is_some()).await?;
-            if let Content::Text(text) = &content {
-                bytes += text.len();
-            }
+        for (input, content) in part.iter().zip(contents) {
             let file = File {
                 name: input.name.clone(),
                 size: input.size,
@@ -318,41 +360,59 @@ impl Asked<'_> {
             items.push(Submitted {
                 id: input.id.clone(),
                 files: vec![file],
+                meta: input.meta.clone(),
+                priority: self.matches.get_one("priority").copied().unwrap_or(0),
+                delay_ms: delay.copied().map_or(0, millis),
                 remember: options.remember,
                 again: options.again,
                 ..Submitted::default()
             });
-            if bytes >= REQUEST_BYTES {
-                break;
-            }
         }
 
         let count = items.len();
-        let request = Request::Submit(Submission {
+        let submission = Submission {
             run: run.to_owned(),
             more: count < files.len() || options.stays_open,
             items,
-        });
-        match self.ask_patiently(&request).await? {
-            Reply::Submitted(receipt) => Ok((count, receipt)),
-            _ => bail!(UNEXPECTED_ANSWER),
-        }
+        };
+        Ok((count, self.send_submission(submission).await?))
     }
 
-    /// The content of a file as the queue gets it: small texts in the request, others as blobs.
-    async fn content(&self, input: &Input, moment: &str, is_known: bool) -> Result<Content> {
-        if is_known {
-            // The queue has the content already.
-            return Ok(Content::default());
+    /// Sends a submission, and repeats it without `remember` if the queue is of a version that refuses this member.
+    async fn send_submission(&self, mut submission: Submission) -> Result<Receipt> {
+        static EXPLAINED: Once = Once::new();
+
+        let request = ask::Submit(submission.clone());
+        match self.ask_until_answered(&request).await {
+            Err(AskError::Refused(reason)) if reason.contains("unknown field `remember`") => {}
+            reply => return Ok(reply?),
         }
-        if let Some(text) = inline(&input.path, input.size) {
-            return Ok(Content::Text(text));
+        EXPLAINED.call_once(|| {
+            explain(
+                "the queue is of an earlier version, and forgets finished files after `retention`; \
+                 if this command is restarted after that time, the files are processed again",
+            );
+        });
+        for item in &mut submission.items {
+            item.remember = false;
         }
-        let key = format!("{SUBMITTED}{moment}/{}", input.name);
-        let uploaded = self.client.upload(&input.path, &key).await;
-        uploaded.with_context(|| format!("uploading {} failed", input.path.display()))?;
-        Ok(Content::Blob(key))
+        let request = ask::Submit(submission);
+        Ok(self.ask_until_answered(&request).await?)
     }
+}
+
+/// How many of these files go into the next request.
+fn part_length(files: &[&Input]) -> usize {
+    let mut bytes = 0;
+    let fitting = files.iter().take(FILES_MAX).take_while(|input| {
+        let fits = bytes < REQUEST_BYTES;
+        if input.size <= INLINE_BYTES_MAX {
+            bytes += input.size as usize;
+        }
+        bytes += serde_json::to_vec(&input.meta).map_or(0, |meta| meta.len());
+        fits
+    });
+    fitting.count()
 }
 
 /// Tells the user why files are not processed, and how they can be.

@@ -1,18 +1,20 @@
 //! Writes a whole queue to a file, and reads it from there: to move it to another store, or as a backup.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{BufRead, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
+use queue::IMPORT_UNFINISHED;
+use queue::records::{INCOMPLETE, LAST_KEY};
 
-use crate::IMAGE;
+use super::checksum;
 use crate::config::Args;
-use crate::queue::IMPORT_UNFINISHED;
+use crate::store::export;
 use crate::store::queue_store::QueueStore;
-use crate::store::{INCOMPLETE, LAST_KEY, export};
+use crate::{IMAGE, print};
 
 /// Writes all records of the queue in `--store` to a file, and prints the number of items.
 ///
@@ -32,20 +34,19 @@ pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let items = write_file(&mut store, &part)
         .with_context(|| format!("writing {} failed", path.display()))?;
     fs::rename(&part, path).with_context(|| format!("writing {} failed", path.display()))?;
-    writeln!(io::stdout(), "items={items}")?;
+    print::result(format!("items={items}"))?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Reads such a file into the empty queue in `--store`, and prints the number of items.
 ///
 /// # Errors
-/// The queue is in use or not empty, or the file cannot be read or is incomplete.
+/// The queue is in use or not empty, or the file cannot be read, is incomplete or is damaged.
 pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let path = file(matches)?;
     let name = path.display().to_string();
     // A damaged or incomplete file is refused before anything is written.
-    verify_checksum(path)?;
-    export::read(&mut open(path)?, &name, |_| Ok(()))?;
+    verify(path, &name)?;
 
     let mut store = args.open_store_alone()?;
     ensure!(
@@ -53,18 +54,19 @@ pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
         "the queue in --store is not empty; import into a new one"
     );
     let items = export::import(&mut store, &mut open(path)?, &name)?;
-    writeln!(io::stdout(), "items={items}")?;
+    print::result(format!("items={items}"))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Verifies the checksum of a file of `ctl state save`. A file of `export` has no checksum.
-fn verify_checksum(path: &Path) -> Result<()> {
+/// Reads all records of a file, and verifies its checksum. A file of `ctl state save` has a checksum of its own.
+fn verify(path: &Path, name: &str) -> Result<()> {
     let (input, is_saved_state) = open_at_start(path)?;
     if !is_saved_state {
-        return Ok(());
+        return checksum::verify(input, name);
     }
     management::verify_saved_state(&mut input.into_inner(), &IMAGE, export::STATE_VERSION)
-        .with_context(|| format!("{} is refused", path.display()))
+        .with_context(|| format!("{name} is refused"))?;
+    export::read(&mut open(path)?, name, |_| Ok(()))
 }
 
 /// Opens a file of `export` or of `ctl state save`. The latter has a line of JSON before the same content.
@@ -99,7 +101,7 @@ fn part_of(path: &Path) -> PathBuf {
 fn write_file(store: &mut QueueStore, path: &Path) -> Result<u64> {
     let file = File::create(path)?;
     let mut output = BufWriter::new(file);
-    let items = export::write(store, &mut output, &|| {})?;
+    let items = checksum::write(&mut output, |output| export::write(store, output, &|| {}))?;
     output.into_inner()?.sync_all()?;
     Ok(items)
 }

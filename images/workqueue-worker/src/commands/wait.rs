@@ -1,18 +1,20 @@
 //! `wait` and `submit --wait`: wait until items have ended, and tell the user what they wait for.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
+use queue::ask::Ask;
+use queue::notify::{Event, Target};
+use queue::{IDS_MAX, KnownItem, StageStatus, State, Status, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::{Asked, FINDING, LOOK_EVERY, TIMED_OUT, UNEXPECTED_ANSWER};
-use crate::broker::Unavailable;
-use crate::notify::{Event, Target, send_patiently};
-use crate::queue::known::IDS_MAX;
-use crate::queue::{Known, KnownItem, Reply, Request, StageStatus, State, Status};
+use super::{FINDING, LOOK_EVERY, QueueCommand, TIMED_OUT};
+use crate::answer::{AskError, ReplyTo, unless_refused};
+use crate::notify::send_with_retries;
+use crate::outcome::RunOutcome;
+use crate::print;
 use crate::source::RETRY;
 
 /// How long a change may take before the user is told what it waits for.
@@ -37,10 +39,7 @@ pub(super) struct Awaited {
 /// Number of awaited items in each state.
 #[derive(Default)]
 struct Tally {
-    done: u64,
-    dead: u64,
-    cancelled: u64,
-    left: u64,
+    items: RunOutcome,
     unrouted: u64,
     /// Name of a submission to which more items may be added.
     open: Option<String>,
@@ -52,11 +51,11 @@ struct Explanations {
     printed: BTreeSet<String>,
 }
 
-impl Asked<'_> {
+impl QueueCommand<'_> {
     pub(super) async fn wait(&self) -> Result<u8> {
         let run = self.text("run").unwrap_or_default();
         // A queue that cannot be reached at first is an error. Later the command waits for its return.
-        self.ask(Request::Run(run.clone())).await?;
+        self.client.ask(ask::Run(run.clone())).await?;
         let awaited = Awaited {
             runs: vec![run],
             ..Awaited::default()
@@ -82,29 +81,29 @@ impl Asked<'_> {
                 self.print_tally(&tally)?;
                 return Ok(TIMED_OUT);
             };
-            let previous_left = tally.left;
+            let previous_left = tally.items.left;
             tally = counted?;
-            let ended = tally.done + tally.dead + tally.cancelled;
-            progress.reach(ended as usize, (ended + tally.left) as usize);
+            let ended = tally.items.done + tally.items.dead + tally.items.cancelled;
+            progress.reach(ended as usize, (ended + tally.items.left) as usize);
 
             let is_complete = tally.open.is_none() || awaited.is_incomplete;
-            if tally.left == 0 && is_complete {
+            if tally.items.left == 0 && is_complete {
                 self.print_tally(&tally)?;
                 self.notify(awaited, &tally).await;
-                return Ok(FINDING * u8::from(tally.dead > 0));
+                return Ok(FINDING * u8::from(tally.items.dead > 0));
             }
             if limit.is_some_and(|limit| started.elapsed() > limit) {
                 self.print_tally(&tally)?;
                 return Ok(TIMED_OUT);
             }
 
-            if tally.left != previous_left {
+            if tally.items.left != previous_left {
                 last_change = Instant::now();
             }
             if last_explained.elapsed() > EXPLAIN_EVERY {
                 last_explained = Instant::now();
                 let is_slow = last_change.elapsed() > UNEXPLAINED_MAX;
-                if let Ok(Reply::Status(status)) = self.client.ask(Request::Status).await {
+                if let Ok(status) = self.client.ask(ask::Status).await {
                     explanations.print(reasons(&status, &tally, is_slow));
                 }
             }
@@ -120,24 +119,22 @@ impl Asked<'_> {
             return;
         };
         let run = awaited.runs.first().map_or("", String::as_str);
-        let event = Event::of_submission(run, tally.done, tally.dead, tally.cancelled);
-        if let Err(error) = send_patiently(target, &event).await {
+        let event = Event::of_submission(
+            run,
+            tally.items.done,
+            tally.items.dead,
+            tally.items.cancelled,
+        );
+        if let Err(error) = send_with_retries(target, &event).await {
             explain(&format!("sending the notification failed: {error:#}"));
         }
     }
 
     fn print_tally(&self, tally: &Tally) -> Result<()> {
-        let Tally {
-            done,
-            dead,
-            cancelled,
-            left,
-            unrouted,
-            ..
-        } = tally;
-        let mut text = format!("done={done} dead={dead} cancelled={cancelled} left={left}");
-        let mut value = json!({"done": done, "dead": dead, "cancelled": cancelled, "left": left});
-        if *unrouted > 0 {
+        let mut text = tally.items.to_string();
+        let mut value = json!(tally.items);
+        let unrouted = tally.unrouted;
+        if unrouted > 0 {
             text.push_str(&format!(" unrouted={unrouted}"));
             value["unrouted"] = json!(unrouted);
             explain(&format!(
@@ -145,20 +142,18 @@ impl Asked<'_> {
                  there; `status` names the stage"
             ));
         }
-        self.say(&text, &value)
+        self.print_result(&text, &value)
     }
 
     async fn tally(&self, awaited: &Awaited) -> Result<Tally> {
         let mut tally = Tally::default();
         for name in &awaited.runs {
-            let request = Request::Run(name.clone());
-            let Reply::Run(run) = self.ask_patiently(&request).await? else {
-                bail!(UNEXPECTED_ANSWER);
-            };
-            tally.done += run.done;
-            tally.dead += run.dead;
-            tally.cancelled += run.cancelled;
-            tally.left += run.left;
+            let request = ask::Run(name.clone());
+            let run = self.ask_until_answered(&request).await?;
+            tally.items.done += run.done;
+            tally.items.dead += run.dead;
+            tally.items.cancelled += run.cancelled;
+            tally.items.left += run.left;
             tally.unrouted += run.unrouted;
             if run.open {
                 tally.open = Some(name.clone());
@@ -166,10 +161,10 @@ impl Asked<'_> {
         }
         for ids in awaited.files.chunks(IDS_MAX) {
             for item in self.known(ids.to_vec()).await?.unwrap_or_default() {
-                tally.done += item.done;
-                tally.dead += item.dead;
-                tally.cancelled += item.cancelled;
-                tally.left += item.left;
+                tally.items.done += item.done;
+                tally.items.dead += item.dead;
+                tally.items.cancelled += item.cancelled;
+                tally.items.left += item.left;
             }
         }
         Ok(tally)
@@ -177,25 +172,13 @@ impl Asked<'_> {
 
     /// Asks for the progress of submitted files. Queues of earlier versions cannot say it.
     pub(super) async fn known(&self, ids: Vec<String>) -> Result<Option<Vec<KnownItem>>> {
-        let request = Request::Known(ids);
-        match self.ask_until_answered(&request).await? {
-            Reply::Known(Known { submitted }) => Ok(Some(submitted)),
-            Reply::Refused(_) => Ok(None),
-            _ => bail!(UNEXPECTED_ANSWER),
-        }
+        let reply = self.ask_until_answered(&ask::Known(ids)).await;
+        Ok(unless_refused(reply)?.map(|known| known.submitted))
     }
 
     /// Asks a queue that has answered before. If it cannot be reached now, because it is being restarted,
     /// the request is repeated.
-    pub(super) async fn ask_patiently(&self, request: &Request) -> Result<Reply> {
-        match self.ask_until_answered(request).await? {
-            Reply::Refused(reason) => bail!("{reason}"),
-            reply => Ok(reply),
-        }
-    }
-
-    /// Does the same as [`Asked::ask_patiently`], but returns a refusal as an answer.
-    pub(super) async fn ask_until_answered(&self, request: &Request) -> Result<Reply, Unavailable> {
+    pub(super) async fn ask_until_answered<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
         // `wait` has no flag `--wait`.
         let waits = self.matches.try_get_one::<bool>("wait").ok().flatten();
         let limit = (waits == Some(&false)).then_some(OUTAGE_MAX);
@@ -203,16 +186,16 @@ impl Asked<'_> {
         let mut is_announced = false;
         loop {
             let error = match self.client.ask(request.clone()).await {
-                Ok(reply) => {
+                Err(AskError::Unavailable(error)) => error,
+                reply => {
                     if is_announced {
                         explain("the queue answers again");
                     }
-                    return Ok(reply);
+                    return reply;
                 }
-                Err(error) => error,
             };
             if limit.is_some_and(|limit| started.elapsed() > limit) {
-                return Err(error);
+                return Err(error.into());
             }
             if !is_announced {
                 let since = time_of_day(SystemTime::now());
@@ -228,15 +211,14 @@ impl Asked<'_> {
 
 /// Prints a sentence for people. Standard output is for programs.
 pub(super) fn explain(sentence: &str) {
-    // There may be no reader.
-    let _ = writeln!(io::stderr(), "{}", printable(sentence));
+    print::note(printable(sentence));
 }
 
 /// Says why items do not end, as far as the queue knows it.
 fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
     let count = |stage: &StageStatus, state| stage.items.get(&state).copied().unwrap_or_default();
     let mut reasons = Vec::new();
-    if tally.left > 0 {
+    if tally.items.left > 0 {
         for stage in &status.stages {
             let waiting = [State::Held, State::Delayed, State::Ready];
             let waiting: u64 = waiting.iter().map(|state| count(stage, *state)).sum();
@@ -260,13 +242,13 @@ fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
         .iter()
         .map(|it| count(it, State::Leased))
         .sum();
-    if tally.left > 0 && ready > 0 && leased == 0 {
+    if tally.items.left > 0 && ready > 0 && leased == 0 {
         reasons.push(
             "items are ready, but no worker takes them; start one with `workqueue-worker work`"
                 .to_owned(),
         );
     }
-    if let (Some(name), 0) = (&tally.open, tally.left) {
+    if let (Some(name), 0) = (&tally.open, tally.items.left) {
         reasons.push(format!(
             "submission {name} is not complete, because `submit` is still sending files or was \
              interrupted; repeat that command to complete it"

@@ -8,14 +8,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use queue::ask;
 use tokio::time::sleep;
 
-use super::Asked;
-use super::inputs::Input;
+use super::QueueCommand;
+use super::inputs::{Input, Origin};
+use super::sources::{add_meta, flag_meta};
 use super::submit::SendOptions;
 use super::wait::explain;
-use crate::broker::Unavailable;
+use crate::answer::{AskError, Unavailable};
 use crate::walk::{FileFilter, FoundFile, walk};
 
 /// Time between two looks at the folders.
@@ -33,7 +35,7 @@ struct Seen {
     is_submitted: bool,
 }
 
-impl Asked<'_> {
+impl QueueCommand<'_> {
     /// Watches folders until the process is stopped.
     pub(super) async fn watch(&self) -> Result<u8> {
         let folders: Vec<&PathBuf> = self
@@ -50,6 +52,12 @@ impl Asked<'_> {
             );
         }
         let filter = FileFilter::new(self.matches)?;
+        let meta = flag_meta(self.matches);
+        // A token that is wrong from the start is an error. One that stops working later is being replaced.
+        if let Err(AskError::Refused(reason)) = self.client.ask(ask::Status).await {
+            bail!("{reason}");
+        }
+
         let mut files: BTreeMap<PathBuf, Seen> = BTreeMap::new();
         let mut problems = BTreeSet::new();
         loop {
@@ -64,10 +72,15 @@ impl Asked<'_> {
             }
             problems = new_problems;
 
-            let complete = complete_files(&found, &mut files);
+            let mut complete = complete_files(&found, &mut files);
+            for input in &mut complete {
+                add_meta(input, &meta)?;
+            }
             if !complete.is_empty() && self.submit_watched(&complete).await? {
                 for input in &complete {
-                    if let Some(file) = files.get_mut(&input.path) {
+                    if let Origin::File(path) = &input.origin
+                        && let Some(file) = files.get_mut(path)
+                    {
                         file.is_submitted = true;
                     }
                 }
@@ -185,7 +198,7 @@ mod tests {
     use super::{files_open_for_writing, is_for_writing};
 
     #[test]
-    fn only_files_that_are_written_are_found() {
+    fn only_files_that_are_open_for_writing_are_found() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path().canonicalize().unwrap();
         let _written = File::create(folder.join("written")).unwrap();

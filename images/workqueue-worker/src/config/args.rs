@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::place::{self, StorePlace};
-use crate::store::redis::Durability;
+use super::redis_args::RedisArgs;
 
 /// The image's own flags.
 #[derive(clap::Args, Clone, Debug)]
@@ -23,16 +23,8 @@ pub(crate) struct Args {
     /// [default: files in --state]
     #[arg(long, value_name = "STORE", value_parser = StorePlace::parse)]
     pub(crate) store: Option<StorePlace>,
-    /// When a change counts as stored in Redis: `async`, as soon as the server has it; `wait:N`, when N replicas have
-    /// it; `waitaof`, when it is on the disk of the server
-    #[arg(long, value_name = "WHEN", default_value = "async", value_parser = Durability::parse)]
-    pub(crate) redis_durability: Durability,
-    /// File with the password for Redis. It is read again for each connection
-    #[arg(long, value_name = "FILE")]
-    pub(crate) redis_password_file: Option<PathBuf>,
-    /// Beginning of all keys in Redis. Each queue needs its own
-    #[arg(long, value_name = "PREFIX", default_value = "workqueue", value_parser = place::redis_prefix)]
-    pub(crate) redis_prefix: String,
+    #[command(flatten)]
+    pub(crate) redis: RedisArgs,
     /// URL at which the other processes of a queue on Redis reach this one. Default: the address with which this
     /// machine reaches Redis, and the port of --listen
     #[arg(long, value_name = "URL", value_parser = place::http_url)]
@@ -40,9 +32,14 @@ pub(crate) struct Args {
     /// How many commands may run at the same time. 0 means one for each processor
     #[arg(long, short, value_name = "N", default_value_t = 0)]
     pub(crate) jobs: u64,
-    /// URL of the queue, for `work` and for commands such as `submit` and `status`
+    /// URL of the queue, for `work` and for commands such as `submit` and `status`. For a queue on Redis, name several
+    /// of its processes, with commas: the next one is used when one fails
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8650")]
     pub(crate) url: String,
+    /// Let the worker run only the commands of this stage. Can be given several times, or with commas
+    /// [default: all stages]
+    #[arg(long = "stage", value_name = "STAGE", value_delimiter = ',')]
+    pub(crate) worker_stages: Vec<String>,
     /// Unix socket of a `workqueue-worker shim` in another container. The worker runs all commands there
     #[arg(long, value_name = "SOCKET")]
     pub(crate) shim: Option<PathBuf>,

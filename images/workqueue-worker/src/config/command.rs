@@ -6,10 +6,20 @@ mod submit;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, Command};
-use management::docs;
+use management::{docs, help};
 
 use super::Args;
+use super::redis_args::REDIS_FLAGS;
 use crate::IMAGE;
+
+/// Flags that have an effect only on a process that serves the queue.
+const QUEUE_FLAGS: &[&str] = &["listen", "store", "advertise-url"];
+/// Flags that have an effect only on a worker.
+const WORKER_FLAGS: &[&str] = &["jobs", "shim"];
+/// Flags with which a command finds the data of a queue.
+const STORE_FLAGS: &[&str] = &["config", "state", "store"];
+/// Flags with which a command reaches a queue.
+const CLIENT_FLAGS: &[&str] = &["config", "url", "token-file"];
 
 /// All subcommands.
 pub(crate) fn command() -> Command {
@@ -31,19 +41,27 @@ pub(crate) fn command() -> Command {
         .help("Folder to copy the program to, such as a mounted volume")
         .value_parser(path());
     management::command::<Args>(&IMAGE)
-        .subcommand(run::command())
+        // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
+        .mut_args(|arg| if arg.get_id() == "worker_stages" { arg.global(false) } else { arg })
+        .subcommand(run::command().arg(worker_stages().conflicts_with("each")).defer(|run| help::hide(run, &["url"])))
         .subcommand(
             Command::new("serve")
-                .about("Serve the queue, and let workers on other machines run the commands"),
+                .about("Serve the queue, and let workers on other machines run the commands")
+.defer(|serve| help::hide(serve, &[WORKER_FLAGS, &["url"]].concat())),
         )
-        .subcommand(Command::new("work").about("Run commands for the items of the queue at --url"))
+        .subcommand(
+            Command::new("work")
+                .about("Run commands for the items of the queue at --url")
+                .arg(worker_stages())
+                .defer(|work| help::hide(work, &[QUEUE_FLAGS, REDIS_FLAGS].concat())),
+        )
         .subcommand(
             Command::new("install")
                 .about(
                     "Copy this program into a folder, so that containers of other images can run \
                      it",
                 )
-                .arg(folder),
+                .arg(folder).defer(|install| help::show_only(install, &[])),
         )
         .subcommand(
             Command::new("shim")
@@ -56,21 +74,23 @@ pub(crate) fn command() -> Command {
                         .value_name("SOCKET")
                         .help("Unix socket to create, on a volume that both containers mount")
                         .value_parser(path()),
-                ),
+                ).defer(|shim| help::hide(shim, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state", "url", "token-file"]].concat())),
         )
         .subcommand(
             Command::new("export")
                 .about(
                     "Write all items of the queue in --store to a file. No process may serve the queue meanwhile",
                 )
-                .arg(file("File to create")),
+                .arg(file("File to create"))
+                .defer(|export| help::show_only(export, &[STORE_FLAGS, REDIS_FLAGS].concat())),
         )
         .subcommand(
             Command::new("import")
                 .about("Fill the empty queue in --store with the items of a file that `export` has written")
-                .arg(file("File to read")),
+                .arg(file("File to read"))
+                .defer(|import| help::show_only(import, &[STORE_FLAGS, REDIS_FLAGS].concat())),
         )
-        .subcommand(super::scale::command())
+        .subcommand(super::scale::command().defer(|scale| help::hide(scale, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state"]].concat())))
         .subcommand(submit::command())
         .subcommand(asking(
             "status",
@@ -135,6 +155,16 @@ pub(crate) fn command() -> Command {
         .subcommand(docs::subcommand())
 }
 
+/// The flag `--stage` of commands that start a worker.
+fn worker_stages() -> Arg {
+    let help = "Run only the commands of this stage. Can be given several times, or with commas [default: all stages] \
+                [env: WORKQUEUE_WORKER_STAGE]";
+    flag("stage", help)
+        .value_name("STAGE")
+        .value_delimiter(',')
+        .action(ArgAction::Append)
+}
+
 /// The argument FILE.
 fn file(help: &'static str) -> Arg {
     Arg::new("file")
@@ -166,6 +196,7 @@ fn asking(name: &'static str, about: &'static str) -> Command {
     Command::new(name)
         .about(about)
         .arg(set("json", "Print JSON instead of text"))
+        .defer(|command| help::show_only(command, CLIENT_FLAGS))
 }
 
 /// The flag `--notify` of commands that wait for their items. `when` begins its description.

@@ -1,20 +1,70 @@
 //! The configuration file: a pipeline in the order in which files flow.
 
 use std::path::Path;
-use std::time::Duration;
 
-use management::duration::millis;
+use management::settings::values::{Deferred, Entries, Time};
 use management::settings::yaml::{Node, read_file};
-use management::settings::{Field, FileSettings, ProcessEnvironment, yaml_settings_beside};
+use management::settings::{
+    Field, FileSettings, ProcessEnvironment, key_names, scalar, yaml_settings_beside,
+};
 use management::{ConfigError, Location};
-use object_storage::StoreConfig;
+use object_storage::{StoreConfig, StoreKeys};
+use queue::pipeline::{Kind, Pipeline, Stage};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::stage;
-use crate::pipeline::{Kind, Pipeline, Stage};
+use super::stage::keys::AnyStage;
+use crate::notify::NotifyKeys;
 
-/// Keys of the file that are no flags.
-const SECTIONS: [&str; 5] = ["pipeline", "stages", "retention", "blobs", "notify"];
 const STAGES_MAX: usize = 1000;
+
+/// The configuration file of workqueue-worker.
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct FileKeys {
+    /// Name of the pipeline.
+    #[serde(default)]
+    pipeline: PipelineName,
+    /// The stages, by their names.
+    #[schemars(extend("minProperties" = 1, "maxProperties" = STAGES_MAX))]
+    stages: Deferred<Entries<AnyStage>>,
+    /// How long the queue remembers items.
+    #[serde(default)]
+    retention: RetentionKeys,
+    /// Store for files that are too large for an item. The default is the folder of the queue.
+    blobs: Option<Deferred<StoreKeys>>,
+    /// Commands or webhooks that are told about events.
+    notify: Option<Deferred<NotifyKeys>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "ItemRetentionKeys")]
+struct RetentionKeys {
+    /// Finished items are forgotten after this time.
+    done: Time,
+}
+
+scalar!(
+    #[derive(Serialize)]
+    PipelineName(String),
+    stage::NAME,
+    stage::name
+);
+
+impl Default for PipelineName {
+    fn default() -> Self {
+        Self("main".to_owned())
+    }
+}
+
+impl Default for RetentionKeys {
+    fn default() -> Self {
+        Self {
+            done: Time::seconds::<{ 24 * 3600 }>(),
+        }
+    }
+}
 
 /// What the file says.
 #[derive(Clone, Debug)]
@@ -29,7 +79,7 @@ pub(crate) struct Config {
 
 /// The flags of a file, for `management`.
 pub(crate) fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
-    yaml_settings_beside(path, &SECTIONS)
+    yaml_settings_beside(path, key_names::<FileKeys>())
 }
 
 impl Config {
@@ -45,12 +95,12 @@ impl Config {
     }
 
     fn read(top: &Field<'_>) -> Result<Self, ConfigError> {
-        let name = top.read("pipeline", |field| field.value(stage::NAME, stage::name))?;
-        let fields = top.required(
+        top.require(
             "stages",
             "the stages of the pipeline, such as `copy: {run: [cp, \"{in}\", \"{out}\"]}`",
-            Field::entries,
         )?;
+        let keys: FileKeys = top.deserialize()?;
+        let fields = keys.stages.field(top).entries()?;
         if fields.is_empty() || fields.len() > STAGES_MAX {
             let found = format!("{} stages", fields.len());
             return Err(top.odd(found, format!("from 1 to {STAGES_MAX} stages")));
@@ -60,28 +110,33 @@ impl Config {
             let name = stage::name(&key.text).ok_or_else(|| field.odd(&key.text, stage::NAME))?;
             stages.push((stage::read(name, field)?, field));
         }
-        let stages = sorted(stages)?;
-        let keep = top.read("retention", Field::map)?;
-        let day = Duration::from_hours(24);
-        let keep_ms = match keep {
-            Some(keep) => {
-                let done = keep.read("done", Field::duration)?.unwrap_or(day);
-                keep.finish()?;
-                done
-            }
-            None => day,
-        };
-        let name = name.unwrap_or_else(|| "main".to_owned());
-        let blobs = |field: &Field<'_>| StoreConfig::read(&field.map()?, &ProcessEnvironment);
-        let blobs = top.read("blobs", blobs)?;
+        let mut stages = sorted(stages)?;
+        mark_passed_on(&mut stages);
+        let mut pipeline = Pipeline::new(&keys.pipeline.0, stages);
+        if let Some(notify) = keys.notify {
+            pipeline.notify = crate::notify::read(&notify.field(top))?;
+        }
+        if let Some(retention) = top.get("retention") {
+            retention.finish()?;
+        }
 
-        let mut pipeline = Pipeline::new(&name, stages);
-        pipeline.notify = top.read("notify", crate::notify::read)?.unwrap_or_default();
+        let store = |blobs: Deferred<_>| StoreConfig::read(&blobs.field(top), &ProcessEnvironment);
         Ok(Self {
             pipeline,
-            keep_ms: millis(keep_ms),
-            blobs,
+            keep_ms: keys.retention.done.millis(),
+            blobs: keys.blobs.map(store).transpose()?,
         })
+    }
+}
+
+/// Lets the queue store the results that go to a bucket and to other stages, whose workers may not reach the bucket.
+fn mark_passed_on(stages: &mut [Stage]) {
+    let needs = stages.iter().flat_map(|stage| &stage.needs);
+    let needed: Vec<String> = needs.map(|need| need.stage.clone()).collect();
+    for stage in stages {
+        if let Some(bucket) = stage.run.as_mut().and_then(|run| run.bucket.as_mut()) {
+            bucket.is_passed_on = needed.contains(&stage.name);
+        }
     }
 }
 
@@ -90,7 +145,7 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
     let names: Vec<String> = left.iter().map(|(stage, _)| stage.name.clone()).collect();
     for (stage, field) in &left {
         for need in &stage.needs {
-            let needs = field.get("needs").unwrap_or_else(|| (*field).clone());
+            let needs = field.at("needs");
             let of = left.iter().find(|(it, _)| it.name == need.stage);
             let Some((of, _)) = of else {
                 return Err(needs.odd(
@@ -130,10 +185,7 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
                 "these stages need each other in a circle: {}",
                 names.join(", ")
             );
-            return Err(field
-                .get("needs")
-                .unwrap_or_else(|| field.clone())
-                .error(message));
+            return Err(field.at("needs").error(message));
         };
         stages.push(left.remove(next).0);
     }

@@ -1,4 +1,4 @@
-//! Reads `--store` and the flags for Redis: where the records of the queue are.
+//! Reads `--store`: where the records of the queue are.
 
 use std::path::PathBuf;
 
@@ -7,8 +7,8 @@ use reqwest::Url;
 
 use super::Args;
 use crate::store::queue_store::QueueStore;
+use crate::store::redis::Contact;
 use crate::store::redis::url::RedisUrl;
-use crate::store::redis::{Contact, RedisConfig};
 
 /// Value of `--store`.
 #[derive(Clone, Debug)]
@@ -81,23 +81,8 @@ impl Args {
         let Some(StorePlace::Redis(url)) = &self.store else {
             return QueueStore::files(&state);
         };
-        let config = RedisConfig {
-            url: url.clone(),
-            password_file: self.redis_password_file.clone(),
-            prefix: self.redis_prefix.clone(),
-            durability: self.redis_durability,
-            contact,
-        };
-        QueueStore::redis(&config, &state)
+        QueueStore::redis(&self.redis.config(url, contact), &state)
     }
-}
-
-/// Reads `--redis-prefix`. The keys have the prefix in braces, as their hash tag.
-pub(super) fn redis_prefix(text: &str) -> Result<String, String> {
-    if text.is_empty() || text.contains(['{', '}']) {
-        return Err("expected a text without braces, such as my-queue".to_owned());
-    }
-    Ok(text.to_owned())
 }
 
 /// Reads the URL of an HTTP server.

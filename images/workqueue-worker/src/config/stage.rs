@@ -1,81 +1,38 @@
 //! Reads one stage of the configuration file.
 
+pub(super) mod keys;
+mod values;
+
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
 
 use management::ConfigError;
-use management::duration::millis;
 use management::settings::Field;
-
-use crate::name::encoded;
-use crate::pipeline::{
-    Condition, ExitMeaning, Kind, Mode, Need, OnDead, Property, Resources, Retry, Run, Scope, Stage,
+use management::settings::values::{Entries, FilePath, Number};
+use queue::name::encoded;
+use queue::pipeline::{
+    Bucket, ExitMeaning, Kind, Mode, Need, Order, Property, Resources, Retry, Run, Scope, Stage,
 };
 
-pub(super) const NAME: &str = "a name of at most 64 letters, digits, - and _";
-const CONDITION: &str = "a condition such as name=*.png|*.jpg or meta.size!=small";
-const URL: &str = "a URL such as http://127.0.0.1:8080/";
-const PROPERTY: &str = "name, root, run or meta.NAME";
+use self::keys::{
+    CommandKeys, FilterKeys, GatherKeys, KindName, ModeName, RunKeys, ServerKeys, ShardKeys,
+    SplitKeys, StageKeys,
+};
+use self::values::{COMMAND, CommandValue};
+pub(super) use self::values::{NAME, name};
+use crate::bucket;
+
 const EXIT_CODES: &str = "an exit code from 0 to 255, or a range such as 10-19";
-const COMMAND: &str = "a program and its arguments, such as [cp, \"{in}\", \"{out}\"]";
 const PORTS: &str = "a condition for each port, such as `images: \"name=*.png\"`";
 const PORT_COUNT: &str = "the number of ports, from 1 to 1000";
-const RATE: &str = "a number of items per second such as 0.5, or with a time such as 10/m";
-const PROCESSORS: &str = "a number of processors, such as 0.5";
 
-const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 const LEASE_MIN_MS: u64 = 1000;
-const GRACE_DEFAULT: Duration = Duration::from_secs(10);
-const MEMORY_BYTES_MAX: u64 = 1 << 50;
-
-/// Values of `kind`.
-const KINDS: [(&str, KindName); 6] = [
-    ("run", KindName::Run),
-    ("filter", KindName::Filter),
-    ("split", KindName::Split),
-    ("shard", KindName::Shard),
-    ("join", KindName::Join),
-    ("reduce", KindName::Reduce),
-];
-/// Values of `mode`.
-const MODES: [(&str, ModeName); 3] = [
-    ("exec", ModeName::Exec),
-    ("persistent", ModeName::Persistent),
-    ("http", ModeName::Http),
-];
-
-#[derive(Clone, Copy)]
-enum KindName {
-    Run,
-    Filter,
-    Split,
-    Shard,
-    Join,
-    Reduce,
-}
-
-#[derive(Clone, Copy)]
-enum ModeName {
-    Exec,
-    Persistent,
-    Http,
-}
-
-/// Returns the name of a stage or port, if the text is a valid one.
-pub(super) fn name(text: &str) -> Option<String> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    let is_valid = !text.is_empty() && text.len() <= 64 && text.chars().all(is_allowed);
-    is_valid.then(|| text.to_owned())
-}
 
 /// Reads the stage with this name.
 pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError> {
-    let field = field.map()?;
-    let kind_name = field.read("kind", |kind| kind.choice(&KINDS))?;
-    let needs = field.read("needs", needs)?.unwrap_or_default();
-    let kind = kind(&field, kind_name.unwrap_or(KindName::Run))?;
-    let run = run_of_stage(&field)?;
+    let keys: StageKeys = field.deserialize()?;
+    let (kind, order) = kind(field, keys.kind)?;
+    let run = run_of_stage(field, keys.mode)?;
     if run.is_none() && kind == Kind::Run {
         return Err(field.odd("no `run`", COMMAND));
     }
@@ -86,300 +43,170 @@ pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError
         ));
     }
 
-    let retry = field.read("retry", retry)?;
-    let lease = field.read("lease", Field::duration)?;
-    let lease = lease.unwrap_or(LEASE_DEFAULT);
-    let stage = Stage {
+    field.finish()?;
+
+    Ok(Stage {
         name,
-        needs,
+        needs: keys.needs.0.into_iter().map(need).collect(),
         kind,
         run,
-        retry: retry.unwrap_or_default(),
-        lease_ms: millis(lease).max(LEASE_MIN_MS),
-        key: field.read("key", property)?,
-        concurrency: field.read("concurrency", |limit| limit.number(1..=1_000_000))?,
-        rate: field.read("rate", |field| field.value(RATE, rate))?,
-        needs_of_machine: needs_of_machine(&field)?,
-    };
-    field.finish()?;
-    Ok(stage)
+        retry: Retry {
+            max: keys.retry.max.to_u64(),
+            crashes: keys.retry.crashes.to_u64(),
+            base_ms: keys.retry.base.millis(),
+            cap_ms: keys.retry.cap.millis(),
+        },
+        lease_ms: keys.lease.millis().max(LEASE_MIN_MS),
+        key: keys.key.map(|property| property.0),
+        concurrency: keys.concurrency.map(Number::to_u64),
+        rate: keys.rate.map(|rate| rate.0),
+        needs_of_machine: Resources {
+            cpu: keys.cpu.map_or(0, |thousandths| thousandths.0),
+            memory: keys.memory.map_or(0, |bytes| bytes.0),
+        },
+        order,
+    })
 }
 
-/// Reads the keys that belong to the kind of the stage.
-fn kind(stage: &Field<'_>, name: KindName) -> Result<Kind, ConfigError> {
-    Ok(match name {
+/// Reads the keys that belong to the kind of the stage. Only `join` and `reduce` can choose their order.
+fn kind(stage: &Field<'_>, name: KindName) -> Result<(Kind, Order), ConfigError> {
+    let kind = match name {
         KindName::Run => Kind::Run,
-        KindName::Filter => Kind::Filter(stage.required("when", CONDITION, condition)?),
-        KindName::Split => Kind::Split(stage.required("route", PORTS, ports)?),
+        KindName::Filter => Kind::Filter(stage.deserialize::<FilterKeys>()?.when.0),
+        KindName::Split => split(stage)?,
         KindName::Shard => {
-            let by = stage.read("by", property)?;
+            stage.require("n", PORT_COUNT)?;
+            let keys: ShardKeys = stage.deserialize()?;
             Kind::Shard {
-                by: by.unwrap_or(Property::Root),
-                ports: stage.required("n", PORT_COUNT, |count| count.number(1..=1000))?,
+                by: keys.by.map_or(Property::Root, |property| property.0),
+                ports: keys.n.to_u64(),
             }
         }
-        KindName::Join => gather(stage, Scope::Root)?,
-        KindName::Reduce => gather(stage, Scope::Run)?,
-    })
+        KindName::Join => return gather(stage, Scope::Root),
+        KindName::Reduce => return gather(stage, Scope::Run),
+    };
+    Ok((kind, Order::default()))
+}
+
+fn split(stage: &Field<'_>) -> Result<Kind, ConfigError> {
+    let route = stage.require("route", PORTS)?;
+    let keys: SplitKeys = stage.deserialize()?;
+    let mut ports = Vec::new();
+    for (port, condition) in keys.route.0 {
+        if name(&port).is_none() {
+            return Err(route.at(&port).odd(&port, NAME));
+        }
+        ports.push((port, condition.0));
+    }
+    Ok(Kind::Split(ports))
 }
 
 /// Reads the keys of a `join` or `reduce`.
-fn gather(stage: &Field<'_>, default_scope: Scope) -> Result<Kind, ConfigError> {
-    let scopes = [("root", Scope::Root), ("run", Scope::Run)];
-    let per = stage.read("by", |by| by.choice(&scopes))?;
-    let on_dead = stage.read("on_dead", on_dead)?;
-    Ok(Kind::Gather {
-        per: per.unwrap_or(default_scope),
-        on_dead: on_dead.unwrap_or_default(),
-        fan: stage.read("fan", |fan| fan.number(2..=10_000))?,
-    })
+fn gather(stage: &Field<'_>, default_scope: Scope) -> Result<(Kind, Order), ConfigError> {
+    let keys: GatherKeys = stage.deserialize()?;
+    let kind = Kind::Gather {
+        per: keys.by.unwrap_or(default_scope),
+        on_dead: keys.on_dead,
+        fan: keys.fan.map(Number::to_u64),
+    };
+    Ok((kind, keys.order))
 }
 
 /// Reads the command or the server that processes the items. Returns `None` if the stage has neither.
-fn run_of_stage(stage: &Field<'_>) -> Result<Option<Run>, ConfigError> {
-    let mode = stage.read("mode", |mode| mode.choice(&MODES))?;
-    let mode = match mode.unwrap_or(ModeName::Exec) {
+fn run_of_stage(stage: &Field<'_>, mode: ModeName) -> Result<Option<Run>, ConfigError> {
+    let mode = match mode {
         ModeName::Exec => Mode::Exec,
         ModeName::Persistent => Mode::Persistent,
         ModeName::Http => {
-            let url = stage.required("url", URL, |field| field.value(URL, url))?;
-            return run(stage, Vec::new(), Mode::Http(url)).map(Some);
+            let keys: ServerKeys = stage.deserialize()?;
+            return run(stage, Vec::new(), Mode::Http(keys.url.0)).map(Some);
         }
     };
-    let Some(command) = stage.read("run", command)? else {
-        return Ok(None);
+    let keys: CommandKeys = stage.deserialize()?;
+    let words = match keys.run {
+        None => return Ok(None),
+        Some(CommandValue::List(words)) => words,
+        Some(CommandValue::Text(impossible)) => match impossible.0 {},
     };
+    if words.is_empty() {
+        return Err(stage.at("run").wrong(COMMAND));
+    }
+    let command = words.into_iter().map(|word| word.0).collect();
     run(stage, command, mode).map(Some)
 }
 
-fn needs_of_machine(stage: &Field<'_>) -> Result<Resources, ConfigError> {
-    let cpu = stage.read("cpu", |field| field.value(PROCESSORS, cpu))?;
-    let memory = stage.read("memory", |field| field.bytes(0..=MEMORY_BYTES_MAX))?;
-    Ok(Resources {
-        cpu: cpu.unwrap_or(0),
-        memory: memory.unwrap_or(0),
-    })
-}
-
-fn needs(field: &Field<'_>) -> Result<Vec<Need>, ConfigError> {
-    let mut needs = Vec::new();
-    for text in field.texts()? {
-        needs.push(match text.split_once('.') {
-            Some((stage, port)) => Need {
-                stage: stage.to_owned(),
-                port: Some(port.to_owned()),
-            },
-            None => Need {
-                stage: text,
-                port: None,
-            },
-        });
+fn need(text: String) -> Need {
+    match text.split_once('.') {
+        Some((stage, port)) => Need {
+            stage: stage.to_owned(),
+            port: Some(port.to_owned()),
+        },
+        None => Need {
+            stage: text,
+            port: None,
+        },
     }
-    Ok(needs)
-}
-
-fn url(text: &str) -> Option<String> {
-    let url: reqwest::Url = text.parse().ok()?;
-    let is_http = ["http", "https"].contains(&url.scheme());
-    is_http.then(|| text.to_owned())
-}
-
-fn command(field: &Field<'_>) -> Result<Vec<String>, ConfigError> {
-    let Ok(arguments) = field.items() else {
-        let written = field.written().unwrap_or_default();
-        return Err(field.wrong(as_list(written)));
-    };
-    let mut command = Vec::with_capacity(arguments.len());
-    for argument in arguments {
-        command.push(argument.exact_text()?);
-    }
-    if command.is_empty() {
-        return Err(field.wrong(COMMAND));
-    }
-    Ok(command)
-}
-
-/// Says how to write a command as a list, if it was written as a single text.
-fn as_list(command: &str) -> String {
-    let needs_shell = |c: char| "|&;<>()$`\\\"'*?~#\n".contains(c);
-    if command.trim().is_empty() {
-        return COMMAND.to_owned();
-    }
-    if command.contains(needs_shell) {
-        return format!("a list: {COMMAND}; if the command needs a shell, [sh, -c, \"…\"]");
-    }
-    let mut words = Vec::new();
-    for word in command.split_whitespace() {
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./=".contains(c);
-        words.push(match word.chars().all(is_plain) {
-            true => word.to_owned(),
-            false => format!("\"{word}\""),
-        });
-    }
-    format!("a list: [{}]", words.join(", "))
-}
-
-/// Reads the longest time for a command, in milliseconds. `0` means no limit, as for `timeout` of coreutils.
-fn time_limit(field: &Field<'_>) -> Result<Option<u64>, ConfigError> {
-    if field.written() == Some("none") {
-        return Ok(None);
-    }
-    let limit = field.duration()?;
-    Ok((!limit.is_zero()).then(|| millis(limit)))
-}
-
-/// Reads the folder for results, and encodes its path.
-fn publish(field: &Field<'_>) -> Result<String, ConfigError> {
-    let path = field.path()?;
-    Ok(encoded(path.as_os_str().as_bytes()))
 }
 
 /// Reads how the command of a stage is run.
 fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, ConfigError> {
-    let env = stage.read("env", env)?;
-    let timeout_ms = stage.read("timeout", time_limit)?;
-    let grace = stage.read("grace", Field::duration)?;
-    let stdin = stage.read("stdin", |field| field.choice(&[("in", true)]))?;
-    let stdout = stage.read("stdout", |field| field.choice(&[("out", true)]))?;
-    let exit_codes = stage.read("exit_codes", exit_codes)?;
-    let publish = stage.read("publish", publish)?;
-    let replace = stage.read("replace", Field::boolean)?;
-    let log_lengths = [("keep", true), ("end", false)];
-    let keep_log = stage.read("logs", |field| field.choice(&log_lengths))?;
+    let keys: RunKeys = stage.deserialize()?;
+    let target = keys
+        .publish
+        .map(|key| publish_target(&key.field(stage)))
+        .transpose()?;
+    let (publish, bucket) = target.unzip();
     Ok(Run {
         command,
         mode,
-        timeout_ms: timeout_ms.flatten(),
-        grace_ms: millis(grace.unwrap_or(GRACE_DEFAULT)),
-        stdin: stdin.unwrap_or(false),
-        stdout: stdout.unwrap_or(false),
-        exit_codes: exit_codes.unwrap_or_default(),
-        env: env.unwrap_or_default(),
+        timeout_ms: keys.timeout.and_then(|limit| limit.0),
+        grace_ms: keys.grace.millis(),
+        stdin: keys.stdin.is_some(),
+        stdout: keys.stdout.is_some(),
+        exit_codes: exit_codes(keys.exit_codes, &stage.at("exit_codes"))?,
+        env: keys.env,
         publish,
-        replace: replace.unwrap_or(false),
-        keep_log: keep_log.unwrap_or(false),
+        bucket: bucket.flatten(),
+        replace: keys.replace,
+        keep_log: keys.logs.0,
         inputs: None,
     })
 }
 
-fn env(field: &Field<'_>) -> Result<BTreeMap<String, String>, ConfigError> {
-    let mut variables = BTreeMap::new();
-    for (key, field) in field.entries()? {
-        variables.insert(key.text.clone(), field.text()?);
+/// Reads `publish`. Returns the encoded folder, and the bucket if the value is a URL.
+fn publish_target(field: &Field<'_>) -> Result<(String, Option<Bucket>), ConfigError> {
+    let Some(url) = field.exact_text().ok().filter(|text| bucket::is_url(text)) else {
+        let FilePath(folder) = field.deserialize()?;
+        return Ok((encoded(folder.as_os_str().as_bytes()), None));
+    };
+    if bucket::parse(&url).is_none() || url.contains('{') {
+        return Err(field.wrong(format!(
+            "a folder, or {} without placeholders",
+            bucket::URLS
+        )));
     }
-    Ok(variables)
+    // A worker of an earlier version fails to create this folder, and its message says what to do.
+    let folder = format!("/dev/null/upgrade this worker to publish to {url}");
+    let bucket = Bucket {
+        url,
+        is_passed_on: false,
+    };
+    Ok((encoded(folder.as_bytes()), Some(bucket)))
 }
 
-fn exit_codes(field: &Field<'_>) -> Result<BTreeMap<u8, ExitMeaning>, ConfigError> {
-    let meanings = [
-        ("ok", ExitMeaning::Ok),
-        ("retry", ExitMeaning::Retry),
-        ("dead", ExitMeaning::Dead),
-    ];
+fn exit_codes(
+    Entries(ranges): Entries<ExitMeaning>,
+    field: &Field<'_>,
+) -> Result<BTreeMap<u8, ExitMeaning>, ConfigError> {
     let mut codes = BTreeMap::new();
-    for (key, field) in field.entries()? {
-        let meaning = field.choice(&meanings)?;
-        let range = key.text.split_once('-');
-        let (first, last) = range.unwrap_or((&key.text, &key.text));
-        let (Ok(first), Ok(last)) = (first.parse::<u8>(), last.parse::<u8>()) else {
-            return Err(field.odd(&key.text, EXIT_CODES));
-        };
-        if first > last {
-            return Err(field.odd(&key.text, EXIT_CODES));
-        }
-        for code in first..=last {
-            codes.insert(code, meaning);
+    for (range, meaning) in ranges {
+        let (first, last) = range.split_once('-').unwrap_or((&range, &range));
+        match (first.parse::<u8>(), last.parse::<u8>()) {
+            (Ok(first), Ok(last)) if first <= last => {
+                codes.extend((first..=last).map(|code| (code, meaning)));
+            }
+            _ => return Err(field.at(&range).odd(&range, EXIT_CODES)),
         }
     }
     Ok(codes)
-}
-
-fn retry(field: &Field<'_>) -> Result<Retry, ConfigError> {
-    let field = field.map()?;
-    let max = field.read("max", |count| count.number(1..=1_000_000))?;
-    let crashes = field.read("crashes", |count| count.number(1..=1_000_000))?;
-    let base = field.read("base", Field::duration)?;
-    let cap = field.read("cap", Field::duration)?;
-    field.finish()?;
-
-    let default = Retry::default();
-    Ok(Retry {
-        max: max.unwrap_or(default.max),
-        crashes: crashes.unwrap_or(default.crashes),
-        base_ms: base.map_or(default.base_ms, millis),
-        cap_ms: cap.map_or(default.cap_ms, millis),
-    })
-}
-
-fn on_dead(field: &Field<'_>) -> Result<OnDead, ConfigError> {
-    field.choice(&[
-        ("wait", OnDead::Wait),
-        ("skip", OnDead::Skip),
-        ("fail", OnDead::Fail),
-    ])
-}
-
-fn ports(field: &Field<'_>) -> Result<Vec<(String, Condition)>, ConfigError> {
-    let mut ports = Vec::new();
-    for (key, field) in field.entries()? {
-        let Some(port) = name(&key.text) else {
-            return Err(field.odd(&key.text, NAME));
-        };
-        ports.push((port, condition(&field)?));
-    }
-    Ok(ports)
-}
-
-fn property(field: &Field<'_>) -> Result<Property, ConfigError> {
-    field.value(PROPERTY, parse_property)
-}
-
-fn parse_property(text: &str) -> Option<Property> {
-    Some(match text {
-        "name" => Property::Name,
-        "root" => Property::Root,
-        "run" => Property::Run,
-        text => Property::Meta(text.strip_prefix("meta.")?.to_owned()),
-    })
-}
-
-fn condition(field: &Field<'_>) -> Result<Condition, ConfigError> {
-    field.value(CONDITION, parse_condition)
-}
-
-fn parse_condition(text: &str) -> Option<Condition> {
-    let (left, patterns) = text.split_once('=')?;
-    // The operator is `=` or `!=`.
-    let property = left.strip_suffix('!');
-    let patterns = patterns.split('|').map(|it| it.trim().to_owned());
-    Some(Condition {
-        of: parse_property(property.unwrap_or(left).trim())?,
-        not: property.is_some(),
-        patterns: patterns.collect(),
-    })
-}
-
-/// Reads a number of items per second, such as `0.5` or `30/m`.
-fn rate(text: &str) -> Option<f64> {
-    let (count, time) = text.split_once('/').unwrap_or((text, "s"));
-    let seconds = match time.trim() {
-        "s" | "sec" | "second" => 1.0,
-        "m" | "min" | "minute" => 60.0,
-        "h" | "hour" => 3600.0,
-        "d" | "day" => 86_400.0,
-        _ => return None,
-    };
-    let count: f64 = count.trim().parse().ok()?;
-    let rate = count / seconds;
-    (0.000_01..=1_000_000.0).contains(&rate).then_some(rate)
-}
-
-/// Reads a number of processors, such as `0.5` or, as in Kubernetes, `500m`. Returns thousandths.
-fn cpu(text: &str) -> Option<u64> {
-    let thousandths: f64 = match text.strip_suffix('m') {
-        Some(thousandths) => thousandths.parse().ok()?,
-        None => text.parse::<f64>().ok()? * 1000.0,
-    };
-    let is_possible = (0.0..=10_000_000.0).contains(&thousandths);
-    is_possible.then_some(thousandths.round() as u64)
 }

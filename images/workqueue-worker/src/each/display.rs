@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use management::{duration, lock};
 
 use crate::exec::Streams;
+use crate::print;
 
 const BAR_CHARS: u64 = 20;
 /// Pause between two drawings of the bar.
@@ -56,8 +57,7 @@ impl Display {
     pub(crate) fn message(&self, text: &str) {
         let bar = lock(&self.bar);
         bar.clear();
-        // There may be no reader.
-        let _ = writeln!(io::stderr(), "{text}");
+        print::note(text);
         bar.draw();
     }
 
@@ -81,7 +81,7 @@ impl Display {
         let _ = streams.stderr.copy_to(&mut io::stderr().lock());
         let ends_line = streams.stdout.ends_line() && streams.stderr.ends_line();
         if !ends_line && !bar.text.is_empty() {
-            let _ = writeln!(io::stderr());
+            print::note("");
         }
         bar.draw();
         match written {

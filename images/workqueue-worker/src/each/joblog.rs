@@ -10,11 +10,11 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
+use queue::Outcome;
+use queue::name::hash;
 
 use crate::attempt::Finished;
 use crate::exec::Exit;
-use crate::name::hash;
-use crate::queue::Outcome;
 
 const COLUMNS: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand";
 const USAGE_COLUMNS: &str = "\t#\tCpuTime\tMaxMemory";

@@ -7,34 +7,25 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use management::lock;
+use queue::name::decoded;
+use queue::{Choice, Item, Page, Request, State, ask};
 
+use crate::answer::Answer;
 use crate::attempt::same_content;
-use crate::blobs::Local;
 use crate::broker::Broker;
 use crate::each::Each;
-use crate::name::decoded;
-use crate::queue::{Choice, Item, Page, Reply, Request, State};
-use crate::source::{Answer, Output, Source};
-
-/// Error: two inputs have the same output.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "{output} has the result of {owner} already, so the result of {input} was not saved; put the \
-     new extension after {{out}}, as in {{out}}.jpg, to get different names"
-)]
-pub(crate) struct OutputTaken {
-    output: String,
-    input: String,
-    owner: String,
-}
+use crate::local::Local;
+use crate::source::{Output, OutputTaken, Source};
 
 /// The queue of this process, for a worker whose outputs go to one folder.
 pub(crate) struct EachSource {
     local: Local,
     each: Arc<Each>,
     owners: Mutex<Owners>,
+    /// Whether the run serves its web page, on which items can be cancelled.
+    has_page: bool,
 }
 
 #[derive(Default)]
@@ -59,11 +50,12 @@ struct Owner {
 // === impl EachSource ===
 
 impl EachSource {
-    pub(crate) fn new(local: Local, each: Arc<Each>) -> Self {
+    pub(crate) fn new(local: Local, each: Arc<Each>, has_page: bool) -> Self {
         Self {
             local,
             each,
             owners: Mutex::default(),
+            has_page,
         }
     }
 }
@@ -79,6 +71,10 @@ impl Source for EachSource {
 
     fn store(&self, from: &Path, key: &str) -> Result<()> {
         self.local.store(from, key)
+    }
+
+    fn keeps_leases(&self) -> bool {
+        !self.has_page
     }
 
     fn reserve(&self, item: &Item, outputs: &[Output]) -> Result<()> {
@@ -140,12 +136,7 @@ impl Owners {
             ..Choice::default()
         };
         loop {
-            let reply = broker.ask_blocking(Request::List(choice.clone()))?;
-            let Reply::Items(Page { items, next }) = reply else {
-                bail!(
-                    "internal error: the queue did not list the results of earlier runs: {reply:?}"
-                );
-            };
+            let Page { items, next } = broker.ask_blocking(ask::List(choice.clone()))?;
             for item in items.iter().filter(|item| known.contains(&item.id)) {
                 let input = item.files.first().map_or("", |file| &file.name);
                 for output in &item.outputs {

@@ -9,8 +9,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::attempt::Places;
-use crate::command;
+use crate::attempt::ItemPaths;
 
 /// The outputs that the command of one file names.
 #[derive(Debug)]
@@ -23,10 +22,10 @@ pub(super) struct NamedOutputs {
 // === impl NamedOutputs ===
 
 impl NamedOutputs {
-    pub(super) fn new(command: &[String], places: &Places<'_>) -> Self {
+    pub(super) fn new(command: &[String], item_paths: &ItemPaths<'_>) -> Self {
         Self {
-            paths: places.named_outputs(command),
-            are_all_results: !command::has_program(command),
+            paths: item_paths.named_outputs(command),
+            are_all_results: !command_quoting::has_program(command),
         }
     }
 

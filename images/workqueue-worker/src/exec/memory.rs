@@ -12,10 +12,11 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use management::lock;
 use serde::{Deserialize, Serialize};
 
-use super::{Spawn, supervisor};
+use super::Spawn;
 
 /// File with the note, in the folder of all attempts.
 const FILE: &str = "memory.json";
@@ -60,9 +61,11 @@ struct ProcessMemory {
 }
 
 /// Starts the thread that measures the commands of this process.
-pub(crate) fn start_measuring() -> io::Result<()> {
+pub(crate) fn start_measuring() -> anyhow::Result<()> {
     let measuring = thread::Builder::new().name("memory".to_owned());
-    measuring.spawn(measure_forever)?;
+    measuring
+        .spawn(measure_forever)
+        .context("starting a thread failed; raise the limit of processes")?;
     Ok(())
 }
 
@@ -126,7 +129,7 @@ fn read_processes() -> Vec<ProcessMemory> {
 impl MeasuredItem {
     /// The item of a command that runs for one item. Returns `None` for other commands, such as notifications.
     pub(super) fn of(spawn: &Spawn) -> Option<Self> {
-        if spawn.stdin == Path::new(supervisor::FORWARDED) {
+        if spawn.is_persistent() {
             // The command runs for many items, see `of_persistent`.
             return None;
         }
@@ -253,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_programs_may_look_like_fields() {
+    fn a_program_name_with_parentheses_does_not_shift_the_fields_of_stat() {
         let stat = "7 (a) R 5 (b) S 3 7 7 0 -1 4194304 102 0 0 0 0 0 0 0 20 0 1 0 34 31 356 18";
         let process = ProcessMemory::read(7, stat).unwrap();
         assert_eq!((process.parent, process.pages), (3, 356));

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::ioctl_fionread;
 use serde::Deserialize;
 
 use super::memory::MeasuredItem;
-use super::{Ended, ExecTarget, Log, Process, Spawn, Stop, supervisor, timespec};
+use super::{Ended, ExecTarget, Log, NotStarted, Process, Spawn, Stop, supervisor, timespec};
 
 const READ_BYTES: usize = 16 * 1024;
 /// `PIPE_BUF` of Linux: a pipe that is ready takes at least this many bytes at once.
@@ -130,6 +131,7 @@ impl Persistent {
         self.ready = false;
         let line = format!("{item}\n");
         let mut unsaid = line.as_bytes();
+        let mut has_ended = false;
         loop {
             if let Some(end) = self.said.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.said.drain(..=end).collect();
@@ -148,6 +150,7 @@ impl Persistent {
                 PollFd::new(&self.answers, PollFlags::IN),
                 PollFd::new(&self.log, PollFlags::IN),
                 PollFd::new(&stop.event, PollFlags::IN),
+                self.process.end_event(),
             ];
             // The command may write an answer before it has read the whole line.
             ready.extend((!unsaid.is_empty()).then(|| PollFd::new(&self.items, PollFlags::OUT)));
@@ -157,7 +160,7 @@ impl Persistent {
                 done => done?,
             };
             let is_ready = |at: usize| ready.get(at).is_some_and(|it| !it.revents().is_empty());
-            let [answered, logged, reads] = [0, 1, 3].map(is_ready);
+            let [answered, logged, has_event, reads] = [0, 1, 3, 4].map(is_ready);
             if logged {
                 let length = self.log.read(&mut self.buffer)?;
                 log.push(&self.buffer[..length]);
@@ -172,9 +175,15 @@ impl Persistent {
             }
             if answered {
                 match self.answers.read(&mut self.buffer)? {
-                    0 => return Ok(self.ended(log)),
+                    0 => return self.ended(log),
                     length => self.said.extend(&self.buffer[..length]),
                 }
+            } else if has_ended {
+                // A daemon that has escaped the supervisor keeps the pipe of answers open.
+                return self.ended(log);
+            } else if has_event {
+                // The last answer may have come just now, so the pipe is polled once more.
+                has_ended = true;
             } else if stop.is_asked() {
                 return Ok(Ended::Stopped);
             } else if deadline.is_some_and(|at| at <= Instant::now()) {
@@ -184,17 +193,21 @@ impl Persistent {
     }
 
     /// Reads the last output of a command that has ended without an answer.
-    fn ended(&mut self, log: &mut Log) -> Ended {
-        let mut last = Vec::new();
-        // The supervisor has ended all processes that could keep this pipe open.
-        let _ = self.log.read_to_end(&mut last);
-        log.push(&last);
-        match self.process.wait() {
-            Err(_) | Ok(Ended::Exit(0)) => Ended::Refused(
+    fn ended(&mut self, log: &mut Log) -> io::Result<Ended> {
+        let ended = self.process.wait();
+        // Reading must not block, because a daemon that has escaped the supervisor could keep the pipe open.
+        if let Ok(length) = ioctl_fionread(&self.log) {
+            let mut last = Vec::new();
+            let _ = (&self.log).take(length).read_to_end(&mut last);
+            log.push(&last);
+        }
+        match ended {
+            Err(error) if NotStarted::is_cause_of(&error) => Err(error),
+            Err(_) | Ok(Ended::Exit(0)) => Ok(Ended::Refused(
                 "the command ended without answering for this item".to_owned(),
                 true,
-            ),
-            Ok(ended) => ended,
+            )),
+            Ok(ended) => Ok(ended),
         }
     }
 

@@ -5,14 +5,14 @@ use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use queue::Usage;
 use serde::{Deserialize, Serialize};
 
 use super::Log;
 use super::spool::Spool;
-use crate::queue::Usage;
 
-/// Longest [`Account`] as JSON.
-const ACCOUNT_BYTES_MAX: u64 = 1024;
+/// Longest [`ExitReport`] as JSON.
+const EXIT_REPORT_BYTES_MAX: u64 = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Record {
@@ -21,7 +21,7 @@ pub(crate) struct Record {
     /// Both streams in full length, if the caller wants them.
     pub(crate) streams: Option<Streams>,
     /// No value if the command was not started, or if its supervisor was killed.
-    pub(crate) account: Option<Account>,
+    pub(crate) exit_report: Option<ExitReport>,
 }
 
 /// The complete output of a command.
@@ -39,7 +39,7 @@ pub(super) enum Stream {
 
 /// The last message of a supervisor to its worker.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(crate) struct Account {
+pub(crate) struct ExitReport {
     pub(crate) exit: Exit,
     pub(crate) usage: Usage,
 }
@@ -69,16 +69,16 @@ impl Record {
     }
 
     /// Reads the last message of a supervisor that has ended.
-    pub(super) fn read_account(&mut self, control: UnixStream) {
+    pub(super) fn read_exit_report(&mut self, control: UnixStream) {
         let mut text = Vec::new();
         // A supervisor that was killed has sent nothing, and some other process may hold its end.
         let read = control
             .set_nonblocking(true)
-            .and_then(|()| control.take(ACCOUNT_BYTES_MAX).read_to_end(&mut text));
+            .and_then(|()| control.take(EXIT_REPORT_BYTES_MAX).read_to_end(&mut text));
         if read.is_err() && text.is_empty() {
             return;
         }
-        self.account = serde_json::from_slice(&text).ok();
+        self.exit_report = serde_json::from_slice(&text).ok();
     }
 }
 

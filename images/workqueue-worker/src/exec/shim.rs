@@ -6,36 +6,30 @@
 //! containers ends, the pipes close, so the other one notices.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs::{self, Permissions};
-use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write};
-use std::mem::MaybeUninit;
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use management::{Drain, Load, lock};
 use rustix::io::Errno;
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
-};
-use serde::{Deserialize, Serialize};
 
-use super::{Ended, Local, Spawn};
-use crate::name::{decoded, encoded};
+use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, order};
 
-/// Longest order. Linux does not accept as many arguments and variables.
-const ORDER_BYTES_MAX: u32 = 64 * 1024 * 1024;
-
-/// Answer for commands that end because their container was asked to stop.
+/// Answer for commands that end because their container was asked to stop. If a text follows, the command was not
+/// started, and the text says why. Workers of all versions return the item without the loss of an attempt.
 const ENDING: [u8; 2] = [0, 2];
+/// Longest text after [`ENDING`].
+const REASON_BYTES_MAX: u64 = 4096;
+/// Pause after a command could not be started. Workers of earlier versions would try again at once.
+const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs commands for workers.
 pub(crate) struct Shim {
@@ -43,79 +37,21 @@ pub(crate) struct Shim {
     /// Device and inode of the socket. Another process may replace the file.
     file: (u64, u64),
     /// Workers that wait for the end of a command.
-    waiting: Mutex<BTreeMap<u64, UnixStream>>,
+    waiting: Mutex<BTreeMap<u64, Arc<UnixStream>>>,
     running: AtomicU64,
     begun: AtomicU64,
-}
-
-/// A [`Spawn`] as text.
-#[derive(Deserialize, Serialize)]
-struct Order {
-    stdin: String,
-    stdout: String,
-    words: Vec<String>,
-    env: Vec<(String, String)>,
-}
-
-// === impl Order ===
-
-impl From<&Spawn> for Order {
-    fn from(spawn: &Spawn) -> Self {
-        let text = |path: &Path| encoded(path.as_os_str().as_bytes());
-        let words = spawn.words.iter().map(|word| encoded(word.as_bytes()));
-        let env = spawn
-            .env
-            .iter()
-            .map(|(name, value)| (name.clone(), encoded(value.as_bytes())));
-        Self {
-            stdin: text(&spawn.stdin),
-            stdout: text(&spawn.stdout),
-            words: words.collect(),
-            env: env.collect(),
-        }
-    }
-}
-
-impl From<Order> for Spawn {
-    fn from(order: Order) -> Self {
-        let bytes = |text: &String| OsString::from_vec(decoded(text));
-        let env = order
-            .env
-            .into_iter()
-            .map(|(name, value)| (name, bytes(&value)));
-        Self {
-            stdin: bytes(&order.stdin).into(),
-            stdout: bytes(&order.stdout).into(),
-            env: env.collect(),
-            words: order.words.iter().map(bytes).collect(),
-        }
-    }
 }
 
 // === A worker's side ===
 
 /// Asks the shim at a socket to start a command.
 pub(super) fn start(socket: &Path, spawn: &Spawn, stdio: &[OwnedFd; 3]) -> io::Result<UnixStream> {
-    let mut stream = UnixStream::connect(socket).map_err(|error| match error.kind() {
+    let stream = UnixStream::connect(socket).map_err(|error| match error.kind() {
         // The container has not started yet, or is about to end.
         ErrorKind::NotFound => Errno::CONNREFUSED.into(),
         _ => error,
     })?;
-    let order = serde_json::to_vec(&Order::from(spawn))?;
-    let length = u32::try_from(order.len())
-        .map_err(io::Error::other)?
-        .to_be_bytes();
-    let descriptors = stdio.each_ref().map(AsFd::as_fd);
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    control.push(SendAncillaryMessage::ScmRights(&descriptors));
-    sendmsg(
-        &stream,
-        &[IoSlice::new(&length)],
-        &mut control,
-        SendFlags::NOSIGNAL,
-    )?;
-    stream.write_all(&order)?;
+    order::send(&stream, spawn, &stdio.each_ref().map(AsFd::as_fd))?;
     Ok(stream)
 }
 
@@ -126,10 +62,24 @@ pub(super) fn wait(stream: &mut UnixStream) -> io::Result<Ended> {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(Ended::Lost),
         Err(error) if error.kind() == ErrorKind::ConnectionReset => Ok(Ended::Lost),
         Err(error) => Err(error),
-        Ok(()) if answer == ENDING => Ok(Ended::Stopped),
+        Ok(()) if answer == ENDING => match read_reason(stream) {
+            Some(reason) => Err(NotStarted(reason).into()),
+            None => Ok(Ended::Stopped),
+        },
         Ok(()) if answer[1] > 0 => Ok(Ended::OutOfMemory),
         Ok(()) => Ok(Ended::Exit(answer[0])),
     }
+}
+
+/// Reads the text after [`ENDING`], which the shim has sent in the same write.
+fn read_reason(stream: &UnixStream) -> Option<String> {
+    stream.set_nonblocking(true).ok()?;
+    let mut reason = Vec::new();
+    // The error says that nothing further has come.
+    let _ = stream.take(REASON_BYTES_MAX).read_to_end(&mut reason);
+    // A command can end while its container stops, and then its exit code follows.
+    let is_text = reason.len() > ENDING.len();
+    is_text.then(|| String::from_utf8_lossy(&reason).into_owned())
 }
 
 // === The side of the commands ===
@@ -167,45 +117,58 @@ impl Shim {
         let accepting = Arc::clone(&shim);
         thread::Builder::new()
             .name("shim".to_owned())
-            .spawn(move || {
-                for stream in listener.incoming() {
-                    let shim = Arc::clone(&accepting);
-                    let serve = move |stream: UnixStream| {
-                        let number = shim.begun.fetch_add(1, Relaxed);
-                        shim.running.fetch_add(1, Relaxed);
-                        let waiting = stream.try_clone().map(|waiting| {
-                            lock(&shim.waiting).insert(number, waiting);
-                        });
-                        if let Err(error) = waiting.and_then(|()| serve(stream)) {
-                            tracing::warn!(%error, "running a command for a worker failed; the \
-                                                    worker counts it as a crash and tries again");
-                        }
-                        lock(&shim.waiting).remove(&number);
-                        shim.running.fetch_sub(1, Relaxed);
-                    };
-                    // If there is no thread, the connection closes, and the worker tries again.
-                    let served = stream.and_then(|stream| {
-                        let command = thread::Builder::new().name("command".to_owned());
-                        command.spawn(move || serve(stream))
-                    });
-                    if let Err(error) = served {
-                        tracing::warn!(%error, "the shim could not accept a connection from its worker; \
-                                                trying again in 0.1 seconds");
-                        thread::park_timeout(std::time::Duration::from_millis(100));
-                    }
-                }
-            })?;
+            .spawn(move || accepting.accept(&listener))
+            .context("starting the thread that accepts commands failed")?;
         Ok(shim)
+    }
+
+    /// Gives each connection a thread of its own.
+    fn accept(self: &Arc<Self>, listener: &UnixListener) {
+        for stream in listener.incoming() {
+            let stream = match stream {
+                Ok(stream) => Arc::new(stream),
+                Err(error) => {
+                    tracing::warn!(%error, "the shim could not accept a connection from its worker; \
+                                            trying again in 0.1 seconds");
+                    thread::park_timeout(ERROR_PAUSE);
+                    continue;
+                }
+            };
+            let shim = Arc::clone(self);
+            let served_stream = Arc::clone(&stream);
+            let command = thread::Builder::new().name("command".to_owned());
+            if let Err(error) = command.spawn(move || shim.serve(&served_stream)) {
+                refuse(&stream, &format!("the shim cannot start a thread: {error}"));
+            }
+        }
+    }
+
+    /// Runs the command of a connection, and counts it.
+    fn serve(&self, stream: &Arc<UnixStream>) {
+        let number = self.begun.fetch_add(1, Relaxed);
+        self.running.fetch_add(1, Relaxed);
+        lock(&self.waiting).insert(number, Arc::clone(stream));
+
+        match run_command(stream) {
+            Ok(()) => {}
+            Err(error) if NotStarted::is_cause_of(&error) => refuse(stream, &error.to_string()),
+            Err(error) => tracing::warn!(%error, "running a command for a worker failed; the \
+                                                  worker counts it as a crash and tries again"),
+        }
+
+        lock(&self.waiting).remove(&number);
+        self.running.fetch_sub(1, Relaxed);
     }
 
     /// Tells the workers that their commands are stopped, so that no item loses an attempt. Removes the
     /// socket.
     pub(crate) fn end(&self) {
-        for mut stream in std::mem::take(&mut *lock(&self.waiting)).into_values() {
+        for stream in std::mem::take(&mut *lock(&self.waiting)).into_values() {
             // The worker may have ended.
-            let _ = stream.write_all(&ENDING);
+            let _ = (&*stream).write_all(&ENDING);
         }
         let _ = fs::remove_file(self.aside());
+        end_idle_supervisors();
     }
 
     /// Path of the socket while no new commands are accepted.
@@ -254,37 +217,27 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
     fs::symlink_metadata(path).map(|file| (file.dev(), file.ino()))
 }
 
+/// Tells a worker that its command was not started.
+fn refuse(mut stream: &UnixStream, reason: &str) {
+    tracing::warn!(
+        reason,
+        "the shim cannot start a command; its item loses no attempt, and the worker tries again"
+    );
+    // Waiting supervisors may hold the very processes and descriptors that the command lacks.
+    end_idle_supervisors();
+    thread::park_timeout(ERROR_PAUSE);
+    // The worker may have ended.
+    let _ = stream.write_all(&[&ENDING, reason.as_bytes()].concat());
+}
+
 /// Runs a command as a worker asks, and tells how it ended.
-fn serve(mut stream: UnixStream) -> io::Result<()> {
-    let mut length = [0; 4];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let received = recvmsg(
-        &stream,
-        &mut [IoSliceMut::new(&mut length)],
-        &mut control,
-        RecvFlags::CMSG_CLOEXEC,
-    )?;
-    let descriptors = control.drain().filter_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors),
-        _ => None,
-    });
-    let descriptors: Vec<OwnedFd> = descriptors.flatten().collect();
-    if received.bytes == 0 {
+fn run_command(mut stream: &UnixStream) -> io::Result<()> {
+    let order = order::receive(stream)
+        .map_err(|error| NotStarted(format!("the shim did not get the command: {error}")))?;
+    let Some((spawn, stdio)) = order else {
         // Another shim has checked whether this socket is in use.
         return Ok(());
-    }
-    stream.read_exact(&mut length[received.bytes..])?;
-    let (length, odd) = (u32::from_be_bytes(length), || {
-        io::Error::from(ErrorKind::InvalidData)
-    });
-    let stdio: [OwnedFd; 3] = descriptors.try_into().map_err(|_| odd())?;
-    if length > ORDER_BYTES_MAX {
-        return Err(odd());
-    }
-    let mut order = Vec::new();
-    (&stream).take(length.into()).read_to_end(&mut order)?;
-    let spawn = Spawn::from(serde_json::from_slice::<Order>(&order)?);
+    };
     let answer = match Local::start(&spawn, stdio)?.wait()? {
         Ended::OutOfMemory => [0, 1],
         Ended::Exit(code) => [code, 0],

@@ -85,7 +85,7 @@ mod tests {
     use super::{MEMORY_BYTES_MAX, Spool};
 
     #[test]
-    fn all_bytes_come_back_in_order() {
+    fn spooled_bytes_are_read_back_in_order() {
         let folder = tempfile::tempdir().unwrap();
         let all: Vec<u8> = (0..3 * MEMORY_BYTES_MAX)
             .map(|at| (at % 251) as u8)

@@ -1,36 +1,46 @@
-//! Runs between a worker and a command, and ends all processes of the command together with it.
+//! Runs between a worker and its commands, one command after the other, and ends all processes of a command together
+//! with it.
 //!
-//! The worker starts `workqueue-worker supervise STDIN STDOUT PROGRAM ARGUMENT…`. STDIN and STDOUT are files
-//! for the command, or empty. The supervisor reads orders from its own standard input, such as
-//! [`TERMINATE`]. When this input closes, the worker has ended or gives the command up. If STDIN is `-`, the
-//! standard input belongs to the command instead.
+//! The worker starts `workqueue-worker supervise`, whose standard input is a socket. The supervisor ends when this
+//! socket closes. Each command arrives there as an [`order`] with four open files:
+//!
+//! - A stream with orders such as [`TERMINATE`]. When it closes, the worker has ended or gives the command up. If the
+//!   input of the command is [`FORWARDED`], this stream is the standard input of the command instead.
+//! - The standard output and the standard error of the command.
+//! - A pipe for the [`Notice`]s, which closes when all processes of the command have ended.
 //!
 //! The supervisor is a child subreaper: the kernel makes it the parent of every process whose parent ends.
-//! Thus it also finds daemons.
+//! Thus it also finds daemons. Where the kernel refuses this, only the process group of the command is ended.
 
-use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
+use queue::Usage;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
     set_child_subreaper, waitid, waitpid,
 };
+use serde::{Deserialize, Serialize};
+use signal_hook::consts::SIGCHLD;
+use wait4::{ResUse, Wait4};
 
-use super::record::{Account, Exit};
-use crate::queue::Usage;
+use super::record::{Exit, ExitReport};
+use super::{Spawn, is_not_offered, order, timespec};
 
 /// First argument of a process that is a supervisor.
 pub(crate) const NAME: &str = "supervise";
-/// Value of STDIN for a command that reads the standard input of its supervisor.
+/// Stands for the input file of a command that reads the stream from its worker.
 pub(super) const FORWARDED: &str = "-";
 /// Order to send `SIGTERM` to the command.
 pub(super) const TERMINATE: &[u8] = b"t";
@@ -45,135 +55,294 @@ const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
 /// `EX_TEMPFAIL` of sysexits.h.
 const TRY_AGAIN: u8 = 75;
+/// Errors with which the machine refuses a process, memory, a descriptor or room on the disk.
+const SHORTAGES: [Errno; 6] = [
+    Errno::AGAIN,
+    Errno::NOMEM,
+    Errno::MFILE,
+    Errno::NFILE,
+    Errno::NOSPC,
+    Errno::DQUOT,
+];
 
-/// The command has ended, so its number may be given to another process.
-static ENDED: AtomicBool = AtomicBool::new(false);
+/// Options with which `waitid` says whether a child has ended, without waiting for it or removing it.
+const PEEK: WaitIdOptions = WaitIdOptions::EXITED
+    .union(WaitIdOptions::NOHANG)
+    .union(WaitIdOptions::NOWAIT);
+/// Longest time between two looks at a command. It matters only if the worker was started with `SIGCHLD` blocked.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Runs a command as its arguments say, and returns its code.
-pub(crate) fn main(arguments: impl Iterator<Item = OsString>) -> u8 {
-    match supervise(arguments) {
-        Ok(code) => code,
-        Err(error) => {
-            management::logging::last_words(crate::IMAGE.name, &error.into());
-            NOT_RUN
+/// A message from a supervisor to its parent.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) enum Notice {
+    /// The supervisor is about to start the command. Without this notice, the command has certainly not run.
+    Starting,
+    /// The command runs with this process id, which is also the id of its process group.
+    Started(u32),
+    /// The machine could not start the command, for this reason.
+    NotStarted(String),
+    /// No machine can start the command, because its arguments are too long or have a zero byte.
+    Invalid(String),
+    /// The command has ended with this code. The supervisor can run another one if no process of this one is left.
+    Ended { code: u8, is_reusable: bool },
+}
+
+/// The state of a supervisor process.
+struct Supervisor {
+    /// Gets a byte for each `SIGCHLD`.
+    child_signals: UnixStream,
+    /// Processor time of all earlier commands, in microseconds.
+    cpu_micros: u64,
+    /// Memory of the largest process of all earlier commands.
+    memory_bytes: u64,
+}
+
+// === impl Notice ===
+
+impl Notice {
+    fn send(&self, mut pipe: &File) {
+        if let Ok(text) = serde_json::to_vec(self) {
+            // If the parent has ended, the stream of orders closes too, which ends the command.
+            let _ = pipe.write_all(&text);
         }
+    }
+
+    /// Reads all notices that a supervisor has sent.
+    pub(super) fn read_all(text: &[u8]) -> Vec<Self> {
+        let notices = serde_json::Deserializer::from_slice(text).into_iter();
+        notices.map_while(Result::ok).collect()
     }
 }
 
-fn supervise(mut arguments: impl Iterator<Item = OsString>) -> io::Result<u8> {
-    let mut file = || arguments.next().filter(|name| !name.is_empty());
-    let (stdin, stdout) = (file(), file());
-    let program = arguments.next().unwrap_or_default();
-    set_child_subreaper(Some(getpid()))?;
+/// Runs commands until the parent closes the socket, and returns the exit code of this process.
+pub(crate) fn main() -> u8 {
+    match serve() {
+        Ok(()) => 0,
+        // The parent gets no notice, and thus knows that its command has not run.
+        Err(_) => TRY_AGAIN,
+    }
+}
+
+fn serve() -> io::Result<()> {
+    // Commands also run where the kernel refuses these three settings.
+    let _ = set_child_subreaper(Some(getpid()));
+    // The kernel would name this process `exe`, after the link through which it was started.
+    let _ = rustix::thread::set_name(c"supervise");
     // When the memory is full, the kernel kills commands before it kills the worker.
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
-    let mut command = Command::new(&program);
-    command.args(arguments).process_group(0);
-    let forwarded = stdin.as_deref() == Some(OsStr::new(FORWARDED));
-    command.stdin(match stdin {
-        _ if forwarded => Stdio::inherit(),
-        Some(path) => File::open(path)?.into(),
-        None => Stdio::null(),
-    });
-    if let Some(path) = stdout {
-        command.stdout(File::create(path)?);
-    }
-    let mut child = match command.spawn() {
-        Ok(child) => child,
-        Err(error) => {
-            let code = match error.kind() {
-                ErrorKind::NotFound => NOT_FOUND,
-                // There are too many processes, or the memory is full. Both may pass.
-                ErrorKind::WouldBlock | ErrorKind::OutOfMemory => TRY_AGAIN,
-                _ => NOT_RUN,
-            };
-            let error = anyhow::Error::new(error).context(format!(
-                "the program {} cannot be started",
-                program.display()
-            ));
-            management::logging::last_words(crate::IMAGE.name, &error);
-            return Ok(code);
-        }
-    };
-    let pid = Pid::from_child(&child);
-    std::thread::spawn(move || if forwarded { outlast(pid) } else { obey(pid) });
-    let status = child.wait()?;
-    ENDED.store(true, Ordering::Release);
-    // Other processes of the group would keep the output open.
-    let _ = kill_process_group(pid, Signal::KILL);
-    bury(&[]);
-    if !forwarded {
-        report(status);
-    }
-    Ok(code(status))
-}
 
-/// Tells the worker how the command ended, and what it has used together with all processes that it
-/// started. All of them have ended by now.
-fn report(status: ExitStatus) {
-    let Ok(usage) = getrusage(UsageWho::RUSAGE_CHILDREN) else {
-        return;
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let (child_signals, signal_writer) = UnixStream::pair()?;
+    signal_hook::low_level::pipe::register(SIGCHLD, signal_writer)?;
+    let mut supervisor = Supervisor {
+        child_signals,
+        cpu_micros: 0,
+        memory_bytes: 0,
     };
-    let micros = |time: TimeVal| time.tv_sec() * 1_000_000 + time.tv_usec();
-    let cpu_micros = micros(usage.user_time()) + micros(usage.system_time());
-    let number = |number: Option<i32>| number.and_then(|it| u8::try_from(it).ok());
-    let account = Account {
-        exit: Exit {
-            code: number(status.code()).unwrap_or_default(),
-            signal: number(status.signal()).unwrap_or_default(),
-        },
-        usage: Usage {
-            cpu_ms: cpu_micros.cast_unsigned() / 1000,
-            memory_bytes: usage.max_rss().cast_unsigned() * 1024,
-        },
-    };
-    if let Ok(text) = serde_json::to_vec(&account) {
-        // A worker of an earlier version cannot read it.
-        let _ = rustix::io::write(io::stdin(), &text);
-    }
-}
 
-/// Kills a command that keeps running after the worker has closed its standard input.
-fn outlast(command: Pid) {
-    let stdin = io::stdin();
-    // Without `PollFlags::IN`, only the end of the input wakes this thread. The data is for the command.
-    while poll(&mut [PollFd::new(&stdin, PollFlags::empty())], None) == Err(Errno::INTR) {}
-    std::thread::park_timeout(LAST_WORDS);
-    if !ENDED.load(Ordering::Acquire) {
-        let _ = kill_process_group(command, Signal::KILL);
-    }
-}
-
-/// Follows the orders of the worker.
-fn obey(command: Pid) {
-    let mut word = [0];
-    loop {
-        let told = io::stdin().read(&mut word);
-        let signal = match told {
-            Ok(1) if word == *TERMINATE => Signal::TERM,
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            _ => Signal::KILL,
+    while let Some((spawn, files)) = order::receive(&socket)? {
+        // The outputs stay open to the end, because the worker takes their end for the end of the command.
+        let [orders, stdout, stderr, notices] = files.map(|file: OwnedFd| File::from(file));
+        Notice::Starting.send(&notices);
+        let last_notice = match start(&spawn, &orders, &stdout, &stderr) {
+            Ok(child) => {
+                Notice::Started(child.id()).send(&notices);
+                supervisor.observe(child, &orders, spawn.is_persistent())
+            }
+            Err(error) => start_failed(&error, &stderr),
         };
-        if !ENDED.load(Ordering::Acquire) {
+        last_notice.send(&notices);
+    }
+    Ok(())
+}
+
+/// Starts a command in a process group of its own.
+fn start(spawn: &Spawn, orders: &File, stdout: &File, stderr: &File) -> Result<Child> {
+    let mut words = spawn.words.iter();
+    let program = words.next().cloned().unwrap_or_default();
+    let mut command = Command::new(&program);
+    command.args(words).process_group(0);
+    command.envs(spawn.env.iter().map(|(name, value)| (name, value)));
+
+    let input: Stdio = if spawn.is_persistent() {
+        orders.try_clone()?.into()
+    } else if spawn.stdin == Path::new("") {
+        Stdio::null()
+    } else {
+        File::open(&spawn.stdin)
+            .context("opening the input file failed")?
+            .into()
+    };
+    let output = if spawn.stdout == Path::new("") {
+        stdout.try_clone()?
+    } else {
+        File::create(&spawn.stdout).context("creating the output file failed")?
+    };
+    command
+        .stdin(input)
+        .stdout(output)
+        .stderr(stderr.try_clone()?);
+    command
+        .spawn()
+        .with_context(|| format!("the program {} cannot be started", program.display()))
+}
+
+/// Returns the notice for an error of [`start`].
+fn start_failed(error: &anyhow::Error, mut stderr: &File) -> Notice {
+    let cause = error.downcast_ref::<io::Error>();
+    let number = cause.and_then(Errno::from_io_error);
+    // The parent reads the notices at the end, so they must fit into the pipe.
+    let reason = format!("{:.500}", format!("{error:#}"));
+    if number.is_some_and(|number| SHORTAGES.contains(&number)) {
+        return Notice::NotStarted(reason);
+    }
+    let has_zero_byte =
+        number.is_none() && cause.is_some_and(|it| it.kind() == ErrorKind::InvalidInput);
+    if has_zero_byte || number == Some(Errno::TOOBIG) {
+        return Notice::Invalid(reason);
+    }
+
+    // The worker may have ended.
+    let _ = stderr.write_all(format!("{}: {error:#}\n", crate::IMAGE.name).as_bytes());
+    let is_missing = number == Some(Errno::NOENT);
+    Notice::Ended {
+        code: if is_missing { NOT_FOUND } else { NOT_RUN },
+        is_reusable: true,
+    }
+}
+
+// === impl Supervisor ===
+
+impl Supervisor {
+    /// Waits for the end of a command, ends its other processes, and reports to the worker.
+    fn observe(&mut self, child: Child, mut orders: &File, is_persistent: bool) -> Notice {
+        let command = Pid::from_child(&child);
+        self.follow_orders(command, orders, is_persistent);
+        // Until the command is waited for, no other process can get the number of its group.
+        let _ = kill_process_group(command, Signal::KILL);
+        let ended = child.wait4();
+        bury(&[]);
+
+        let Ok(ended) = ended else {
+            return Notice::Ended {
+                code: KILLED,
+                is_reusable: false,
+            };
+        };
+        if !is_persistent && let Ok(text) = serde_json::to_vec(&self.exit_report(&ended)) {
+            // A worker of an earlier version cannot read it.
+            let _ = orders.write_all(&text);
+        }
+        Notice::Ended {
+            code: code(ended.status),
+            is_reusable: !has_children(),
+        }
+    }
+
+    /// Follows the orders of the worker. Returns when the command has ended, or must be killed.
+    fn follow_orders(&self, command: Pid, mut orders: &File, is_persistent: bool) {
+        // The data on the stream of a persistent command is for the command, so only its end is of interest.
+        let interest = if is_persistent {
+            PollFlags::empty()
+        } else {
+            PollFlags::IN
+        };
+        loop {
+            let mut watched = [
+                PollFd::new(&self.child_signals, PollFlags::IN),
+                PollFd::new(orders, interest),
+            ];
+            // After an error, such as an interruption by the signal, nothing is ready.
+            let _ = poll(&mut watched, Some(&timespec(LOOK_EVERY)));
+            let [has_signal, has_order] = watched.map(|it| !it.revents().is_empty());
+            if self.has_ended(command, has_signal) {
+                return;
+            }
+            if !has_order {
+                continue;
+            }
+            if is_persistent {
+                return self.wait_for_last_words(command);
+            }
+
+            let mut word = [0];
+            if orders.read_exact(&mut word).is_err() || word != *TERMINATE {
+                return;
+            }
             // The command may have ended just now.
-            let _ = kill_process_group(command, signal);
+            let _ = kill_process_group(command, Signal::TERM);
         }
-        if signal == Signal::KILL {
-            return;
+    }
+
+    /// Gives a persistent command some time to end by itself, after the worker has closed its standard input.
+    fn wait_for_last_words(&self, command: Pid) {
+        let deadline = Instant::now() + LAST_WORDS;
+        while let Some(left) = deadline.checked_duration_since(Instant::now()) {
+            let mut watched = [PollFd::new(&self.child_signals, PollFlags::IN)];
+            let has_signal = poll(&mut watched, Some(&timespec(left))) == Ok(1);
+            if self.has_ended(command, has_signal) {
+                return;
+            }
         }
+    }
+
+    /// Whether a command has ended. Waiting signals are taken first, so that a later end wakes this process again.
+    fn has_ended(&self, command: Pid, has_signal: bool) -> bool {
+        if has_signal {
+            let _ = (&self.child_signals).read(&mut [0; 64]);
+        }
+        !matches!(waitid(WaitId::Pid(command), PEEK), Ok(None))
+    }
+
+    /// How a command ended, and what it has used together with all processes that it started.
+    fn exit_report(&mut self, ended: &ResUse) -> ExitReport {
+        let mut usage = Usage {
+            cpu_ms: management::duration::millis(ended.rusage.utime + ended.rusage.stime),
+            memory_bytes: ended.rusage.maxrss,
+        };
+        // Only the totals of this process include the processes for which the command has not waited.
+        if let Ok(total) = getrusage(UsageWho::RUSAGE_CHILDREN) {
+            let micros =
+                |time: TimeVal| (time.tv_sec() * 1_000_000 + time.tv_usec()).cast_unsigned();
+            let cpu_micros = micros(total.user_time()) + micros(total.system_time());
+            usage.cpu_ms = cpu_micros.saturating_sub(self.cpu_micros) / 1000;
+            self.cpu_micros = cpu_micros;
+
+            let memory_bytes = total.max_rss().cast_unsigned() * 1024;
+            if memory_bytes > self.memory_bytes {
+                usage.memory_bytes = memory_bytes;
+                self.memory_bytes = memory_bytes;
+            }
+        }
+
+        let number = |number: Option<i32>| number.and_then(|it| u8::try_from(it).ok());
+        let exit = Exit {
+            code: number(ended.status.code()).unwrap_or_default(),
+            signal: number(ended.status.signal()).unwrap_or_default(),
+        };
+        ExitReport { exit, usage }
     }
 }
 
 /// Makes this process the parent of all processes that a killed supervisor leaves.
-pub(crate) fn adopt_orphans() -> io::Result<()> {
-    set_child_subreaper(Some(getpid())).map_err(Into::into)
+pub(crate) fn adopt_orphans() -> Result<()> {
+    match set_child_subreaper(Some(getpid())) {
+        Err(error) if is_not_offered(error) => {
+            tracing::warn!(
+                %error,
+                "this system refuses PR_SET_CHILD_SUBREAPER; commands run as usual, but a daemon \
+                 that a command starts is not ended with the command"
+            );
+            Ok(())
+        }
+        result => result.context("prctl(PR_SET_CHILD_SUBREAPER) failed"),
+    }
 }
 
 /// Kills all child processes, except for the ones in `spared`.
 pub(super) fn bury(spared: &[Pid]) {
-    let any = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     // Usually there are no children. Reading all of `/proc` takes longer than many commands.
-    while !matches!(waitid(WaitId::All, any), Err(Errno::CHILD)) {
+    while has_children() {
         // When a child ends, its own children become children of this process.
         let left: Vec<Pid> = children().filter(|pid| !spared.contains(pid)).collect();
         if left.is_empty() {
@@ -184,6 +353,10 @@ pub(super) fn bury(spared: &[Pid]) {
             let _ = waitpid(Some(pid), WaitOptions::empty());
         }
     }
+}
+
+fn has_children() -> bool {
+    !matches!(waitid(WaitId::All, PEEK), Err(Errno::CHILD))
 }
 
 fn children() -> impl Iterator<Item = Pid> {

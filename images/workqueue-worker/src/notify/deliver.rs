@@ -6,30 +6,36 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use queue::ask::Ask;
+use queue::notify::{Event, EventKind, Notify, Target};
+use queue::{Events, Request, ask};
 use reqwest::Url;
+use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
-use super::{Event, EventKind, Notify, Target};
+use crate::answer::{Answer, Pending, ReplyTo};
 use crate::exec::{Ended, ExecTarget, Log, Stop, Task};
-use crate::queue::{Events, Reply, Request};
 
 /// Longest time for a command or a webhook.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time from `SIGTERM` to `SIGKILL` for a command.
 const GRACE: Duration = Duration::from_secs(2);
-/// Pause after the first failed delivery. The pause doubles with each failure.
-const RETRY_MIN: Duration = Duration::from_secs(1);
-/// Longest pause between two attempts.
-const RETRY_MAX: Duration = Duration::from_mins(5);
+/// Pauses after failed deliveries.
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_secs(1),
+    pause_max: Duration::from_mins(5),
+};
 /// How often a command that waits for the end of its items tries to send the notification.
 const TRIES: u32 = 3;
 /// How many bytes of a command's output are logged if it fails.
 const LOG_BYTES: usize = 1024;
 
+/// Sends a request to the queue.
+type SendRequest = Box<dyn Fn(Request) -> Answer + Send>;
+
 /// Delivers the events of a queue.
-pub(crate) struct Notifier<A> {
-    /// Asks the queue.
-    ask: A,
+pub(crate) struct Notifier {
+    send: SendRequest,
     runtime: tokio::runtime::Handle,
     /// Receivers that have failed, by the kind of their events.
     failing: BTreeMap<EventKind, Failing>,
@@ -42,10 +48,10 @@ struct Failing {
 
 // === impl Notifier ===
 
-impl<A: Fn(Request) -> Option<Reply>> Notifier<A> {
-    pub(crate) fn new(ask: A, runtime: tokio::runtime::Handle) -> Self {
+impl Notifier {
+    pub(crate) fn new(send: SendRequest, runtime: tokio::runtime::Handle) -> Self {
         Self {
-            ask,
+            send,
             runtime,
             failing: BTreeMap::new(),
         }
@@ -70,7 +76,7 @@ impl<A: Fn(Request) -> Option<Reply>> Notifier<A> {
 
     /// Delivers the next events. Returns whether there may be more to deliver now.
     fn deliver_some(&mut self) -> bool {
-        let Some(Reply::Events(Events { notify, events })) = (self.ask)(Request::Events) else {
+        let Ok(Events { notify, events }) = self.ask(ask::Events) else {
             return false;
         };
         let mut delivered = Vec::new();
@@ -83,7 +89,7 @@ impl<A: Fn(Request) -> Option<Reply>> Notifier<A> {
             match self.deliver(&notify, &event) {
                 Ok(()) => {
                     if self.failing.remove(&kind).is_some() {
-                        info!(event = ?kind, "notifications are delivered again");
+                        info!(event = name(kind), "notifications are delivered again");
                     }
                     delivered.push(number);
                 }
@@ -92,26 +98,28 @@ impl<A: Fn(Request) -> Option<Reply>> Notifier<A> {
         }
         let has_delivered = !delivered.is_empty();
         if has_delivered {
-            (self.ask)(Request::Delivered(delivered));
+            // If the queue does not get this request, the events are delivered again.
+            let _ = self.ask(ask::Delivered(delivered));
         }
         has_delivered
+    }
+
+    fn ask<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        Pending::send(request, &self.send).blocking_reply()
     }
 
     fn postpone(&mut self, kind: EventKind, error: &anyhow::Error) {
         let failures = self.failing.get(&kind).map_or(0, |it| it.failures);
         if failures == 0 {
             warn!(
-                event = ?kind,
+                event = name(kind),
                 error = format!("{error:#}"),
                 "sending a notification failed; trying again until it succeeds"
             );
         }
-        let pause = RETRY_MIN
-            .saturating_mul(1 << failures.min(16))
-            .min(RETRY_MAX);
         let failing = Failing {
             failures: failures + 1,
-            retry_at: Instant::now() + pause,
+            retry_at: Instant::now() + RETRY.pause(failures),
         };
         self.failing.insert(kind, failing);
     }
@@ -129,14 +137,13 @@ impl<A: Fn(Request) -> Option<Reply>> Notifier<A> {
 ///
 /// # Errors
 /// All attempts have failed. This is the error of the last one.
-pub(crate) async fn send_patiently(target: &Target, event: &Event) -> Result<()> {
-    let mut pause = RETRY_MIN;
+pub(crate) async fn send_with_retries(target: &Target, event: &Event) -> Result<()> {
+    let mut backoff = RETRY.backoff();
     for _ in 1..TRIES {
         if send(target, event).await.is_ok() {
             return Ok(());
         }
-        tokio::time::sleep(pause).await;
-        pause *= 2;
+        tokio::time::sleep(backoff.next_pause()).await;
     }
     send(target, event).await
 }
@@ -153,7 +160,8 @@ async fn send(target: &Target, event: &Event) -> Result<()> {
     }
 }
 
-async fn post(url: &Url, event: &Event) -> Result<()> {
+async fn post(url: &str, event: &Event) -> Result<()> {
+    let url: Url = url.parse()?;
     let client = http_client::build(http_client::builder(&[url.as_str()]).timeout(TIMEOUT))?;
     let answer = client.post(url.clone()).json(event).send().await;
     // The path of a webhook often is its secret.
@@ -189,15 +197,22 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
             bail!("{program} ended with exit code {code}: {}", output.trim())
         }
         Ended::TimedOut => bail!("{program} was stopped after {} s", TIMEOUT.as_secs()),
-        ended => bail!("{program} was interrupted: {ended:?}"),
+        Ended::OutOfMemory => bail!("{program} was killed, because the memory was full"),
+        Ended::Away(reason) | Ended::Refused(reason, _) => bail!("{program} failed: {reason}"),
+        Ended::Lost | Ended::Stopped => bail!("{program} was interrupted"),
+    }
+}
+
+/// The name of a kind of event, as the configuration has it.
+fn name(kind: EventKind) -> &'static str {
+    match kind {
+        EventKind::Submission => "submission",
+        EventKind::Dead => "dead",
     }
 }
 
 fn variables(event: &Event) -> Vec<(String, OsString)> {
-    let kind = match event.event {
-        EventKind::Submission => "submission",
-        EventKind::Dead => "dead",
-    };
+    let kind = name(event.event);
     let variables = [
         ("WQ_EVENT", kind.to_owned()),
         ("WQ_TEXT", event.text.clone()),

@@ -8,13 +8,14 @@
 mod copy;
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use queue::records::{Record, Records};
 use redb::backends::FileBackend;
 use redb::{
     Builder, Database, DatabaseError, ReadableTable, StorageBackend, StorageError, Table,
@@ -23,14 +24,11 @@ use redb::{
 use tracing::error;
 
 use super::wal::{Changes, Wal};
-use super::{Record, Records};
 
 /// Name of the database in the state folder.
 const DATABASE_FILE: &str = "queue.redb";
 /// Name of the write-ahead log in the state folder.
 const LOG_FILE: &str = "queue.wal";
-/// Name of the database with a copy of records that are stored elsewhere.
-const COPY_FILE: &str = "copy.redb";
 /// Version of the format. It changes when earlier versions could not read the file.
 const FORMAT: &[u8] = b"2";
 /// Largest size of the log. The start of the queue and each commit take longer with a longer log.
@@ -75,7 +73,7 @@ pub struct Writing<'txn> {
 }
 
 /// Whether an error only says that there is no room for further bytes, which may change.
-pub fn is_full(error: &anyhow::Error) -> bool {
+pub(crate) fn is_full(error: &anyhow::Error) -> bool {
     let is_full = |error: &io::Error| {
         matches!(
             error.kind(),
@@ -114,34 +112,9 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Creates an empty database for a copy of records that are stored elsewhere. A copy of an earlier process is
-    /// overwritten. The copy does not survive a crash, so that its changes never wait for the disk.
-    ///
-    /// # Errors
-    /// Another process uses the folder, or the file cannot be written.
-    pub fn copy(folder: &Path) -> Result<Self> {
-        let open_failed = || {
-            format!(
-                "creating a copy of the queue in {} failed",
-                folder.display()
-            )
-        };
-        let path = folder.join(COPY_FILE);
-        // The last copy may still be open, so its file is not written again.
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(error).with_context(open_failed);
-            }
-            _ => {}
-        }
-        let file = open_file(&path).with_context(open_failed)?;
-        let records = copy::Unsynced::new(file).with_context(open_failed)?;
-        Self::over(records, copy::Discarded, LOG_BYTES_MAX).with_context(open_failed)
-    }
-
     /// Whether the files are open. An error closes them.
     #[must_use]
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.open.is_some()
     }
 
@@ -149,7 +122,7 @@ impl Disk {
     ///
     /// # Errors
     /// See [`Disk::open`].
-    pub fn open_again(&mut self) -> Result<()> {
+    pub(crate) fn open_again(&mut self) -> Result<()> {
         let Some(state) = &self.state else {
             return Ok(());
         };
@@ -173,7 +146,7 @@ impl Disk {
     ///
     /// # Errors
     /// See [`Disk::open`].
-    pub fn over(
+    pub(crate) fn over(
         records: impl StorageBackend,
         log: impl StorageBackend,
         log_bytes: usize,
@@ -236,8 +209,8 @@ impl Disk {
         let (result, changes) = files.change(change)?;
         // Without changes, there is no need to wait for the disk.
         if !changes.is_empty() {
-            let has_room = files.log.append(changes)?;
-            if !has_room {
+            let fits = files.log.append(changes)?;
+            if !fits {
                 files = files.commit()?;
             }
         }

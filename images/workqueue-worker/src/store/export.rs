@@ -2,15 +2,15 @@
 //!
 //! The stream begins with a line that names its format. Each record has the lengths of its key and value (4 bytes
 //! each, big-endian), the key and the value. Behind the last record are a length of `u32::MAX`, and the number of
-//! records (8 bytes).
+//! records (8 bytes). The command `export` adds a checksum behind the stream.
 
 use std::io::{self, Read, Write};
 
 use anyhow::{Context, Result, ensure};
+use queue::is_item;
+use queue::records::{INCOMPLETE, LAST_KEY, Record, key_after};
 
 use super::queue_store::QueueStore;
-use super::{INCOMPLETE, LAST_KEY, Record, key_after};
-use crate::queue::is_item;
 
 /// The version of a saved state that contains this stream.
 pub(crate) const STATE_VERSION: u32 = 1;
@@ -58,7 +58,7 @@ pub(crate) fn read(
         "{name} was not written by `export` of this version"
     );
 
-    let incomplete = || format!("{name} is incomplete; export the queue again");
+    let incomplete = || format!("{name} is incomplete or damaged; export the queue again");
     let mut records = 0_u64;
     loop {
         let key_length = number(input).with_context(incomplete)?;
@@ -97,7 +97,7 @@ pub(crate) fn import(store: &mut QueueStore, input: &mut impl Read, name: &str) 
     write_records(store, &mut chunk)?;
 
     // The items are counted in the local copy, so the Redis server must have the same records.
-    store.mend(&|| {})?;
+    store.repair(&|| {})?;
     let mut items = 0;
     for_each_record(store, |(key, _)| {
         items += u64::from(is_item(key));

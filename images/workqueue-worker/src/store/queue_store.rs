@@ -1,110 +1,123 @@
 //! Where the records of a queue are: in files, or on a Redis server with a copy on this machine.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
+use queue::pipeline::Pipeline;
+use queue::records::{MemoryRecords, Records};
 
-use super::disk::{self, Disk};
-use super::redis::{NotYet, Owner, RedisConfig, RedisRecords, random_name};
-use super::{Memory, Record, Records};
+use super::disk::Disk;
+use super::pieces::Pieces;
+use super::redis::{BlobPlace, Contact, Differences, Owner, Purpose, RedisConfig, TemporaryError};
+use super::shared::{Constant, Shared};
 
-/// File in the state folder with the name under which the last process was known to the Redis server.
-const PROCESS_FILE: &str = "process";
 /// Error when the records are needed, and this process does not have them.
 const NOT_OPEN: &str = "another process serves the queue";
 
 /// New values by their keys. `None` removes the record.
-pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// The records of a queue.
-pub struct QueueStore {
+pub(crate) struct QueueStore {
     /// The files of the queue, or a copy of the records on the Redis server. `None` while this process does not own
     /// them.
     disk: Option<Disk>,
     redis: Option<Shared>,
+    /// Whether `disk` is a copy of a queue on Redis, which has large records in pieces.
+    is_copy: bool,
 }
-
-/// Records that other processes can take over.
-struct Shared {
-    records: RedisRecords,
-    /// Folder for the copy.
-    state: PathBuf,
-    /// The copy from the time when this process was the owner, until it knows whether the server still has the queue.
-    copy_of_owner: Option<Disk>,
-    /// The records that [`QueueStore::constant`] has read from the server.
-    constants: Vec<Record>,
-    /// Lock that keeps other processes out of this folder, as long as the file is open.
-    _lock: File,
-}
-
-/// Records within a transaction, with a list of all changes.
-struct Recorder<'a> {
-    records: &'a mut dyn Records,
-    changes: Changes,
-}
-
-// === impl QueueStore ===
 
 impl QueueStore {
     /// Opens the files in the folder `state`.
     ///
     /// # Errors
     /// See [`Disk::open`].
-    pub fn files(state: &Path) -> Result<Self> {
+    pub(crate) fn files(state: &Path) -> Result<Self> {
         Ok(Self {
             disk: Some(Disk::open(state)?),
             redis: None,
+            is_copy: false,
         })
     }
 
-    /// Connects to a Redis server. Unless another process owns the queue, takes it over and copies its records to the
-    /// folder `state`.
+    /// Uses the copy of a queue on Redis without its server.
+    pub(super) fn over_copy(disk: Option<Disk>) -> Self {
+        Self {
+            disk,
+            redis: None,
+            is_copy: true,
+        }
+    }
+
+    pub(super) fn into_disk(self) -> Option<Disk> {
+        self.disk
+    }
+
+    /// Connects to a Redis server. A process with an API must call [`QueueStore::join`] next. One without an API takes
+    /// the queue over at once, unless another process owns it, and copies its records to the folder `state`.
     ///
     /// # Errors
-    /// The server cannot be used. If a later call may succeed, the error is [`NotYet`].
-    pub fn redis(config: &RedisConfig, state: &Path) -> Result<Self> {
-        disk::create_folder(state)
-            .with_context(|| format!("creating the folder {} failed", state.display()))?;
-        let lock = disk::lock(state)?;
-
-        let name_file = state.join(PROCESS_FILE);
-        let predecessor = fs::read_to_string(&name_file).unwrap_or_default();
-        let process = random_name()?;
+    /// The server cannot be used. If a later call may succeed, the error is [`TemporaryError`].
+    pub(crate) fn redis(config: &RedisConfig, state: &Path) -> Result<Self> {
         let mut store = Self {
             disk: None,
-            redis: Some(Shared {
-                records: RedisRecords::connect(config, process.clone(), predecessor)?,
-                state: state.to_owned(),
-                copy_of_owner: None,
-                constants: Vec::new(),
-                _lock: lock,
-            }),
+            redis: Some(Shared::connect(config, state)?),
+            is_copy: true,
         };
-
-        let owner = store.take_over();
-        // The server may know this process as the owner, even if its answer was an error.
-        fs::write(&name_file, process)
-            .with_context(|| format!("writing {} failed", name_file.display()))?;
-        if owner? == Owner::This {
-            store.open_again(&|| {})?;
-        }
-        if let Some(shared) = &store.redis {
-            shared.records.warn_of_risks();
+        if matches!(config.contact, Contact::Unreachable) {
+            store.open_if_free()?;
         }
         Ok(store)
     }
 
+    /// Compares the settings of this process with those of a queue on Redis, and takes the queue over unless another
+    /// process owns it. Finished items are kept for `keep_ms`.
+    ///
+    /// # Errors
+    /// The settings do not fit the queue, or see [`QueueStore::redis`].
+    pub(crate) fn join(
+        &mut self,
+        pipeline: &Pipeline,
+        blobs: BlobPlace,
+        keep_ms: u64,
+    ) -> Result<()> {
+        let Some(shared) = &mut self.redis else {
+            return Ok(());
+        };
+        if !shared.has_copy() {
+            shared.records.wait_after_start_of_server();
+        }
+        shared.records.join(pipeline, blobs, keep_ms)?;
+        self.open_if_free()
+    }
+
+    fn open_if_free(&mut self) -> Result<()> {
+        let owner = self.take_over(&|| {});
+        if let Some(shared) = &self.redis {
+            // The server may know this process as the owner, even if its answer was an error.
+            shared.write_process_file()?;
+        }
+        if owner? == Owner::This {
+            self.open_again(&|| {})?;
+        }
+        if let Some(shared) = &self.redis {
+            shared.records.warn_of_risks();
+        }
+        Ok(())
+    }
+
     /// Whether other processes can take over the queue.
     #[must_use]
-    pub fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.redis.is_some()
     }
 
     /// Whether this process has the records. Otherwise another process owns them.
     #[must_use]
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.disk.is_some()
     }
 
@@ -112,98 +125,168 @@ impl QueueStore {
     ///
     /// # Errors
     /// `change` or the store has failed. The store must be opened again.
-    pub fn write<T>(&mut self, change: impl FnOnce(&mut dyn Records) -> Result<T>) -> Result<T> {
+    pub(crate) fn write<T>(
+        &mut self,
+        change: impl FnOnce(&mut dyn Records) -> Result<T>,
+    ) -> Result<T> {
+        self.write_for(Purpose::Requests, change)
+    }
+
+    /// Does the same as [`QueueStore::write`] for changes that any process makes when it opens the queue. A process
+    /// with a later state may overwrite them.
+    ///
+    /// # Errors
+    /// See [`QueueStore::write`].
+    pub(crate) fn write_at_opening<T>(
+        &mut self,
+        change: impl FnOnce(&mut dyn Records) -> Result<T>,
+    ) -> Result<T> {
+        self.write_for(Purpose::Opening, change)
+    }
+
+    fn write_for<T>(
+        &mut self,
+        purpose: Purpose,
+        change: impl FnOnce(&mut dyn Records) -> Result<T>,
+    ) -> Result<T> {
         let disk = self.disk.as_mut().context(NOT_OPEN)?;
-        let Some(shared) = &mut self.redis else {
-            return disk.write(|records| change(records));
+        match &mut self.redis {
+            None if self.is_copy => disk.write(|records| change(&mut Pieces::new(records)?)),
+            None => disk.write(|records| change(records)),
+            Some(shared) => shared.write(disk, purpose, change),
+        }
+    }
+
+    /// Reads the record that all processes need, also if another process owns the queue. `create` writes the record
+    /// with this key if it is missing. If the whole queue on Redis is replaced, `on_change` gets the new value.
+    ///
+    /// # Errors
+    /// `create` or the store has failed, or the owner has not written the record yet ([`TemporaryError`]).
+    pub(crate) fn constant<T>(
+        &mut self,
+        key: &[u8],
+        create: impl FnOnce(&mut dyn Records) -> Result<T>,
+        on_change: impl Fn(&[u8]) -> Result<()> + Send + 'static,
+    ) -> Result<T> {
+        let read = |records: &mut dyn Records| Ok((create(records)?, records.get(key)?));
+        let (result, value) = match &mut self.redis {
+            Some(shared) if self.disk.is_none() => {
+                let missing = || TemporaryError("another process is creating the queue".to_owned());
+                let value = shared.records.get(key)?.ok_or_else(missing)?;
+                read(&mut MemoryRecords([(key.to_vec(), value)].into()))?
+            }
+            _ => self.write_at_opening(read)?,
         };
-        shared.records.ensure_owned()?;
-        let (result, changes) = disk.write(|records| {
-            let mut recorder = Recorder {
-                records,
-                changes: Changes::new(),
-            };
-            let result = change(&mut recorder)?;
-            Ok((result, recorder.changes))
-        })?;
-        // After an error, the copy is made again from the records on the server.
-        shared.records.commit(changes)?;
+        if let Some(shared) = &mut self.redis {
+            shared.constant = value.map(|value| Constant {
+                record: (key.to_vec(), value),
+                on_change: Box::new(on_change),
+            });
+        }
         Ok(result)
     }
 
-    /// Reads a record that never changes, also if another process owns the queue. `find` reads the record with this
-    /// key, and writes it if it is missing.
+    /// Tries to become the owner of the queue. If that succeeds, [`QueueStore::open_again`] must follow. Calls
+    /// `still_alive` from time to time.
     ///
     /// # Errors
-    /// `find` or the store has failed, or the owner has not written the record yet ([`NotYet`]).
-    pub fn constant<T>(
-        &mut self,
-        key: &[u8],
-        find: impl FnOnce(&mut dyn Records) -> Result<T>,
-    ) -> Result<T> {
+    /// The Redis server cannot be used, or has the queue of another pipeline.
+    pub(crate) fn take_over(&mut self, still_alive: &dyn Fn()) -> Result<Owner> {
         match &mut self.redis {
-            Some(shared) if self.disk.is_none() => {
-                let missing = || NotYet("another process is creating the queue".to_owned());
-                let value = shared.records.get(key)?.ok_or_else(missing)?;
-                shared.constants.push((key.to_vec(), value.clone()));
-                find(&mut Memory([(key.to_vec(), value)].into()))
-            }
-            _ => self.write(find),
+            None => Ok(Owner::This),
+            Some(shared) => shared.take_over(self.disk.take(), still_alive),
         }
-    }
-
-    /// Tries to become the owner of the queue. If that succeeds, [`QueueStore::open_again`] must follow.
-    ///
-    /// # Errors
-    /// The Redis server cannot be used.
-    pub fn take_over(&mut self) -> Result<Owner> {
-        let Some(shared) = &mut self.redis else {
-            return Ok(Owner::This);
-        };
-        // The copy is kept while the server is away, because the server may come back empty.
-        shared.copy_of_owner = self.disk.take().or(shared.copy_of_owner.take());
-        let has_copy = shared.copy_of_owner.as_ref().is_some_and(Disk::is_open);
-        let owner = shared.records.take_over(has_copy)?;
-        if !shared.records.must_restore {
-            shared.copy_of_owner = None;
-        }
-        Ok(owner)
     }
 
     /// Opens the store again. This is necessary after an error. Calls `still_alive` from time to time.
     ///
     /// # Errors
     /// See [`QueueStore::files`] and [`QueueStore::redis`].
-    pub fn open_again(&mut self, still_alive: &dyn Fn()) -> Result<()> {
+    pub(crate) fn open_again(&mut self, still_alive: &dyn Fn()) -> Result<()> {
         let Some(shared) = &mut self.redis else {
             return self.disk.as_mut().context(NOT_OPEN)?.open_again();
         };
-        if let Some(copy) = &mut shared.copy_of_owner {
-            shared.records.restore(copy, still_alive)?;
-            self.disk = shared.copy_of_owner.take();
-            return Ok(());
-        }
-        let mut copy = Disk::copy(&shared.state)?;
-        shared.records.copy_to(&mut copy, still_alive)?;
-        self.disk = Some(copy);
+        self.disk = Some(shared.open(still_alive)?);
+        Ok(())
+    }
 
-        // The server may have lost all its keys.
-        let constants = shared.constants.clone();
-        self.write(|records| {
-            for (key, value) in constants {
-                if records.get(&key)?.is_none() {
-                    records.put(&key, &value)?;
-                }
+    /// The pipeline with which this process must serve a queue on Redis: its own, or one that was loaded later.
+    ///
+    /// # Errors
+    /// The Redis server cannot be used.
+    pub(crate) fn pipeline_to_serve(&mut self) -> Result<Option<Pipeline>> {
+        match &mut self.redis {
+            None => Ok(None),
+            Some(shared) => shared.records.pipeline_to_serve(),
+        }
+    }
+
+    /// Tells the other processes that this one serves the queue with this pipeline.
+    ///
+    /// # Errors
+    /// See [`QueueStore::renew`].
+    pub(crate) fn publish(&mut self, pipeline: &Pipeline) -> Result<()> {
+        if let Some(shared) = &mut self.redis {
+            shared.records.publish(pipeline)?;
+            shared.update_differences();
+        }
+        Ok(())
+    }
+
+    /// Notes that this process has read its pipeline again.
+    ///
+    /// # Errors
+    /// The Redis server cannot be used, or has the queue of another pipeline.
+    pub(crate) fn reload(&mut self, pipeline: &Pipeline) -> Result<()> {
+        if let Some(shared) = &mut self.redis {
+            shared.records.reload(pipeline)?;
+            if self.disk.is_none() {
+                shared.update_differences();
             }
-            Ok(())
-        })
+        }
+        Ok(())
+    }
+
+    /// How the settings of this process differ from those with which the queue is served, now and later.
+    #[must_use]
+    pub(crate) fn differences(&self) -> Arc<Mutex<Differences>> {
+        let shared = self.redis.as_ref();
+        shared.map_or_else(Arc::default, |shared| Arc::clone(&shared.differences))
+    }
+
+    /// A text that all processes of a queue on Redis share, and that differs for other queues on that server.
+    #[must_use]
+    pub(crate) fn shared_name(&self) -> Option<String> {
+        let prefix = &self.redis.as_ref()?.records.config.prefix;
+        // Any prefix must fit into an HTTP header.
+        Some(prefix.as_bytes().escape_ascii().to_string())
+    }
+
+    /// Whether the owner has stored its settings on the Redis server. Earlier versions do not.
+    #[must_use]
+    pub(crate) fn knows_settings_of_owner(&self) -> bool {
+        let shared = self.redis.as_ref();
+        shared.is_some_and(|shared| shared.records.differences().is_some())
+    }
+
+    /// End of the lease of the other process that owns the queue, in milliseconds. Each renewal changes it.
+    #[must_use]
+    pub(crate) fn lease_of_owner_ms(&self) -> u64 {
+        let shared = self.redis.as_ref();
+        shared.map_or(0, |shared| shared.records.owner_until_ms)
+    }
+
+    /// Whether this process has served the queue, and waits for the Redis server in order to go on.
+    #[must_use]
+    pub(crate) fn waits_with_copy(&self) -> bool {
+        self.redis.as_ref().is_some_and(Shared::has_copy)
     }
 
     /// Tells the Redis server that this process still serves the queue. Must be called every few seconds.
     ///
     /// # Errors
     /// The server does not answer, or another process has taken over the queue.
-    pub fn renew(&mut self) -> Result<()> {
+    pub(crate) fn renew(&mut self) -> Result<()> {
         match &mut self.redis {
             None => Ok(()),
             Some(shared) => shared.records.renew(),
@@ -211,20 +294,36 @@ impl QueueStore {
     }
 
     /// Lets another process take over the queue at once.
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         if let Some(shared) = &mut self.redis {
             shared.records.release();
         }
+    }
+
+    /// Does the same as [`QueueStore::release`] at the end of the process. If the Redis server may lack changes, leaves
+    /// the copy for the next process in the same state folder.
+    pub(crate) fn close(&mut self) {
+        if let Some(shared) = &mut self.redis {
+            shared.close(self.disk.take());
+        }
+    }
+
+    /// A flag for another thread to set when the process ends. The store then stops waiting for the Redis server, so
+    /// that there is time for [`QueueStore::close`].
+    #[must_use]
+    pub(crate) fn ending_flag(&self) -> Arc<AtomicBool> {
+        let shared = self.redis.as_ref();
+        shared.map_or_else(Arc::default, |shared| shared.records.ending_flag())
     }
 
     /// Whether new items may be added. Those that exist can be finished and removed in any case.
     ///
     /// # Errors
     /// The Redis server does not answer.
-    pub fn has_room(&mut self) -> Result<bool> {
+    pub(crate) fn has_free_memory(&mut self) -> Result<bool> {
         match &mut self.redis {
             None => Ok(true),
-            Some(shared) => shared.records.has_room(),
+            Some(shared) => shared.records.has_free_memory(),
         }
     }
 
@@ -233,40 +332,18 @@ impl QueueStore {
     ///
     /// # Errors
     /// See [`QueueStore::write`].
-    pub fn mend(&mut self, still_alive: &dyn Fn()) -> Result<u64> {
+    pub(crate) fn repair(&mut self, still_alive: &dyn Fn()) -> Result<u64> {
         let Some(shared) = &mut self.redis else {
             return Ok(0);
         };
         let copy = self.disk.as_mut().context(NOT_OPEN)?;
-        shared.records.mend(copy, still_alive)
+        shared.records.repair(copy, still_alive)
     }
 
     /// Number of confirmed transactions of this process that the Redis server has lost.
     #[must_use]
-    pub fn lost_transactions(&self) -> u64 {
+    pub(crate) fn lost_transactions(&self) -> u64 {
         let shared = self.redis.as_ref();
         shared.map_or(0, |shared| shared.records.lost_transactions)
-    }
-}
-
-// === impl Recorder ===
-
-impl Records for Recorder<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.records.get(key)
-    }
-
-    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.changes.insert(key.to_vec(), Some(value.to_vec()));
-        self.records.put(key, value)
-    }
-
-    fn remove(&mut self, key: &[u8]) -> Result<()> {
-        self.changes.insert(key.to_vec(), None);
-        self.records.remove(key)
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Record>> {
-        self.records.scan(from, to, limit)
     }
 }

@@ -4,40 +4,61 @@
 //! which checks the owner and writes all changes, or none. So a process that was cut off can never change a queue
 //! that another one has taken over.
 //!
-//! Reading order: this file writes transactions, `ownership` takes over the queue, and `server` finds the server.
+//! Reading order: this file writes transactions, `ownership` takes over the queue, `history` tells which of two states
+//! is the later one, `membership` compares the settings of the processes, and `server` finds the server.
 
+mod certificates;
 mod config;
+mod connection;
+mod description;
 mod fitness;
+mod history;
 mod keys;
-mod mend;
+mod membership;
 mod ownership;
 mod recent;
+mod repair;
 mod server;
-pub mod url;
+mod settings;
+pub(crate) mod url;
 
-use std::sync::LazyLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, LazyLock};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use management::{ConfigError, Location};
+use queue::records::{Record, Records as _};
 use redis::{Script, cmd};
-use tracing::warn;
+use tracing::{error, info, warn};
 
-pub use self::config::{Contact, Durability, RedisConfig};
-use self::fitness::Info;
+pub(crate) use self::certificates::TlsSettings;
+pub(crate) use self::config::{Contact, Durability, RedisConfig};
+pub(super) use self::description::Description;
+use self::description::{FORMAT, FORMAT_WITH_PIECES, Fields};
+use self::fitness::{Info, UnsuitableServer};
+use self::history::{History, Position};
 use self::keys::HASHES;
-pub use self::ownership::Owner;
-pub(super) use self::ownership::random_name;
+use self::membership::Member;
+pub(crate) use self::ownership::Owner;
+pub(super) use self::ownership::{CopyState, random_name};
 use self::recent::RecentTransactions;
 use self::server::Server;
+pub(crate) use self::settings::other_pipeline;
+pub(crate) use self::settings::{BlobPlace, Differences};
 use super::disk::Disk;
+use super::pieces::is_piece;
 use super::queue_store::Changes;
-use super::{Record, Records as _};
+use super::sorter::Sorter;
 
 /// Another process can take over the queue after the owner has been silent for this time.
 const LEASE: Duration = Duration::from_secs(10);
 /// Time between two renewals of an owner that has nothing to write.
-const RENEW_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const RENEW_EVERY: Duration = Duration::from_millis(500);
+/// A process does not open the queue before the server has been running for this time. An owner that has outlived the
+/// server notices the restart sooner, and writes again what the server has lost.
+const UPTIME_MIN: Duration = Duration::from_secs(2);
 /// How long a transaction may take, with all repetitions. After this time, clients get an error and try again.
 const COMMIT_WITHIN: Duration = Duration::from_secs(3);
 /// Time limit for the repetitions of a call that reads records.
@@ -45,39 +66,78 @@ const READ_WITHIN: Duration = Duration::from_secs(3);
 
 static COMMIT: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redis/commit.lua")));
 /// A server whose memory is full refuses a script that has a first line without flags.
-static HAS_ROOM: LazyLock<Script> = LazyLock::new(|| Script::new("#!lua\nreturn 1"));
+static HAS_FREE_MEMORY: LazyLock<Script> = LazyLock::new(|| Script::new("#!lua\nreturn 1"));
 
 /// An error after which the queue can be opened later.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct NotYet(pub(super) String);
+pub(crate) struct TemporaryError(pub(super) String);
 
 /// The records of a queue on a server.
 pub(super) struct RedisRecords {
-    config: RedisConfig,
+    pub(super) config: RedisConfig,
     server: Server,
     has_append_only_file: bool,
+    /// When the server has been running for [`UPTIME_MIN`].
+    settled_at: Instant,
     /// Random name of this process.
-    process: String,
+    pub(super) process: String,
     /// Name of the process that had the same state folder before. Its lease need not be waited for.
     predecessor: String,
     /// URL at which other processes reach this one.
     contact_url: String,
-    /// Random name, which is new each time that this process takes over the queue.
+    member: Option<Member>,
+    /// Random name, which is new each time that this process takes over. Empty while another process owns the queue.
     owner: String,
-    /// Number of the last time that this process took over, counted by the server for all processes.
-    epoch: u64,
-    /// Number of transactions since the queue was created. 0 while another process owns the queue.
+    /// Number of transactions since the queue was created.
     version: u64,
+    /// If the server has one of these owners and this `version`, it has the same records as the copy of this process.
+    /// There are two names while the answer to a takeover is missing.
+    equal_owners: Vec<String>,
+    /// Name of another owner that is alive, and has the same URL as this process.
+    owner_with_same_url: String,
+    /// The transactions that the copy of this process has.
+    history: History,
+    /// The last transaction, if it has failed. The server may have received it.
+    unconfirmed: Option<(Position, Changes)>,
+    /// The same for a transaction that does not count in the history.
+    unconfirmed_opening: Option<Changes>,
     /// Start of the last call that has renewed the lease. `None` if this process has no lease.
     renewed: Option<Instant>,
     recent: RecentTransactions,
     /// When this process has last seen that the queue has another owner.
     other_seen: Option<Instant>,
-    /// Whether the server has lost the whole queue, and must get the copy of this process.
-    pub(super) must_restore: bool,
+    /// End of the lease of that owner, by the clock of the server.
+    pub(super) owner_until_ms: u64,
     /// Confirmed transactions that the server has lost for good.
     pub(super) lost_transactions: u64,
+}
+
+/// Why records are changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The changes are confirmed to clients, and must never be overwritten.
+    Requests,
+    /// Any process makes such changes when it opens the queue. They do not count in its history.
+    Opening,
+}
+
+/// Changes of records, and of the description of the queue. The server makes all of them or none.
+#[derive(Default)]
+struct Transaction {
+    changes: Changes,
+    fields: Fields,
+}
+
+impl Transaction {
+    /// Size of all keys and values.
+    fn bytes(&self) -> usize {
+        let changes = self.changes.iter();
+        let record_bytes =
+            changes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
+        let field_bytes = self.fields.iter().map(|(_, value)| value.len());
+        record_bytes.chain(field_bytes).sum()
+    }
 }
 
 /// Answer of the script that writes a transaction.
@@ -93,43 +153,68 @@ impl RedisRecords {
     /// Connects to the server, and checks whether it can keep a queue.
     ///
     /// # Errors
-    /// The server does not answer ([`NotYet`]), or is unfit ([`ConfigError`]).
+    /// The server does not answer ([`TemporaryError`]), or is unfit ([`ConfigError`]).
     pub(super) fn connect(
         config: &RedisConfig,
         process: String,
         predecessor: String,
     ) -> Result<Self> {
-        let mut server = Server::new(config.url.clone(), config.password_file.clone());
+        let mut server = Server::new(config)?;
         let key = keys::description(&config.prefix);
         let info = server.call(COMMIT_WITHIN, |connection| {
             // In a cluster, this command leads to the node that has the queue.
             cmd("EXISTS").arg(&key).exec(connection)?;
             cmd("INFO").query(connection)
-        })?;
+        });
+        let info = Info(info.map_err(|error| match error.downcast() {
+            Ok(UnsuitableServer(reason)) => {
+                ConfigError::message(Location::Flag("store".to_owned()), reason).into()
+            }
+            Err(error) => error,
+        })?);
+        let uptime = info.uptime().unwrap_or(UPTIME_MIN);
 
-        let info = Info(info);
-        if let Some(objection) = info.objection(config.durability) {
-            let message = format!("the Redis server {} {objection}", config.url);
-            return Err(ConfigError::message(Location::Flag("store".to_owned()), message).into());
-        }
         // The search for the right server is not an interruption of a queue that this process knows.
         server.forget_interruption();
         Ok(Self {
             config: config.clone(),
             server,
             has_append_only_file: info.has_append_only_file(),
+            settled_at: Instant::now() + UPTIME_MIN.saturating_sub(uptime),
             process,
             predecessor,
             contact_url: String::new(),
+            member: None,
             owner: String::new(),
-            epoch: 0,
             version: 0,
+            equal_owners: Vec::new(),
+            owner_with_same_url: String::new(),
+            history: History::default(),
+            unconfirmed: None,
+            unconfirmed_opening: None,
             renewed: None,
             recent: RecentTransactions::default(),
             other_seen: None,
-            must_restore: false,
+            owner_until_ms: 0,
             lost_transactions: 0,
         })
+    }
+
+    /// Waits for a moment if the server has just started, so that a running owner comes first.
+    pub(super) fn wait_after_start_of_server(&self) {
+        if Instant::now() < self.settled_at {
+            info!(
+                "the Redis server has just started; waiting a moment, in case another process has to restore the queue"
+            );
+        }
+        while let Some(left) = self.settled_at.checked_duration_since(Instant::now()) {
+            thread::park_timeout(left);
+        }
+    }
+
+    /// A flag with which another thread ends the repetition of calls.
+    pub(super) fn ending_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.server.is_ending)
     }
 
     /// Warns if a restart of the server would lose changes.
@@ -144,28 +229,53 @@ impl RedisRecords {
     }
 
     /// Copies all records to an empty database. Calls `still_alive` from time to time.
-    pub(super) fn copy_to(&mut self, disk: &mut Disk, still_alive: &dyn Fn()) -> Result<()> {
-        let connections = self.server.connections();
+    pub(super) fn copy_to(
+        &mut self,
+        disk: &mut Disk,
+        mut sorter: Sorter,
+        still_alive: &dyn Fn(),
+    ) -> Result<()> {
+        let mut count = 0;
         for number in 0..HASHES {
             let records = self.read_hash(number)?;
+            count += records.len() as u64;
+            sorter.add(records)?;
+            self.renew()?;
+            still_alive();
+        }
+        sorter.finish(|records| {
             disk.write(|copy| {
                 records
                     .iter()
                     .try_for_each(|(key, value)| copy.put(key, value))
             })?;
-            self.renew()?;
             still_alive();
-        }
+            self.renew()
+        })?;
 
-        // A new primary server may have an older version, and the copy would be a mixture of both.
-        if self.server.connections() != connections {
-            let deadline = Instant::now() + COMMIT_WITHIN;
-            let written = self.send(self.version, &Changes::new(), LEASE, deadline)?;
-            if let Written::Behind(_) = written {
-                let reason = "another Redis server became the primary while the queue was read";
-                return Err(NotYet(reason.to_owned()).into());
-            }
+        // If the server has gone back to an older state meanwhile, the copy is a mixture of both.
+        let stored = self.describe()?;
+        if stored.owner != self.owner || stored.version != self.version {
+            let reason = "the Redis server has got another state while the queue was read";
+            return Err(TemporaryError(reason.to_owned()).into());
         }
+        self.history = stored.history;
+
+        let missing = stored.records.unwrap_or(0).saturating_sub(count);
+        if missing > 0 {
+            error!(
+                records = missing,
+                "the Redis server has evicted records of the queue, or another program has deleted them; start the \
+                 last owner again with its --state, which may have a copy, or let `fsck` list the damage"
+            );
+            self.lost_transactions += missing;
+            self.history.mark_as_damaged();
+        }
+        let mut fields = self.history.fields()?;
+        fields.extend([("records", count.to_string()), ("read_by", String::new())]);
+        let changes = Changes::new();
+        self.commit_transaction(Transaction { changes, fields })?;
+        self.equal_owners = vec![self.owner.clone()];
         Ok(())
     }
 
@@ -188,8 +298,8 @@ impl RedisRecords {
     }
 
     /// Whether the server uses less memory than its `maxmemory`.
-    pub(super) fn has_room(&mut self) -> Result<bool> {
-        let mut script = HAS_ROOM.prepare_invoke();
+    pub(super) fn has_free_memory(&mut self) -> Result<bool> {
+        let mut script = HAS_FREE_MEMORY.prepare_invoke();
         script.key(keys::description(&self.config.prefix));
         self.server.call(COMMIT_WITHIN, |connection| {
             match script.invoke(connection) {
@@ -214,38 +324,97 @@ impl RedisRecords {
         if self.renewed.is_some_and(|at| at.elapsed() < RENEW_EVERY) {
             return Ok(());
         }
-        self.write(&Changes::new(), LEASE, Instant::now() + COMMIT_WITHIN)
+        self.write(
+            &Transaction::default(),
+            LEASE,
+            Instant::now() + COMMIT_WITHIN,
+        )
     }
 
-    /// Ends the lease, so that another process can take over at once.
-    pub(super) fn release(&mut self) {
-        if self.renewed.is_some() {
-            // If this fails, the lease ends by itself.
-            let _ = self.write(&Changes::new(), Duration::ZERO, Instant::now());
-            self.renewed = None;
+    /// Ends the lease, so that another process can take over at once. Returns whether the server has confirmed this,
+    /// and therefore has all transactions. Otherwise the lease ends by itself.
+    pub(super) fn release(&mut self) -> bool {
+        if self.renewed.is_none() {
+            return false;
         }
+        let written = self.write(&Transaction::default(), Duration::ZERO, Instant::now());
+        self.renewed = None;
+        written.is_ok()
     }
 
     /// Writes the changes of a transaction, and waits until they are stored as `--redis-durability` says.
-    pub(super) fn commit(&mut self, changes: Changes) -> Result<()> {
+    /// `removes_last_piece` says that the queue has had records in pieces, and has none afterwards.
+    pub(super) fn commit(
+        &mut self,
+        changes: Changes,
+        purpose: Purpose,
+        removes_last_piece: bool,
+    ) -> Result<()> {
         if changes.is_empty() {
             return Ok(());
         }
-        let deadline = Instant::now() + COMMIT_WITHIN;
-        self.write(&changes, LEASE, deadline)?;
-        self.server
-            .wait_until_stored(self.config.durability, deadline)?;
+        let mut transaction = Transaction {
+            changes,
+            fields: Fields::new(),
+        };
+        if removes_last_piece {
+            transaction.fields.push(("format", FORMAT.to_owned()));
+        }
+        if purpose == Purpose::Opening {
+            return self.commit_opening(transaction);
+        }
 
-        self.recent.push(self.version, changes);
-        self.version += 1;
+        let position = Position::new(&self.owner, self.version + 1);
+        let latest = serde_json::to_string(&position)?;
+        transaction.fields.push(("latest", latest));
+        if let Err(error) = self.write_durably(&transaction) {
+            self.unconfirmed = Some((position, transaction.changes));
+            return Err(error);
+        }
+        self.history.advance(position);
+        self.count_as_confirmed(transaction);
         Ok(())
     }
 
-    /// Writes changes and sets the end of the lease. Transactions that the server lacks are written first.
-    fn write(&mut self, changes: &Changes, lease: Duration, deadline: Instant) -> Result<()> {
+    /// Does the same as [`RedisRecords::commit`] for a transaction that does not count in the history.
+    fn commit_opening(&mut self, transaction: Transaction) -> Result<()> {
+        if let Err(error) = self.write_durably(&transaction) {
+            self.unconfirmed_opening = Some(transaction.changes);
+            return Err(error);
+        }
+        self.count_as_confirmed(transaction);
+        Ok(())
+    }
+
+    /// Writes a transaction that belongs to the making of a copy, or to a repair. An error leaves the copy as it is.
+    fn commit_transaction(&mut self, transaction: Transaction) -> Result<()> {
+        self.write_durably(&transaction)?;
+        self.count_as_confirmed(transaction);
+        Ok(())
+    }
+
+    fn write_durably(&mut self, transaction: &Transaction) -> Result<()> {
+        let deadline = Instant::now() + COMMIT_WITHIN + connection::time_for(transaction.bytes());
+        self.write(transaction, LEASE, deadline)?;
+        self.server.wait_until_stored(deadline)
+    }
+
+    fn count_as_confirmed(&mut self, transaction: Transaction) {
+        self.recent.push(self.version, transaction);
+        self.version += 1;
+        self.equal_owners.retain(|owner| *owner == self.owner);
+    }
+
+    /// Writes a transaction and sets the end of the lease. Transactions that the server lacks are written first.
+    fn write(
+        &mut self,
+        transaction: &Transaction,
+        lease: Duration,
+        deadline: Instant,
+    ) -> Result<()> {
         let call_start = Instant::now();
         while let Written::Behind(stored_version) =
-            self.send(self.version, changes, lease, deadline)?
+            self.send(self.version, transaction, lease, deadline)?
         {
             ensure!(
                 self.write_again(stored_version, deadline)?,
@@ -277,10 +446,10 @@ impl RedisRecords {
             missing = self.version - stored_version,
             "the Redis server lacks the latest transactions after a restart or failover; writing them again"
         );
-        for (version, changes) in transactions {
-            if let Written::Behind(_) = self.send(*version, changes, LEASE, deadline)? {
+        for (version, transaction) in transactions {
+            if let Written::Behind(_) = self.send(*version, transaction, LEASE, deadline)? {
                 let reason = "the Redis server has lost transactions again";
-                return Err(NotYet(reason.to_owned()).into());
+                return Err(TemporaryError(reason.to_owned()).into());
             }
         }
         Ok(true)
@@ -290,10 +459,12 @@ impl RedisRecords {
     fn send(
         &mut self,
         version: u64,
-        changes: &Changes,
+        transaction: &Transaction,
         lease: Duration,
         deadline: Instant,
     ) -> Result<Written> {
+        let Transaction { changes, fields } = transaction;
+        let is_empty = changes.is_empty() && fields.is_empty();
         let mut by_hash = vec![(Vec::new(), Vec::new()); HASHES];
         for (key, value) in changes {
             let (values, removed) = &mut by_hash[keys::hash_number(key)];
@@ -305,10 +476,9 @@ impl RedisRecords {
 
         let mut script = COMMIT.prepare_invoke();
         script
-            .key(keys::description(&self.config.prefix))
             .arg(&self.owner)
             .arg(version)
-            .arg(version + u64::from(!changes.is_empty()))
+            .arg(version + u64::from(!is_empty))
             .arg(lease.as_millis() as u64);
         for (number, (values, removed)) in by_hash.into_iter().enumerate() {
             if values.is_empty() && removed.is_empty() {
@@ -322,6 +492,14 @@ impl RedisRecords {
                 }
             }
         }
+
+        script.key(keys::description(&self.config.prefix));
+        let mut fields = fields.clone();
+        let adds_piece = |(key, value): (&Vec<u8>, &Option<_>)| is_piece(key) && value.is_some();
+        if changes.iter().any(adds_piece) {
+            fields.push(("format", FORMAT_WITH_PIECES.to_owned()));
+        }
+        script.arg(fields.len() * 2).arg(&fields);
 
         let within = deadline.saturating_duration_since(Instant::now());
         let (result, stored_version): (String, u64) = self

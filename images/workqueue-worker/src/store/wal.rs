@@ -124,11 +124,11 @@ impl Wal {
 
     /// Writes changes, and waits until they are on the disk. Returns false if the log is full.
     pub(super) fn append(&mut self, changes: Changes) -> Result<bool> {
-        let has_room = self.end + changes.0.len() <= self.bytes_max;
-        if has_room {
+        let fits = self.end + changes.0.len() <= self.bytes_max;
+        if fits {
             self.write(changes)?;
         }
-        Ok(has_room)
+        Ok(fits)
     }
 
     fn write(&mut self, Changes(mut entry): Changes) -> Result<()> {

@@ -113,6 +113,12 @@ impl FileFilter {
         is_unwanted_system_file || self.exclude.is_match(name)
     }
 
+    /// Whether a file is wanted, for a list of names that has no entries for folders.
+    pub(crate) fn wants(&self, name: &Path) -> bool {
+        let mut names = name.ancestors().filter(|name| !name.as_os_str().is_empty());
+        !names.clone().any(|name| self.excludes(name)) && names.any(|name| self.includes(name))
+    }
+
     /// Whether the user has named the wanted files.
     pub(crate) fn has_include(&self) -> bool {
         self.include.is_some()

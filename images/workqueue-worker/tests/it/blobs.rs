@@ -151,7 +151,7 @@ fn error(output: &Output) -> String {
 
 /// The environment of an application often names its bucket.
 #[test]
-fn a_bucket_of_the_environment_is_left_alone() {
+fn a_bucket_that_the_environment_names_is_not_used() {
     let folder = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::start(folder.path()) else {
         return;

@@ -14,7 +14,7 @@ stages:
 ";
 
 #[test]
-fn what_was_given_up_is_found_and_tried_again() {
+fn dead_items_are_listed_and_requeued() {
     let served = Served::new(PICKY);
     let mended = served.folder.path("mended");
     served.folder.write(
@@ -66,13 +66,13 @@ fn what_was_given_up_is_found_and_tried_again() {
 }
 
 #[test]
-fn a_queue_that_is_not_there_is_said_to_be_away() {
+fn an_unreachable_queue_is_reported_as_unavailable() {
     let served = Served::new(PICKY);
     assert_eq!(told(&served.ask(&["status"])).1, Some(69));
 }
 
 #[test]
-fn a_blob_is_written_once() {
+fn a_blob_cannot_be_overwritten() {
     let served = Served::new(PICKY);
     let _queue = served.start("serve", "state", &[]);
     let path = "/v1/blobs/1.1/result";
@@ -86,7 +86,7 @@ fn a_blob_is_written_once() {
 }
 
 #[test]
-fn a_blob_that_is_gone_is_found() {
+fn fsck_reports_a_missing_blob() {
     let served = Served::new(PICKY);
     let _queue = served.start("serve", "state", &[]);
     served.folder.write("large", &"x".repeat(40_000));
@@ -104,7 +104,7 @@ fn a_blob_that_is_gone_is_found() {
 }
 
 #[test]
-fn a_blob_that_is_cut_short_is_not_worked_on() {
+fn a_truncated_blob_is_not_processed() {
     let served = Served::new(PICKY);
     let _queue = served.start("serve", "state", &[]);
     served.folder.write("large", &"x".repeat(40_000));
@@ -125,7 +125,7 @@ fn a_blob_that_is_cut_short_is_not_worked_on() {
 }
 
 #[test]
-fn two_workers_cannot_have_their_attempts_in_one_place() {
+fn two_workers_cannot_share_a_state_folder() {
     let served = Served::new(PICKY);
     let _queue = served.start("run", "state", &[]);
     let (state, url) = (served.folder.path("state"), served.url());
@@ -139,7 +139,7 @@ fn two_workers_cannot_have_their_attempts_in_one_place() {
 }
 
 #[test]
-fn a_log_that_is_damaged_or_gone_is_told_of() {
+fn a_damaged_or_missing_write_ahead_log_is_reported() {
     let served = Served::new(PICKY);
     let mut queue = served.start("serve", "state", &[]);
     for name in ["a", "b", "c"] {
@@ -250,7 +250,7 @@ fn a_submission_that_was_interrupted_is_completed_by_the_next_call() {
 }
 
 #[test]
-fn a_named_file_that_cannot_be_read_keeps_all_from_being_submitted() {
+fn nothing_is_submitted_if_a_named_file_cannot_be_read() {
     let served = Served::new(COUNTED);
     let _queue = served.start("serve", "state", &[]);
     served.folder.write("in/a", "line\n");
@@ -272,7 +272,7 @@ stages:
 ";
 
 #[test]
-fn submit_waits_for_files_whoever_submitted_them() {
+fn submit_also_waits_for_files_that_another_call_has_submitted() {
     let served = Served::new("");
     let go = served.folder.path("go");
     let pipeline = WAITING.replace("GO", go.to_str().unwrap());
@@ -319,4 +319,19 @@ fn submit_waits_for_files_whoever_submitted_them() {
         "{:?}",
         all.log()
     );
+}
+
+#[test]
+fn the_help_of_a_command_shows_only_flags_that_have_an_effect() {
+    for (command, shown, hidden) in [
+        ("wait", "--timeout <", "--listen <"),
+        ("submit", "--url <", "--grace <"),
+        ("export", "--store <", "--url <"),
+        ("work", "--jobs <", "--redis-prefix <"),
+        ("serve", "--listen <", "--jobs <"),
+    ] {
+        let output = program(&[command, "--help"]).output().unwrap();
+        let help = String::from_utf8(output.stdout).unwrap();
+        assert!(help.contains(shown) && !help.contains(hidden), "{help}");
+    }
 }

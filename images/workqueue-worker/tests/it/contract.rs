@@ -25,12 +25,13 @@ fn outcome(flags: &[&str], script: &str) -> (String, Option<i32>, String) {
 }
 
 #[test]
-fn exit_codes_say_what_is_to_become_of_an_item() {
+fn the_exit_code_decides_the_next_state_of_an_item() {
     let once = ["--max-attempts", "1"];
     for (script, dead, cause) in [
         ("exit 0", 0, ""),
         ("exit 1", 1, "exit 1"),
         ("exit 65", 1, "exit 65"),
+        ("exit 255", 1, "exit 255\n"),
         ("kill -SEGV $$", 1, "signal 11"),
         ("kill -9 $$", 1, "signal 9"),
     ] {
@@ -53,7 +54,7 @@ fn exit_codes_say_what_is_to_become_of_an_item() {
 }
 
 #[test]
-fn what_a_command_leaves_behind_ends_with_it() {
+fn background_processes_end_with_their_command() {
     // The second has made itself independent, and both hold the log open.
     let script = "sleep 1000 & setsid sleep 2000 & echo $! > \"$1\"; sleep 0.1";
     let folder = Folder::new();
@@ -69,11 +70,10 @@ fn what_a_command_leaves_behind_ends_with_it() {
 }
 
 #[test]
-fn a_database_that_keeps_the_output_open_holds_up_nobody() {
+fn a_daemon_that_keeps_the_output_open_does_not_delay_the_item() {
     // Debian keeps the programs of each version apart.
     let Ok(mut versions) = fs::read_dir("/usr/lib/postgresql") else {
-        assert!(!testing::strict(), "postgresql is not installed");
-        return;
+        return testing::skip::because("postgresql is not installed");
     };
     let version = versions.next().unwrap().unwrap();
     let postgres = version.path().join("bin");
@@ -117,7 +117,7 @@ fn a_database_that_keeps_the_output_open_holds_up_nobody() {
 }
 
 #[test]
-fn a_killed_worker_takes_its_commands_with_it() {
+fn commands_end_when_their_worker_is_killed() {
     let folder = Folder::new();
     folder.write("in/a", "");
     let script = "setsid sleep 3000 & echo $! > \"$0\"; wait";
@@ -183,4 +183,35 @@ fn the_program_installs_itself() {
         .arg("--version")
         .output();
     assert!(copy.unwrap().status.success());
+}
+
+#[test]
+fn a_command_inherits_neither_the_processes_nor_the_memory_of_the_one_before() {
+    let folder = Folder::new();
+    folder.write("in/a", "");
+    folder.write("in/b", "");
+    let first =
+        r#"dd if=/dev/zero of=/dev/null bs=100M count=1; setsid sleep 1000 & echo $! > "$0""#;
+    let second = r#"test ! -e "/proc/$(cat "$0")""#;
+    let script = format!("if [ {{name}} = a ]; then {first}; else {second}; fi");
+    let [daemon, joblog] = ["daemon", "jobs"].map(|name| folder.path(name).display().to_string());
+    let flags = ["-j", "1", "--max-attempts", "1", "--joblog", &joblog];
+    let output = folder
+        .each(&flags, &["sh", "-c", &script, &daemon])
+        .output()
+        .unwrap();
+    assert_eq!(
+        told(&output).0,
+        "done=2 dead=0 cancelled=0 left=0",
+        "{output:?}"
+    );
+
+    let joblog = fs::read_to_string(joblog).unwrap();
+    let memory = |line: &str| line.rsplit('\t').next().unwrap().parse::<u64>().unwrap();
+    let is_large: Vec<bool> = joblog
+        .lines()
+        .skip(1)
+        .map(|line| memory(line) > 100_000_000)
+        .collect();
+    assert_eq!(is_large, [true, false], "{joblog}");
 }

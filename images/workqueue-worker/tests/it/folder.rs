@@ -68,7 +68,7 @@ fn a_folder_goes_through_a_command_and_a_second_call_has_nothing_to_do() {
 }
 
 #[test]
-fn names_of_any_bytes_meet_no_shell() {
+fn file_names_of_any_bytes_reach_the_command_unchanged() {
     const NAMES: [&[u8]; 12] = [
         b"-rf",
         b"a b",
@@ -103,7 +103,7 @@ fn names_of_any_bytes_meet_no_shell() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_before_anything_runs() {
+fn an_impossible_run_is_refused_before_any_command_starts() {
     let folder = Folder::new();
     folder.write("in/a.png", "");
     folder.write("in/a.gif", "");
@@ -185,7 +185,7 @@ fn on_a_disk(
 }
 
 #[test]
-fn nothing_is_run_from_the_folder_of_outputs() {
+fn the_output_folder_may_be_mounted_with_noexec() {
     let folder = Folder::new();
     folder.write("in/a", "x");
     let command = folder.each(&[], &["cp", "{in}", "{out}"]);
@@ -210,7 +210,7 @@ fn commands_that_fill_the_disk_do_not_stop_the_queue() {
 }
 
 #[test]
-fn what_was_given_up_is_tried_again_by_the_next_call() {
+fn the_next_call_retries_dead_files() {
     let folder = Folder::new();
     folder.write("in/a", "x");
     folder.write("in/b", "y");
@@ -282,7 +282,7 @@ fn a_call_that_is_killed_or_ended_loses_nothing() {
 }
 
 #[test]
-fn a_file_is_taken_when_it_is_whole() {
+fn a_file_is_processed_only_when_it_is_completely_written() {
     let folder = Folder::new();
     folder.write("in/upload", "");
     let child = Child::start(folder.each(&[], &["cp", "{in}", "{out}"]));
@@ -301,7 +301,7 @@ fn a_file_is_taken_when_it_is_whole() {
 }
 
 #[test]
-fn names_are_no_shell_code() {
+fn file_names_never_become_shell_code() {
     let folder = Folder::new();
     let names: [&[u8]; 6] = [
         b"a;touch surprise;b.txt",
@@ -344,7 +344,7 @@ fn names_are_no_shell_code() {
 }
 
 #[test]
-fn two_inputs_never_share_an_output_in_silence() {
+fn two_inputs_with_the_same_output_are_reported() {
     let folder = Folder::new();
     folder.write("in/a.png", "from png");
     folder.write("in/a.jpg", "from jpg");
@@ -806,7 +806,10 @@ fn an_interruption_on_a_terminal_costs_no_attempt() {
     let mark = folder.path("marks");
     fs::create_dir(&mark).unwrap();
     let command = ["sh", "-c", script, "{in}", "{out}", mark.to_str().unwrap()];
-    let mut command = folder.each(&["-j", "2", "--max-attempts", "1"], &command);
+    let mut command = folder.each(
+        &["-j", "2", "--max-attempts", "1", "--grace", "5s"],
+        &command,
+    );
     command.process_group(0);
     let mut child = Child::start(command);
     wait::until("two are under way", || {

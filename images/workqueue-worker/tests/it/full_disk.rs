@@ -7,7 +7,7 @@ use testing::{Child, Signal, child, wait};
 use crate::harness::{Served, program};
 
 #[test]
-fn the_queue_waits_until_its_files_have_room() {
+fn the_queue_waits_until_a_full_disk_has_free_space() {
     for is_stopped in [false, true] {
         let queue = Served::new("stages: {copy: {run: [cp, '{in}', '{out}']}}");
         let [config, state] = ["pipeline.yaml", "state"].map(|it| queue.folder.path(it));

@@ -5,25 +5,34 @@
     reason = "a test that cannot go on should stop there"
 )]
 
+mod behaviour;
 mod blobs;
 mod certificates;
 mod commands;
+mod config_errors;
 mod contract;
+mod fleet;
 mod folder;
 mod full_disk;
 mod harness;
+mod inputs;
+mod lines;
 mod management;
 mod memory;
+mod mixed_versions;
 mod modes;
 mod notify;
 mod offered;
 mod operation;
 mod page;
 mod pipeline;
+mod pod;
 mod readme;
+mod refusals;
 mod released;
 mod scale;
 mod shared;
 mod submissions;
+mod tokens;
 mod uploads;
 mod waiting;

@@ -106,7 +106,7 @@ fn a_server_is_sent_a_request_for_each_item() {
 }
 
 #[test]
-fn a_server_that_is_away_costs_no_attempt_and_holds_up_nobody() {
+fn an_unreachable_server_costs_no_attempt_and_delays_no_other_item() {
     let away = format!("http://{}/", free_address());
     let served = Served::new(&format!(
         "stages: {{away: {{mode: http, url: '{away}'}}, here: {{run: ['true']}}}}"
@@ -132,7 +132,7 @@ fn a_server_that_is_away_costs_no_attempt_and_holds_up_nobody() {
 }
 
 #[test]
-fn all_that_is_printed_is_kept_if_it_is_wanted() {
+fn logs_keep_stores_the_whole_output_of_a_command() {
     let served = Served::new("stages: {a: {run: [seq, '200000'], logs: keep}}");
     let _queue = served.start("run", "queue", &[]);
     served.folder.write("text", "");

@@ -5,6 +5,24 @@ use testing::offered::Offered;
 
 use crate::harness::{Folder, PROGRAM, Served, told};
 
+/// Paths that the queue answers at once. The OpenAPI document has all others, with the members of their answers.
+const PATHS: [&str; 14] = [
+    "/",
+    "/openapi.json",
+    "/scale",
+    "/scale/copy",
+    "/v1/access",
+    "/v1/causes",
+    "/v1/gc",
+    "/v1/items",
+    "/v1/outcome",
+    "/v1/pipeline",
+    "/v1/results",
+    "/v1/runs",
+    "/v1/status",
+    "/v1/workers",
+];
+
 #[test]
 fn keys_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
@@ -45,8 +63,12 @@ fn answers_offered_by_released_versions() {
     }
     let output = offered.add_exit("status is told", &["status", "--json", "--url", &url]);
     offered.add_json_lines("status", &output.stdout);
-    for path in ["/openapi.json", "/v1/status", "/v1/pipeline", "/v1/items"] {
-        offered.add_json(path, &http::get(served.at, path).unwrap().json());
+    for path in PATHS {
+        let answer = http::get(served.at, path).unwrap();
+        offered.add(format!("status {} of GET {path}", answer.status));
+        if let Ok(document) = serde_json::from_slice(&answer.body) {
+            offered.add_json(path, &document);
+        }
     }
 
     let folder = Folder::new();

@@ -33,6 +33,31 @@ fn queue_with_failed(names: &[&str]) -> (Served, Child) {
     (served, queue)
 }
 
+#[test]
+fn the_workers_and_the_failed_items_are_in_the_status() {
+    let (served, queue) = queue_with_failed(&["a.txt"]);
+    let admin = |path: &str| {
+        let answer = http::get(queue.address("admin"), &format!("/mgmt/v1/{path}"));
+        answer.unwrap().json()
+    };
+    wait::until("the worker waits for an item", || {
+        served.get("workers")["workers"][0]["free"].as_u64() > Some(0)
+    });
+    let name = served.get("workers")["workers"][0]["name"].take();
+
+    let service = &admin("status")["service"];
+    assert_eq!(service["level"], "trouble");
+    assert_eq!(service["tables"][0]["rows"][0]["cells"][0], name);
+    assert_eq!(
+        service["tables"][1]["rows"][0]["cells"][1],
+        "has failed items"
+    );
+    assert_eq!(
+        admin("config")["values"]["stages"]["value"][0]["name"],
+        "check"
+    );
+}
+
 /// A script that finds a button by its text.
 fn button(place: &str, text: &str) -> String {
     format!(
@@ -99,7 +124,7 @@ fn items_with_the_same_cause_are_retried_or_cancelled_together() {
 }
 
 #[test]
-fn the_keyboard_is_enough() {
+fn the_page_can_be_used_with_the_keyboard_alone() {
     let (served, _queue) = queue_with_failed(&["one.txt", "two.txt"]);
     let Some(mut browser) = Browser::open(&served.url()) else {
         return;
@@ -141,6 +166,8 @@ fn a_phone_and_both_themes_are_supported() {
         return;
     };
 
+    browser.until(&says("#workers", "nothing"));
+    browser.until(&says("#throughput", "items done per second"));
     browser.resize(360, 740);
     browser.until("document.querySelector('#items a')");
     let is_narrow = "document.documentElement.scrollWidth <= window.innerWidth";
@@ -238,7 +265,7 @@ fn only_the_own_page_may_change_something() {
 }
 
 #[test]
-fn items_are_listed_by_name_in_short() {
+fn lists_of_items_can_be_filtered_by_name_and_shortened() {
     let (served, _queue) = queue_with_failed(&["one.txt", "two.txt"]);
     let found = served.get("items?name=TWO&brief=true&limit=5");
     let item = &found["items"][0];

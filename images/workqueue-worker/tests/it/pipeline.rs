@@ -17,6 +17,7 @@ stages:
   count: {needs: [split], run: [wc, -w], stdin: in, stdout: out, lease: 2s, retry: {base: 10ms}}
   total:
     kind: join
+    lease: 2s
     needs: [count]
     run: [sh, -c, 'cat \"$0\"/* | paste -sd+ | bc > \"$1\"', '{in_dir}', '{out}']
     publish: results
@@ -143,7 +144,7 @@ stages:
 "#;
 
 #[test]
-fn a_command_that_stays_is_told_of_one_item_after_the_other() {
+fn a_persistent_command_gets_one_item_after_the_other() {
     let served = Served::new(STAYS);
     let _queue = served.start("run", "state", &["-j", "1"]);
     for at in 0..100 {
@@ -182,7 +183,7 @@ stages:
 "#;
 
 #[test]
-fn what_is_published_on_the_way_is_there_for_the_next() {
+fn the_next_stage_reads_files_that_a_stage_has_published() {
     let served = Served::new(PUBLISHED);
     let _queue = served.start("serve", "queue", &[]);
     let _worker = served.start("work", "worker", &["-j", "3"]);
@@ -219,7 +220,7 @@ fn slow() -> Served {
 }
 
 #[test]
-fn what_is_no_more_wanted_is_not_published() {
+fn the_result_of_a_cancelled_item_is_not_published() {
     let served = slow();
     let worker = served.start("run", "state", &[]);
     served.folder.write("text", "late");
@@ -235,7 +236,7 @@ fn what_is_no_more_wanted_is_not_published() {
 }
 
 #[test]
-fn what_was_there_before_is_not_replaced_by_a_second_attempt() {
+fn a_retry_does_not_overwrite_an_existing_file() {
     let served = slow();
     served.folder.write("go", "");
     served.folder.write("results/text", "precious");
@@ -310,7 +311,7 @@ stages:
 "#;
 
 #[test]
-fn names_are_no_part_of_the_programs_of_stages() {
+fn file_names_never_become_code_in_the_commands_of_stages() {
     let served = Served::new(PROGRAMS);
     let _queue = served.start("run", "state", &[]);
     let names = [
@@ -373,4 +374,26 @@ fn results_of_one_submission_never_replace_each_other() {
     served.folder.write("pictures/a.png", "a longer text");
     assert_eq!(told(&submit()).1, Some(0));
     assert_eq!(served.folder.files("results")["a.webp"], "a longer text");
+}
+
+#[test]
+fn a_separate_worker_runs_stages_with_exit_codes_and_publishes_the_result_of_a_fan() {
+    let served = Served::new(
+        "
+stages:
+  copy: {run: [sh, -c, 'cp {in} {out}; exit 3'], exit_codes: {3: ok}}
+  sum: {kind: reduce, needs: [copy], fan: 2, run: [sh, -c, 'cat {in_dir}/* > {out}'], publish: results}
+",
+    );
+    let _queue = served.start("serve", "queue", &[]);
+    let _worker = served.start("work", "worker", &[]);
+    for name in ["in/a", "in/b"] {
+        served.folder.write(name, "x");
+    }
+
+    let inputs = served.folder.path("in");
+    let output = served.ask(&["submit", "--wait", inputs.to_str().unwrap()]);
+    assert!(output.status.success(), "{output:?}");
+    let results: Vec<String> = served.folder.files("results").into_values().collect();
+    assert_eq!(results, ["xx"]);
 }

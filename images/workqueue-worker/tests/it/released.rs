@@ -5,4 +5,13 @@ testing::released!(
     folder_killed_in_2c55cfe: "2c55cfe/folder-killed",
     queue_stopped_in_2c55cfe: "2c55cfe/queue-clean",
     queue_killed_in_2c55cfe: "2c55cfe/queue-killed",
+    export_in_7fc959d: "7fc959d/export",
+    export_to_redis_in_7fc959d: "7fc959d/export-to-redis",
+    folder_clean_in_7fc959d: "7fc959d/folder-clean",
+    folder_killed_in_7fc959d: "7fc959d/folder-killed",
+    queue_clean_in_7fc959d: "7fc959d/queue-clean",
+    queue_killed_in_7fc959d: "7fc959d/queue-killed",
+    redis_killed_in_7fc959d: "7fc959d/redis-killed",
+    redis_killed_with_copy_in_7fc959d: "7fc959d/redis-killed-with-copy",
+    saved_state_in_7fc959d: "7fc959d/saved-state",
 );

@@ -8,6 +8,7 @@ use testing::server::{Request, Server};
 use testing::{Child, Signal, http, wait};
 
 use crate::harness::{Served, program};
+use crate::mixed_versions::old_queue;
 
 const PATH: &str = "/apis/apps/v1/namespaces/media/deployments/worker/scale";
 
@@ -62,7 +63,7 @@ fn submit(served: &Served, ids: std::ops::Range<u32>) {
 }
 
 #[test]
-fn the_replicas_follow_the_queue_and_stay_while_it_is_away() {
+fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
     let deployment = Arc::new(Deployment::default());
     let answering = Arc::clone(&deployment);
     let server = Server::start(move |request| answering.answer(request));
@@ -107,6 +108,28 @@ fn the_replicas_follow_the_queue_and_stay_while_it_is_away() {
     deployment.wait_for(0);
     scaler.signal(Signal::SIGTERM);
     assert!(scaler.end().success());
+}
+
+#[test]
+fn the_replicas_follow_a_queue_of_an_earlier_version() {
+    let deployment = Arc::new(Deployment::default());
+    let answering = Arc::clone(&deployment);
+    let server = Server::start(move |request| answering.answer(request));
+    let served = Served::new("stages: {copy: {run: [cat]}}");
+    let _queue = served.start("serve", "queue", &[]);
+    served.folder.write("account/namespace", "media\n");
+    submit(&served, 0..5);
+
+    let account = served.folder.path("account");
+    let arguments = [
+        ["scale", "--deployment=worker"],
+        ["--max=4", "--slots=2"],
+        ["--url", &format!("http://{}", old_queue(served.at).address)],
+        ["--kubernetes-url", &format!("http://{}", server.address)],
+        ["--service-account", account.to_str().unwrap()],
+    ];
+    let _scaler = Child::start(program(arguments.as_flattened()));
+    deployment.wait_for(3);
 }
 
 #[test]

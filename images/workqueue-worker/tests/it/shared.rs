@@ -2,16 +2,20 @@
 
 mod cluster;
 mod failures;
+mod losses;
 mod moving;
 mod processes;
 mod servers;
+mod settings;
+mod strain;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::process::Output;
+use std::process::{Command, Output};
 
 use serde_json::json;
 use testing::http::{self, Answer};
+use testing::{Child, Signal, free_address};
 
 use crate::harness::{Served, program, told};
 
@@ -20,6 +24,35 @@ const COPY: &str = "stages: {copy: {run: [sh, -c, 'sleep 0.1; cat \"$0\" > \"$1\
                     retry: {crashes: 20, base: 10ms}, publish: results}}";
 /// A key in the slot of the queue.
 const QUEUE_KEY: &str = "{workqueue}:meta";
+
+const SERVES: &str = "this process serves the queue";
+
+/// Starts a process at an address of its own. Later commands of `served` go there.
+fn add_process(
+    served: &mut Served,
+    role: &str,
+    state: &str,
+    flags: &[&str],
+) -> (Child, SocketAddr) {
+    served.at = free_address();
+    (served.start(role, state, flags), served.at)
+}
+
+fn stop(mut process: Child) {
+    process.signal(Signal::SIGTERM);
+    assert!(process.end().success());
+}
+
+fn metrics(process: &Child) -> String {
+    let answer = http::get(process.address("probe"), "/metrics");
+    answer.unwrap().text()
+}
+
+/// The status of `/readyz`, and its text with the reasons of all checks that fail.
+fn readiness(process: &Child) -> (u16, String) {
+    let answer = http::get(process.address("admin"), "/readyz").unwrap();
+    (answer.status, answer.text())
+}
 
 /// Writes files to submit, and returns their folder.
 fn write_files(served: &Served, count: u32) -> String {
@@ -56,12 +89,20 @@ fn assert_whole(served: &Served, items: u32) {
     assert_eq!(told(&output), (expected, Some(0)), "{output:?}");
 }
 
+/// The command line of a queue at an address of its own.
+fn serve_command(served: &Served, state: &str, flags: &[&str]) -> Command {
+    let [config, state] = ["pipeline.yaml", state].map(|name| served.folder.path(name));
+    let [config, state] = [&config, &state].map(|path| path.to_str().unwrap());
+    let listen = free_address().to_string();
+    let arguments = [
+        "serve", "--config", config, "--state", state, "--listen", &listen,
+    ];
+    program(&[&arguments, flags].concat())
+}
+
 /// Starts a queue that is expected to end at once.
 fn try_to_serve(served: &Served, store: &[&str]) -> Output {
-    let [config, state] = ["pipeline.yaml", "state"].map(|name| served.folder.path(name));
-    let [config, state] = [&config, &state].map(|path| path.to_str().unwrap());
-    let arguments = ["serve", "--config", config, "--state", state];
-    program(&[&arguments, store].concat()).output().unwrap()
+    serve_command(served, "state", store).output().unwrap()
 }
 
 fn stderr(output: &Output) -> String {

@@ -1,5 +1,14 @@
 # Every kind of stage and every key that a pipeline may have.
-blobs: {url: "s3://bucket/prefix", endpoint: "http://127.0.0.1:8333"}
+blobs:
+  url: "s3://bucket/prefix"
+  endpoint: "http://127.0.0.1:8333"
+  force-path-style: true
+  timeout: 30s
+  storage-class: STANDARD_IA
+  tags: {team: web}
+  metadata: {cluster: eu-1}
+  retention: {mode: governance, period: 90d}
+notify: {submission: [echo, done], dead: "https://chat.example.org/hooks/path"}
 retention: {done: 24h}
 stages:
   kinds: {kind: split, route: {video: "name=*.mp4|*.avi", rest: "name=*"}}
@@ -7,7 +16,7 @@ stages:
   large: {kind: filter, needs: [kinds.rest], when: "meta.size!=small"}
   spread: {kind: shard, needs: [large], by: name, n: 4}
   total: {kind: reduce, needs: [frames], fan: 10, run: [sh, -c, 'cat "$0"/* > "$1"', "{in_dir}", "{out}"]}
-  parts: {kind: join, needs: [spread.0], on_dead: skip}
+  parts: {kind: join, needs: [spread.0], on_dead: skip, order: bytes}
   copy:
     needs: [spread.1]
     run: [cp, "{in}", "{out}"]

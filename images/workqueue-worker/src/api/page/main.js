@@ -5,8 +5,10 @@ import { showFailures } from './failures.js';
 import { number, time } from './format.js';
 import { showItemOfAddress } from './item.js';
 import { offerStages, refreshItems } from './items.js';
-import { showStages, showSubmissions } from './progress.js';
+import { setPipeline, showStages, showSubmissions } from './progress.js';
 import { hasToken, read, readAccess, readWhenReady, Refused, setToken, UNAUTHORIZED, Unreachable } from './queue.js';
+import { showThroughput } from './throughput.js';
+import { showWorkers } from './workers.js';
 
 const REFRESH_MS = 2_000;
 /** Pause while the page is in the background. Its title still shows the number of failed items. */
@@ -67,13 +69,16 @@ async function refresh() {
   setText(byId('pipeline'), pipeline || 'Queue');
   document.title = failed > 0 ? `(${number(failed)} failed) ${pipeline}` : pipeline;
 
+  setPipeline(await read('v1/pipeline'));
   showStages(stages);
+  showThroughput(stages);
   offerStages(stages);
   const causes = failed > 0 ? await read('v1/causes') : { causes: [], counted: 0, dead: 0 };
   isCounting = causes.counted < causes.dead;
   showFailures(causes);
   const { submissions } = await read('v1/runs');
   showSubmissions(submissions);
+  showWorkers(await read('v1/workers'));
   await refreshItems();
   await showItemOfAddress();
 }

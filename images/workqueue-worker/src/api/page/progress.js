@@ -9,7 +9,22 @@ import { observeSpeed } from './speed.js';
 /** A ready item should start at once. After this time, there are too few workers, or none. */
 const WAITED_LONG_MS = 30_000;
 
+/** For each stage, the names of all stages whose files reach it, directly or through others. */
+const earlierStages = new Map();
+/** For each stage: how many items it has left, and how many milliseconds that takes, if this is known. */
+const outlooks = new Map();
+
+/** Learns the order of the stages. Each stage stands after those that it needs. */
+export function setPipeline({ stages }) {
+  earlierStages.clear();
+  for (const { name, needs } of stages) {
+    const earlier = needs.flatMap((need) => [need.stage, ...(earlierStages.get(need.stage) ?? [])]);
+    earlierStages.set(name, [...new Set(earlier)]);
+  }
+}
+
 export function showStages(stages) {
+  outlooks.clear();
   const paused = stages.filter((stage) => stage.paused);
   showList(byId('paused'), paused, (stage) => stage.name, createPaused, updatePaused);
   showList(byId('stages'), stages, (stage) => stage.name, createStage, updateStage);
@@ -61,20 +76,27 @@ function updateStage(row, stage) {
   const left = waiting + items.leased;
   const finished = items.done + items.dead + items.cancelled;
 
-  showBar(row.parts.bar, { done: items.done + items.cancelled, failed: items.dead, left });
+  const earlier = (earlierStages.get(name) ?? []).map((other) => outlooks.get(other)).filter((it) => it?.left > 0);
+  const coming = earlier.reduce((sum, outlook) => sum + outlook.left, 0);
+
+  showBar(row.parts.bar, { done: items.done + items.cancelled, failed: items.dead, left: left + coming });
   showNumber(row.parts.waiting, waiting, 'waiting');
   showNumber(row.parts.running, items.leased, 'running');
   showNumber(row.parts.done, items.done, 'done');
   showNumber(row.parts.failed, items.dead, 'failed');
 
   const speed = observeSpeed(`stage ${name}`, finished);
-  setText(row.parts.timeLeft, stage.paused ? 'paused' : timeLeft(left, speed));
-  setText(row.parts.note, stageNote(stage));
+  // A stage cannot end before those that feed it.
+  const ms = longest([timeFor(left, speed), ...earlier.map((outlook) => outlook.ms)]);
+  outlooks.set(name, { left, ms });
+  setText(row.parts.timeLeft, stage.paused ? 'paused' : describeTimeLeft(ms));
+  setText(row.parts.note, stageNote(stage, coming));
 }
 
 /** Says what the numbers of a stage do not show. */
-function stageNote({ items, paused, waited_ms: waitedMs, progress, unrouted, outdated }) {
+function stageNote({ items, paused, waited_ms: waitedMs, progress, unrouted, outdated }, coming) {
   const notes = [];
+  if (coming > 0) notes.push(`Still in earlier stages: ${count(coming, 'item')}.`);
   if (!paused && items.ready > 0 && waitedMs > WAITED_LONG_MS) {
     notes.push(`No worker was free for ${duration(waitedMs)}. Are there enough workers?`);
   }
@@ -108,9 +130,21 @@ function showBar(bar, numbers) {
   bar.ariaLabel = `${number(numbers.done)} of ${number(all)} done, ${number(numbers.failed)} failed`;
 }
 
-function timeLeft(left, speed) {
-  if (left === 0) return '';
-  return speed > 0 ? `about ${roughDuration((left / speed) * 1000)} left` : '';
+/** The milliseconds that so many items take, or `NaN` if the speed is not known. */
+function timeFor(left, speed) {
+  if (left === 0) return 0;
+  return speed > 0 ? (left / speed) * 1000 : NaN;
+}
+
+/** The longest of these times, or `NaN` if one of them is not known. */
+function longest(times) {
+  return Math.max(...times);
+}
+
+function describeTimeLeft(ms, qualifier = 'about') {
+  if (!(ms > 0)) return '';
+  const rough = roughDuration(ms);
+  return qualifier === 'about' && rough === 'a few seconds' ? `${rough} left` : `${qualifier} ${rough} left`;
 }
 
 // === Submissions ===
@@ -118,7 +152,9 @@ function timeLeft(left, speed) {
 export function showSubmissions(submissions) {
   const isEmpty = submissions.length === 0;
   setText(byId('submissions-note'), isEmpty ? 'Nothing was submitted yet.' : '');
-  showList(byId('submissions'), submissions, (run) => run.name, createSubmission, updateSubmission);
+  const isAlone = submissions.filter((run) => run.left > 0).length === 1;
+  const update = (row, run) => updateSubmission(row, run, isAlone);
+  showList(byId('submissions'), submissions, (run) => run.name, createSubmission, update);
 }
 
 function createSubmission({ name }) {
@@ -136,7 +172,7 @@ function createSubmission({ name }) {
   return row;
 }
 
-function updateSubmission(row, run) {
+function updateSubmission(row, run, isAlone) {
   const finished = run.done + run.dead + run.cancelled;
   showBar(row.parts.bar, { done: run.done + run.cancelled, failed: run.dead, left: run.left });
 
@@ -148,7 +184,14 @@ function updateSubmission(row, run) {
 
   const speed = observeSpeed(`submission ${run.name}`, finished) ?? averageSpeed(run, finished);
   const ended = run.open ? 'more files may come' : `ended ${time(run.changed_ms)}`;
-  setText(row.parts.timeLeft, run.left > 0 ? timeLeft(run.left, speed) : ended);
+  setText(row.parts.timeLeft, run.left > 0 ? describeSubmissionTime(run, speed, isAlone) : ended);
+}
+
+function describeSubmissionTime(run, speed, isAlone) {
+  if (outlooks.size === 1) return describeTimeLeft(timeFor(run.left, speed));
+  // The only unfinished submission ends with the last stage. Of several ones, the items of later stages are not known.
+  if (isAlone) return describeTimeLeft(longest([...outlooks.values()].map((outlook) => outlook.ms)));
+  return describeTimeLeft(timeFor(run.left, speed), 'at least');
 }
 
 /** The speed since the beginning, for work that is slow or was not observed for long. */

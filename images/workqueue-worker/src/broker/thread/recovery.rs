@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use management::duration::millis;
+use queue::{Changed, Reply, Request, Status};
 use tracing::{error, info};
 
+use super::pipeline::open_queue;
 use super::{QueueClock, QueueThread, refuse};
+use crate::broker::owner_link::OwnerLink;
 use crate::broker::{AnswerSender, PendingRequest, Service};
 use crate::client::Client;
-use crate::queue::{Changed, Queue, Reply, Request, Status};
-use crate::store::Memory;
-use crate::store::redis::{NotYet, Owner};
+use crate::store::redis::{Owner, TemporaryError};
 
 /// Pause after a disk error, before the queue is opened again.
 const RETRY_FILES: Duration = Duration::from_secs(1);
@@ -65,15 +66,13 @@ impl QueueThread {
         let retry_ms = self.closed.as_ref()?.retry_ms;
 
         let error = self.latest.error();
+        // A reload is the remedy for a pipeline that does not fit the queue on Redis.
+        let may_reload = self.store.is_shared() && !self.store.waits_with_copy();
         for PendingRequest { request, answer } in batch.drain(..) {
             match (request, &error) {
-                (Request::Adopt(pipeline), None) => {
-                    let reply = match Queue::open(&mut Memory::default(), pipeline, retry_ms) {
-                        Ok(mut queue) => {
-                            queue.counters = self.queue.counters;
-                            self.queue = queue;
-                            Reply::Changed(Changed::default())
-                        }
+                (Request::Adopt(pipeline), _) if may_reload => {
+                    let reply = match self.reload_while_closed(pipeline) {
+                        Ok(()) => Reply::Changed(Changed::default()),
                         Err(error) => Reply::Refused(format!("{error:#}")),
                     };
                     // The caller may have gone.
@@ -90,7 +89,7 @@ impl QueueThread {
     pub(super) fn open_again(&mut self) {
         let previous_url = self.closed.take().and_then(|closed| closed.owner_url);
         let result = self.try_to_open(previous_url.as_deref());
-        self.latest.figures.lock().lost_transactions = self.store.lost_transactions();
+        self.latest.statistics.lock().lost_transactions = self.store.lost_transactions();
 
         let owner_url = match result {
             Ok(Owner::This) => {
@@ -106,7 +105,7 @@ impl QueueThread {
                 None
             }
             Err(error) => {
-                if !error.is::<NotYet>() {
+                if !error.is::<TemporaryError>() {
                     // Another process may have a working disk, or the right pipeline.
                     self.store.release();
                 }
@@ -122,12 +121,26 @@ impl QueueThread {
 
     fn try_to_open(&mut self, previous_url: Option<&str>) -> Result<Owner> {
         self.heartbeat.beat();
-        let owner = self.store.take_over()?;
+        let link = self.latest.owner_link();
+        if let Some(link) = &link
+            && !self.store.knows_settings_of_owner()
+        {
+            self.other_pipeline = link.other_pipeline();
+        }
+        if let Some(reason) = &self.other_pipeline {
+            bail!("{reason}");
+        }
+
+        let owner = self.store.take_over(&|| self.heartbeat.beat())?;
         self.heartbeat.beat();
-        match &owner {
-            Owner::This => self.read_queue()?,
-            Owner::Other(url) if previous_url != Some(url) => self.forward_to(url)?,
-            Owner::Other(_) | Owner::Unreachable => {}
+        let link = link.filter(|link| link.pipeline == self.queue.pipeline().name);
+        match (&owner, link) {
+            (Owner::This, _) => self.read_queue()?,
+            (Owner::Other(url), Some(link)) if previous_url == Some(url) => {
+                link.set_lease_ms(self.store.lease_of_owner_ms());
+            }
+            (Owner::Other(url), _) => self.forward_to(url)?,
+            (Owner::Unreachable, _) => {}
         }
         Ok(owner)
     }
@@ -141,9 +154,8 @@ impl QueueThread {
         self.store.open_again(&|| self.heartbeat.beat())?;
 
         let now_ms = self.clock.now_ms();
-        let queue = &mut self.queue;
-        self.store
-            .write(|records| queue.open_again(records, now_ms))?;
+        let pipeline = self.queue.pipeline().clone();
+        self.queue = open_queue(&mut self.store, pipeline, self.queue.counters, now_ms)?;
         // The clock of the last owner may have been ahead. Leases must not wait until this one has caught up.
         self.clock = QueueClock::starting_at(self.queue.now().max(self.clock.now_ms()));
         // Events may be left that the last owner has not delivered.
@@ -163,10 +175,13 @@ impl QueueThread {
             url = client.shown(),
             "another process serves the queue; this one passes requests on to it, and takes over if it stops"
         );
-        self.latest.service.send_replace(Service::Elsewhere(client));
+        let client = client.only_for_queue(self.store.shared_name());
+        let pipeline = self.queue.pipeline().name.clone();
+        let link = OwnerLink::start(client, self.tokens.clone(), pipeline, &self.runtime);
+        self.latest.service.send_replace(Service::Elsewhere(link));
 
         // Only the owner reports items, so that the sum of the metrics of all processes is right.
-        self.latest.figures.lock().status = Status::default();
+        self.latest.statistics.lock().status = Status::default();
         self.latest.transactions.send_modify(|number| *number += 1);
         Ok(())
     }

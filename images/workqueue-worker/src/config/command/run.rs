@@ -11,7 +11,7 @@ pub(super) fn command() -> Command {
             .value_name("N")
             .value_parser(clap::value_parser!(u64).range(1..))
     };
-    Command::new("run")
+    let command = Command::new("run")
         .about("Serve the queue and run its commands in one process [default command]")
         .args([
             flag(
@@ -50,5 +50,6 @@ pub(super) fn command() -> Command {
             .value_parser(path()),
             notify("When the run of --each has ended").requires("each"),
         ])
-        .args(FileFilter::args())
+        .args(FileFilter::args());
+    crate::rows::with_flags(command).mut_group("rows", |group| group.requires("each"))
 }

@@ -1,18 +1,19 @@
 //! Flags of `submit`.
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 
 use super::{asking, flag, notify, path, set};
+use crate::rows;
 use crate::walk::FileFilter;
 
 pub(super) fn command() -> Command {
-    asking("submit", "Add files to the queue at --url")
+    let command = asking("submit", "Add files to the queue at --url")
         .args([
             Arg::new("path")
                 .required(true)
                 .num_args(1..)
                 .value_name("FILE")
-                .help("Files to submit. A folder stands for all files below it")
+                .help("Files to submit. A folder, or a URL such as s3://BUCKET/PREFIX, stands for all files below it")
                 .value_parser(path()),
             flag("run", "Name for this submission [default: a new one]").value_name("RUN"),
             set(
@@ -30,7 +31,24 @@ pub(super) fn command() -> Command {
                 "Watch folders, and submit each file when it is complete, and again when it changes. \
                  Runs until it is stopped",
             )
-            .conflicts_with_all(["run", "wait", "again"]),
+            .conflicts_with_all(["run", "wait", "again", "rows"]),
+            flag("delay", "Time to wait before the new items can start, such as 10m")
+                .value_name("DURATION")
+                .value_parser(management::duration::parse),
+            flag("priority", "Priority of the new items from 0 to 9. Each step doubles their share of starts [default: 0]")
+                .value_name("N")
+                .value_parser(clap::value_parser!(u64).range(..=9)),
+            flag("meta", "Metadata for all items, which commands get as {meta.NAME}. Can be given several times")
+                .value_name("NAME=VALUE")
+                .action(ArgAction::Append)
+                .value_parser(name_and_value),
         ])
-        .args(FileFilter::args())
+        .args(FileFilter::args());
+    rows::with_flags(command)
+}
+
+fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
+    let (name, value) = pair.ok_or("expected NAME=VALUE, such as size=small")?;
+    Ok((name.to_owned(), value.to_owned()))
 }

@@ -3,14 +3,29 @@ use std::path::Path;
 use management::Environment;
 use management::settings::yaml::Node;
 use management::settings::{Field, ProcessEnvironment};
+use queue::pipeline::{ExitMeaning, Kind, Order};
 
 use super::Config;
-use crate::pipeline::{ExitMeaning, Kind};
 
 fn read(text: &str) -> Result<Config, String> {
     let path = Path::new("p.yaml");
     let root = Node::parse(path, text).map_err(|error| error.to_string())?;
     Config::read(&Field::top(path, &root)).map_err(|error| error.to_string())
+}
+
+#[test]
+fn only_stages_that_collect_files_have_an_order() {
+    let config = read("stages: {a: {kind: join, order: bytes}, b: {kind: reduce}}").unwrap();
+    let orders: Vec<Order> = config.pipeline.stages.iter().map(|it| it.order).collect();
+    assert_eq!(orders, [Order::Bytes, Order::Natural]);
+
+    let error = read("stages: {a: {kind: join, order: name}}").unwrap_err();
+    assert!(
+        error.contains("natural") && error.contains("bytes"),
+        "{error}"
+    );
+    let error = read("stages: {a: {run: [x], order: bytes}}").unwrap_err();
+    assert!(error.contains("order"), "{error}");
 }
 
 #[test]
@@ -77,7 +92,7 @@ fn values_are_read_as_people_write_them() {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place() {
+fn configuration_errors_name_their_location() {
     for (text, expected) in [
         ("stages: {}", "from 1 to 1000 stages"),
         ("stages: {a: {}}", "no `run`"),
@@ -122,8 +137,8 @@ fn what_is_wrong_is_said_with_its_place() {
             "did you mean exit_codes?",
         ),
         (
-            "stages:\n  a: {run: [x], publish: 's3://b/c'}",
-            "a path on this machine",
+            "stages:\n  a: {run: [x], publish: 'ftp://b/c'}",
+            "a folder, or s3://",
         ),
         (
             "stages:\n  a: {run: [x], exit_codes: {300: ok}}",

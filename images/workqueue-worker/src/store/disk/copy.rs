@@ -1,23 +1,126 @@
-//! Storage for a copy of records that are stored elsewhere. It never waits for the disk.
+//! A copy of records that are stored elsewhere. The copy never waits for the disk, so it does not survive a crash,
+//! unless it was saved after the last change.
 
-use std::fs::File;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
 
+use anyhow::{Context, Result};
 use redb::backends::FileBackend;
-use redb::{DatabaseError, StorageBackend};
+use redb::{Builder, DatabaseError, ReadableTable, StorageBackend};
+
+use super::{
+    CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
+    sync_folder,
+};
+use crate::store::wal::Wal;
+
+/// Name of the database in the state folder.
+const COPY_FILE: &str = "copy.redb";
+/// Name of the same file while it is complete on the disk.
+const SAVED_FILE: &str = "saved-copy.redb";
 
 /// A file whose content may be lost in a crash.
 #[derive(Debug)]
-pub(super) struct Unsynced(FileBackend);
+struct Unsynced(FileBackend);
 
 /// Takes the place of the write-ahead log, and keeps nothing.
 #[derive(Debug)]
-pub(super) struct Discarded;
+struct Discarded;
+
+// === impl Disk ===
+
+impl Disk {
+    /// Creates an empty database for a copy. A copy of an earlier process is overwritten, unless it was saved.
+    ///
+    /// # Errors
+    /// Another process uses the folder, or the file cannot be written.
+    pub(crate) fn copy(folder: &Path) -> Result<Self> {
+        let open_failed = || {
+            format!(
+                "creating a copy of the queue in {} failed",
+                folder.display()
+            )
+        };
+        let path = folder.join(COPY_FILE);
+        // The last copy may still be open, so its file is not written again.
+        ignore_missing(fs::remove_file(&path)).with_context(open_failed)?;
+        let file = open_file(&path).with_context(open_failed)?;
+        let records = Unsynced::new(file).with_context(open_failed)?;
+        Self::over(records, Discarded, LOG_BYTES_MAX).with_context(open_failed)
+    }
+
+    /// Writes this copy to the disk with a label, for [`Disk::saved_copy`]. The records must not change until
+    /// [`Disk::forget_saved_copy`] is called.
+    pub(in crate::store) fn save_copy(&mut self, folder: &Path, label: &[u8]) -> Result<()> {
+        let files = self.open.take().context("the copy is closed")?;
+        files.transaction.open_table(META)?.insert("label", label)?;
+        self.open = Some(files.commit()?);
+
+        let path = folder.join(COPY_FILE);
+        File::open(&path)?.sync_all()?;
+        fs::rename(&path, folder.join(SAVED_FILE))?;
+        Ok(sync_folder(folder)?)
+    }
+
+    /// Opens the copy that an earlier process has saved in this folder, and returns it with its label.
+    pub(in crate::store) fn saved_copy(folder: &Path) -> Result<Option<(Self, Vec<u8>)>> {
+        let path = folder.join(SAVED_FILE);
+        if !path.exists() {
+            return Ok(None);
+        }
+        open_saved(&path).map(Some).with_context(|| {
+            format!(
+                "opening the copy of the queue in {} failed; remove this file to go on with the queue that the \
+                 Redis server has",
+                path.display()
+            )
+        })
+    }
+
+    /// Lets the next process ignore the copy in this folder.
+    pub(in crate::store) fn forget_saved_copy(folder: &Path) -> Result<()> {
+        let path = folder.join(SAVED_FILE);
+        ignore_missing(fs::rename(&path, folder.join(COPY_FILE)))
+            .and_then(|()| sync_folder(folder))
+            .with_context(|| format!("renaming {} failed", path.display()))
+    }
+}
+
+fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
+    let mut builder = Builder::new();
+    builder.set_cache_size(CACHE_BYTES);
+    let database = builder.create_with_backend(Unsynced::new(open_file(path)?)?)?;
+    let transaction = begin(&database)?;
+    check_format(&transaction)?;
+
+    let meta = transaction.open_table(META)?;
+    let label = meta.get("label")?.map(|label| label.value().to_vec());
+    drop(meta);
+    let files = OpenFiles {
+        transaction,
+        recent: Recent::new(),
+        database,
+        log: Wal::new(Discarded, LOG_BYTES_MAX, 0),
+    };
+    let copy = Disk {
+        open: Some(files),
+        state: None,
+    };
+    Ok((copy, label.context("it has no label")?))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
 
 // === impl Unsynced ===
 
 impl Unsynced {
-    pub(super) fn new(file: File) -> Result<Self, DatabaseError> {
+    fn new(file: File) -> Result<Self, DatabaseError> {
         FileBackend::new(file).map(Self)
     }
 }
@@ -56,7 +159,7 @@ impl StorageBackend for Discarded {
     }
 
     fn read(&self, _offset: u64, _out: &mut [u8]) -> Result<(), io::Error> {
-        Err(io::ErrorKind::UnexpectedEof.into())
+        Err(ErrorKind::UnexpectedEof.into())
     }
 
     fn set_len(&self, _len: u64) -> Result<(), io::Error> {

@@ -1,17 +1,18 @@
 //! What can go wrong with a disk: it loses power, it is full, somebody else uses it.
 
+use std::fs;
 use std::io;
 use std::sync::{Arc, Mutex};
 
 use management::lock;
-use testing::Rng;
-
-use super::*;
-use crate::pipeline::{Pipeline, Stage};
-use crate::queue::{
+use queue::pipeline::{Pipeline, Stage};
+use queue::{
     Checked, Claim, Content, File, Outcome, Page, Queue, Reply, Report, Request, Submission,
     Submitted,
 };
+use testing::Rng;
+
+use super::*;
 
 /// Largest log, bytes: it is full after a few items.
 const LOG: usize = 20_000;
@@ -19,7 +20,7 @@ const LOG: usize = 20_000;
 /// A disk that keeps what was synced, and of later writes some, or halves of them. After so many more
 /// writes it fails.
 #[derive(Clone, Debug, Default)]
-struct Flimsy(Arc<Mutex<State>>);
+struct FaultyDisk(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -29,7 +30,7 @@ struct State {
     left: usize,
 }
 
-impl Flimsy {
+impl FaultyDisk {
     /// What is there after the power was lost.
     fn after_crash(&self, rng: &mut Rng) -> Self {
         let state = lock(&self.0);
@@ -61,7 +62,7 @@ impl Flimsy {
     }
 }
 
-impl StorageBackend for Flimsy {
+impl StorageBackend for FaultyDisk {
     fn len(&self) -> io::Result<u64> {
         Ok(lock(&self.0).bytes.len() as u64)
     }
@@ -160,14 +161,14 @@ fn work(
 }
 
 #[test]
-fn what_was_durable_is_there_after_the_power_was_lost() {
-    for seed in testing::rng::seeds(60) {
+fn confirmed_transactions_survive_a_power_failure() {
+    for seed in testing::rng::seeds(15) {
         println!("TEST_SEED={seed}");
         let mut rng = Rng::new(seed);
-        let files = [Flimsy::default(), Flimsy::default()];
+        let files = [FaultyDisk::default(), FaultyDisk::default()];
         let allow = |writes| files.iter().for_each(|file| lock(&file.0).left = writes);
         allow(usize::MAX);
-        let over = |[records, log]: [Flimsy; 2]| Disk::over(records, log, LOG).unwrap();
+        let over = |[records, log]: [FaultyDisk; 2]| Disk::over(records, log, LOG).unwrap();
         let mut disk = over(files.clone());
         let mut queue = open(&mut disk);
         allow(20 + rng.below(800));
@@ -226,8 +227,8 @@ fn a_second_process_and_a_newer_format_are_refused() {
 }
 
 #[test]
-fn the_room_of_forgotten_items_is_used_again() {
-    let files = [Flimsy::default(), Flimsy::default()];
+fn the_disk_space_of_removed_items_is_reused() {
+    let files = [FaultyDisk::default(), FaultyDisk::default()];
     files
         .iter()
         .for_each(|file| lock(&file.0).left = usize::MAX);

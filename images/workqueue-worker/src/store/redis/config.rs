@@ -1,28 +1,34 @@
 //! The settings of a queue on Redis.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use super::certificates::TlsSettings;
 use super::url::RedisUrl;
 
 /// Where the server is, and when a transaction counts as stored.
 #[derive(Clone, Debug)]
-pub struct RedisConfig {
+pub(crate) struct RedisConfig {
     /// Addresses and login.
-    pub url: RedisUrl,
+    pub(crate) url: RedisUrl,
     /// File with the password. The file is read for each new connection.
-    pub password_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
+    /// The user for Sentinel, and the file with its password, if they are not those of the servers.
+    pub(crate) sentinel_user: Option<String>,
+    pub(crate) sentinel_password_file: Option<PathBuf>,
+    pub(crate) tls: TlsSettings,
     /// Beginning of all keys of the queue.
-    pub prefix: String,
+    pub(crate) prefix: String,
     /// When a transaction counts as stored.
-    pub durability: Durability,
+    pub(crate) durability: Durability,
     /// Where other processes reach this one while it owns the queue.
-    pub contact: Contact,
+    pub(crate) contact: Contact,
 }
 
 /// When a transaction counts as stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
+pub(crate) enum Durability {
     /// The primary server has the transaction in memory.
     Async,
     /// This number of replicas has the transaction as well.
@@ -33,7 +39,7 @@ pub enum Durability {
 
 /// Where the other processes of a queue reach this one.
 #[derive(Clone, Debug)]
-pub enum Contact {
+pub(crate) enum Contact {
     /// This process has no API, as in `export`.
     Unreachable,
     /// The API listens on this address, which may be `0.0.0.0`.
@@ -49,7 +55,7 @@ impl Durability {
     ///
     /// # Errors
     /// The value is neither `async` nor `wait:N` nor `waitaof`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim().to_ascii_lowercase();
         let replicas = text
             .strip_prefix("wait:")
@@ -62,6 +68,16 @@ impl Durability {
             "async" => Ok(Self::Async),
             "waitaof" => Ok(Self::AppendOnlyFile),
             _ => Err("expected async, wait:N with a number of replicas, or waitaof".to_owned()),
+        }
+    }
+}
+
+impl fmt::Display for Durability {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Async => formatter.write_str("async"),
+            Self::Replicas(replicas) => write!(formatter, "wait:{replicas}"),
+            Self::AppendOnlyFile => formatter.write_str("waitaof"),
         }
     }
 }

@@ -1,12 +1,19 @@
 //! Decides whether a Redis server can keep a queue. Only `INFO` is used, because most cloud providers forbid
 //! `CONFIG GET`.
 
+use std::time::Duration;
+
 use super::Durability;
 
 /// The scripts declare flags, which earlier servers do not understand.
 const VERSION_MIN: (u32, u32) = (7, 0);
 /// The first version with the command `WAITAOF`.
 const WAITAOF_VERSION_MIN: (u32, u32) = (7, 2);
+
+/// Error: the server cannot keep a queue until one of its settings is changed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct UnsuitableServer(pub(super) String);
 
 /// The answer of a server to `INFO`.
 pub(super) struct Info(pub(super) String);
@@ -22,8 +29,10 @@ impl Info {
             ));
         }
 
+        // The policies `volatile-*` only delete keys that expire, and those of the queue never do.
         if let Some(policy) = self.field("maxmemory_policy")
             && policy != "noeviction"
+            && !policy.starts_with("volatile-")
         {
             return Some(format!(
                 "may delete keys when its memory is full (maxmemory-policy is {policy}); set \
@@ -51,6 +60,12 @@ impl Info {
 
     pub(super) fn has_append_only_file(&self) -> bool {
         self.field("aof_enabled") == Some("1")
+    }
+
+    /// How long the server has been running, in whole seconds.
+    pub(super) fn uptime(&self) -> Option<Duration> {
+        let seconds = self.field("uptime_in_seconds")?.parse().ok()?;
+        Some(Duration::from_secs(seconds))
     }
 
     fn field(&self, name: &str) -> Option<&str> {
@@ -101,6 +116,18 @@ mod tests {
         ] {
             let text = objection(version, policy, durability).unwrap();
             assert!(text.contains(remedy), "{text}");
+        }
+    }
+
+    #[test]
+    fn policies_that_only_delete_expiring_keys_are_accepted() {
+        for policy in [
+            "volatile-lru",
+            "volatile-lfu",
+            "volatile-random",
+            "volatile-ttl",
+        ] {
+            assert_eq!(objection("7.0.15", policy, Durability::Async), None);
         }
     }
 

@@ -1,19 +1,19 @@
-//! Takes over a queue on Redis, and notices transactions that the server has lost meanwhile.
+//! Decides whether a process may take over a queue on Redis, and what happens to its copy of the records.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
-use redis::{Script, cmd};
+use anyhow::Result;
+use redis::Script;
+use serde::{Deserialize, Serialize};
 use tracing::error;
 
+use super::description::{ATTEMPT_WITHIN, Description, FORMAT, FORMAT_WITH_PIECES, Fields};
+use super::history::History;
 use super::recent::RecentTransactions;
-use super::{COMMIT_WITHIN, LEASE, RedisRecords, keys};
+use super::{LEASE, RedisRecords, TemporaryError, keys};
+use crate::store::queue_store::Changes;
 
-/// Version of the keys and values. It changes when earlier versions could not read them.
-const FORMAT: &str = "1";
-/// Time limit for an attempt to take over. Requests are not answered meanwhile, and the next attempt follows soon.
-const ATTEMPT_WITHIN: Duration = Duration::from_millis(300);
 /// After a failover, a restart or a loss of all keys, other processes leave the queue to its last owner for this time.
 /// Only that process can write again what the server lacks.
 const OWNER_FIRST: Duration = Duration::from_secs(4);
@@ -22,7 +22,7 @@ static TAKE_OVER: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("
 
 /// The process that owns a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Owner {
+pub(crate) enum Owner {
     /// This process.
     This,
     /// Another process, whose API has this URL.
@@ -31,138 +31,268 @@ pub enum Owner {
     Unreachable,
 }
 
-/// The state of the queue on the server before an attempt to take over.
-struct Stored {
-    /// Number of transactions.
-    version: u64,
-    /// Number of times that a process has taken over.
-    epoch: u64,
-    /// The version at which the last owner took over.
-    first_version: u64,
+/// How the copy of this process relates to the queue on the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::store) enum CopyState {
+    /// The server has no change that the copy lacks, so the copy can be written to it.
+    Complete,
+    /// The server has all changes of the copy, and another process has gone on from there.
+    Outdated,
+    /// Each has changes that the other lacks.
+    Diverged,
+    /// Another process is reading the queue, or writing its own copy to the server. The comparison has to wait.
+    Undecided,
+}
+
+/// Describes a copy of the records for the next process in the same state folder.
+#[derive(Deserialize, Serialize)]
+struct CopyLabel {
+    prefix: String,
+    history: History,
 }
 
 impl RedisRecords {
-    /// Becomes the owner of the queue, unless another process is. Afterwards the records must be copied again: to
-    /// this process, or to the server if that is empty and this process `has_copy`.
-    ///
-    /// # Errors
-    /// The server cannot be used, or a later version has written the queue.
-    pub(in crate::store) fn take_over(&mut self, has_copy: bool) -> Result<Owner> {
+    /// Refuses all transactions until this process has taken over again.
+    pub(in crate::store) fn forget_lease(&mut self) {
         self.renewed = None;
-        // With a new name, the server refuses all earlier calls that are still on their way.
-        let owner = random_name()?;
-        let call_start = Instant::now();
-        let (result, text, stored) = self.ask_for_queue(&owner)?;
-        let is_empty = stored.epoch == 0;
-
-        match result.as_str() {
-            "format" => bail!(
-                "the queue on {} has format {text}, and this version can only read format {FORMAT}; \
-                 use the version that wrote it",
-                self.config.url
-            ),
-            "busy" => {
-                if !is_empty {
-                    self.other_seen = Some(Instant::now());
-                }
-                self.continue_from(&stored);
-                self.version = 0;
-                self.must_restore = false;
-                return Ok(if text.is_empty() {
-                    Owner::Unreachable
-                } else {
-                    Owner::Other(text)
-                });
-            }
-            _ => {}
-        }
-
-        self.owner = owner;
-        let deadline = call_start + COMMIT_WITHIN;
-        let is_kept = result == "kept";
-        self.must_restore = has_copy && (is_empty || is_kept && self.must_restore);
-        if self.must_restore {
-            self.version = stored.version;
-            self.recent = RecentTransactions::default();
-        } else {
-            let has_continued = is_kept
-                && (stored.version == self.version
-                    || self.write_again(stored.version, deadline)?);
-            if !has_continued {
-                self.continue_from(&stored);
-            }
-        }
-        self.other_seen = None;
-        self.epoch = stored.epoch + 1;
-        // A transaction that has failed may be on the primary server alone. Clients must not see it before it is safe.
-        self.server
-            .wait_until_stored(self.config.durability, call_start + ATTEMPT_WITHIN * 5)?;
-        self.renewed = Some(call_start);
-        Ok(Owner::This)
     }
 
-    /// Calls the script. Returns its result, the URL of the owner or the format, and the state before the call.
-    fn ask_for_queue(&mut self, owner: &str) -> Result<(String, String, Stored)> {
-        if self.contact_url.is_empty() {
-            self.contact_url = self.config.contact_url();
-        }
-        let is_long_ago =
-            |time: Option<Instant>| time.is_none_or(|time| time.elapsed() > OWNER_FIRST);
-        let key = keys::description(&self.config.prefix);
-        // The first call may find that the connection leads to another server by now.
-        self.server.call(ATTEMPT_WITHIN, |connection| {
-            cmd("EXISTS").arg(&key).exec(connection)
-        })?;
-        let was_owner = self.version > 0;
-        let may_replace_others = was_owner || is_long_ago(self.server.last_interruption());
-        let may_create = may_replace_others && is_long_ago(self.other_seen);
-
-        let mut script = TAKE_OVER.prepare_invoke();
-        script
-            .key(&key)
-            .arg(FORMAT)
-            .arg(&self.process)
-            .arg(&self.predecessor)
-            .arg(owner)
-            .arg(&self.contact_url)
-            .arg(LEASE.as_millis() as u64)
-            .arg(may_replace_others)
-            .arg(may_create);
-        let (result, mut text, version, epoch, first_version): (String, String, u64, u64, u64) =
-            self.server
-                .call(ATTEMPT_WITHIN, |connection| script.invoke(connection))?;
-
-        // A process that had this address has crashed. Requests for it would come back to this process.
-        if result == "busy" && text == self.contact_url {
-            text.clear();
-        }
-        let stored = Stored {
-            version,
-            epoch,
-            first_version,
+    /// Returns the changes of the transaction that has failed last, if the server has received it after all. The
+    /// caller must add them to its copy.
+    pub(in crate::store) fn take_arrived_changes(
+        &mut self,
+        stored: &Description,
+    ) -> Option<Changes> {
+        let changes = if let Some(changes) = self.unconfirmed_opening.take() {
+            if stored.owner != self.owner || stored.version != self.version + 1 {
+                return None;
+            }
+            changes
+        } else {
+            let (position, changes) = self.unconfirmed.take()?;
+            if stored.history.latest() != Some(&position) {
+                return None;
+            }
+            self.history.advance(position);
+            changes
         };
-        Ok((result, text, stored))
+        self.version += 1;
+        self.equal_owners.retain(|owner| *owner == self.owner);
+        Some(changes)
+    }
+
+    pub(in crate::store) fn compare_copy(&self, stored: &Description) -> CopyState {
+        let has_other_owner = self.has_other_owner(stored);
+        if has_other_owner && stored.is_being_restored {
+            return CopyState::Undecided;
+        }
+        // Only this process has written since it took over, so the server can only have lost changes.
+        if stored.process == self.process {
+            return CopyState::Complete;
+        }
+
+        let copy_has_all = self.history.contains(&stored.history);
+        let server_has_all = stored.history.contains(&self.history);
+        if copy_has_all && !(server_has_all && has_other_owner) {
+            return CopyState::Complete;
+        }
+        if !server_has_all {
+            return CopyState::Diverged;
+        }
+        // The server may lose the queue again before the new owner has its own copy.
+        if has_other_owner && stored.is_being_read {
+            return CopyState::Undecided;
+        }
+        CopyState::Outdated
     }
 
     /// Accepts the state of the server, and reports transactions of this process that are missing in it.
-    fn continue_from(&mut self, stored: &Stored) {
-        let has_later_owner = stored.epoch > self.epoch;
-        let kept = if has_later_owner {
-            stored.first_version
-        } else {
-            stored.version
-        };
-        let lost = self.version.saturating_sub(kept);
-        if lost > 0 {
-            self.lost_transactions += lost;
-            error!(
-                transactions = lost,
-                "the Redis server has lost transactions that were confirmed, so items may be missing or run again; \
-                 submit the latest files again. --redis-durability says when a change is confirmed"
-            );
+    pub(in crate::store) fn continue_from(&mut self, stored: &Description) {
+        let history = std::mem::take(&mut self.history);
+        if stored.history.contains(&history) {
+            return;
         }
-        self.version = stored.version;
+        let lost = history.missing_in(&stored.history);
+        self.lost_transactions += lost;
+        error!(
+            transactions = lost,
+            "the Redis server has lost transactions that were confirmed, so items may be missing or run again; \
+             submit the latest files again. --redis-durability says when a change is confirmed"
+        );
+    }
+
+    /// Whether another process has a valid lease. The last process in the same state folder has ended.
+    pub(super) fn has_other_owner(&self, stored: &Description) -> bool {
+        stored.until_ms > stored.now_ms && !self.was_owned_from_here(stored)
+    }
+
+    /// Whether the last owner has used the state folder of this process.
+    pub(super) fn was_owned_from_here(&self, stored: &Description) -> bool {
+        !stored.process.is_empty() && [&self.process, &self.predecessor].contains(&&stored.process)
+    }
+
+    /// Whether this process, which has no copy, may take over.
+    pub(in crate::store) fn is_free(&self, stored: &Description) -> bool {
+        // If another process has owned the queue since, the server has gone back to an older state.
+        if self.was_owned_from_here(stored) && self.other_seen.is_none() {
+            return true;
+        }
+        let is_long_ago =
+            |time: Option<Instant>| time.is_none_or(|time| time.elapsed() > OWNER_FIRST);
+        let was_owner = !self.owner.is_empty();
+        let may_replace_others = was_owner || is_long_ago(self.server.last_interruption());
+        if stored.process.is_empty() {
+            return may_replace_others && is_long_ago(self.other_seen);
+        }
+        may_replace_others && !self.has_other_owner(stored)
+    }
+
+    /// Leaves the queue to its owner, and returns the way to that process.
+    ///
+    /// # Errors
+    /// The owner is alive, and has the same URL as this process.
+    pub(in crate::store) fn follow(&mut self, stored: &Description) -> Result<Owner> {
+        self.owner.clear();
+        let has_renewed = self.other_seen.is_some() && stored.until_ms > self.owner_until_ms;
+        if !stored.process.is_empty() {
+            self.other_seen = Some(Instant::now());
+        }
+        self.owner_until_ms = stored.until_ms;
+
+        if !self.has_other_owner(stored) || stored.url.is_empty() {
+            return Ok(Owner::Unreachable);
+        }
+        if stored.url != self.contact_url() {
+            return Ok(Owner::Other(stored.url.clone()));
+        }
+
+        // Requests to this URL would come back here. An owner that does not renew its lease has crashed on this machine.
+        if has_renewed {
+            self.owner_with_same_url.clone_from(&stored.owner);
+        }
+        if self.owner_with_same_url != stored.owner {
+            return Ok(Owner::Unreachable);
+        }
+        let reason = format!(
+            "another process serves the queue, but has the same address {} as this one, so requests cannot be passed \
+             on; start all processes with `--listen 0.0.0.0:8650` and a --token-file, or give each its own \
+             --advertise-url",
+            stored.url
+        );
+        Err(TemporaryError(reason).into())
+    }
+
+    /// Becomes the owner in order to read the records. Returns false if the description is out of date.
+    pub(in crate::store) fn take_over_to_read(&mut self, stored: &Description) -> Result<bool> {
+        let owner = random_name()?;
+        self.equal_owners.clear();
+        let mut fields = vec![("read_by", owner.clone())];
+        if stored.settings.is_none() {
+            fields.push(("settings", String::new()));
+        }
+        self.take_over(stored, owner, stored.version, fields)
+    }
+
+    /// Becomes the owner in order to write the copy of this process to the server, also if another process has a valid
+    /// lease. Returns false if the description is out of date.
+    pub(in crate::store) fn take_over_to_restore(&mut self, stored: &Description) -> Result<bool> {
+        let owner = random_name()?;
+        let is_equal = self.equal_owners.contains(&stored.owner) && stored.version == self.version;
+        self.equal_owners.clear();
+        if is_equal {
+            self.equal_owners = vec![stored.owner.clone(), owner.clone()];
+        }
+
+        let mut fields = Fields::new();
+        if stored.settings.is_none() || !self.was_owned_from_here(stored) {
+            fields.extend([("settings", String::new()), ("pipeline", String::new())]);
+        }
+        fields.extend(self.settings_fields()?);
+        fields.push(("restored_by", owner.clone()));
+        let copy_version = self.history.version();
+        self.take_over(stored, owner, stored.version.max(copy_version), fields)
+    }
+
+    /// With a new name as the `owner`, the server refuses all earlier calls that are still on their way.
+    fn take_over(
+        &mut self,
+        stored: &Description,
+        owner: String,
+        version: u64,
+        mut fields: Fields,
+    ) -> Result<bool> {
+        fields.extend(stored.history.fields()?);
+        if stored.records.is_none() {
+            fields.push(("records", String::new()));
+        }
+        let format = if stored.has_pieces {
+            FORMAT_WITH_PIECES
+        } else {
+            FORMAT
+        };
+        fields.extend([
+            ("format", format.to_owned()),
+            ("process", self.process.clone()),
+            ("described_by", owner.clone()),
+            ("url", self.contact_url()),
+            ("version", version.to_string()),
+            // Earlier versions tell from these two fields whether the server has lost their transactions.
+            ("first_version", version.to_string()),
+            ("epoch", (stored.epoch + 1).to_string()),
+        ]);
+        let mut script = TAKE_OVER.prepare_invoke();
+        script
+            .key(keys::description(&self.config.prefix))
+            .arg(&stored.owner)
+            .arg(stored.version)
+            .arg(stored.until_ms)
+            .arg(&owner)
+            .arg(LEASE.as_millis() as u64)
+            .arg(&fields);
+
+        let call_start = Instant::now();
+        let is_taken: bool = self
+            .server
+            .call(ATTEMPT_WITHIN, |connection| script.invoke(connection))?;
+        if !is_taken {
+            return Ok(false);
+        }
+        self.owner = owner;
+        self.version = version;
         self.recent = RecentTransactions::default();
+        self.other_seen = None;
+
+        // A transaction that has failed may be on the primary server alone. Clients must not see it before it is safe.
+        self.server
+            .wait_until_stored(call_start + ATTEMPT_WITHIN * 5)?;
+        self.renewed = Some(call_start);
+        Ok(true)
+    }
+
+    fn contact_url(&mut self) -> String {
+        if self.contact_url.is_empty() {
+            self.contact_url = self.config.contact_url();
+        }
+        self.contact_url.clone()
+    }
+
+    /// Describes the copy of this process for [`RedisRecords::adopt_copy`].
+    pub(in crate::store) fn copy_label(&self) -> Result<Vec<u8>> {
+        let label = CopyLabel {
+            prefix: self.config.prefix.clone(),
+            history: self.history.clone(),
+        };
+        Ok(serde_json::to_vec(&label)?)
+    }
+
+    /// Takes the history of a copy that an earlier process has left. Returns false if it is a copy of another queue.
+    pub(in crate::store) fn adopt_copy(&mut self, label: &[u8]) -> Result<bool> {
+        let label: CopyLabel = serde_json::from_slice(label)?;
+        let is_same_queue = label.prefix == self.config.prefix;
+        if is_same_queue {
+            self.history = label.history;
+        }
+        Ok(is_same_queue)
     }
 }
 

@@ -1,29 +1,29 @@
 //! Finds the Redis server that has the queue, and repeats calls that another server or a later time can answer.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use management::read_text;
-use redis::{
-    Client, Connection, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo,
-    RedisConnectionInfo, RedisError, RedisResult, ServerErrorKind, cmd,
-};
+use management::{ConfigError, Location, read_text};
+use redis::{ErrorKind, FromRedisValue, RedisError, RedisResult, ServerErrorKind, cmd};
 
+use super::certificates::{Connector, TlsSettings, explain};
+use super::connection::{ANSWER_WITHIN, Connection};
+use super::fitness::{Info, UnsuitableServer};
 use super::url::{Kind, RedisUrl};
-use super::{Durability, NotYet};
+use super::{Durability, RedisConfig, TemporaryError, keys};
 
-/// Longest wait for a connection.
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
-/// Longest wait for an answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Pause before a call is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Time between two questions to Sentinel whether the server still is the primary.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
 /// Pause after Sentinel has not answered. Each such question may hold up the queue for seconds.
 const CONFIRM_AFTER_ERROR: Duration = Duration::from_secs(5);
+/// Time between two checks of the server's settings, which `CONFIG SET` can change at any time.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How often a call follows a referral to another node without a pause.
 const REFERRALS_MAX: u32 = 3;
 /// Maximum size of a file with a password.
@@ -33,44 +33,65 @@ const PASSWORD_BYTES_MAX: u64 = 64 * 1024;
 pub(super) struct Server {
     url: RedisUrl,
     password_file: Option<PathBuf>,
+    sentinel_user: Option<String>,
+    sentinel_password_file: Option<PathBuf>,
+    /// `None` without TLS.
+    connector: Option<Connector>,
+    durability: Durability,
+    /// A key of the queue. In a cluster, a command with it leads to the node that has the queue.
+    key: String,
     connection: Option<Connection>,
+    /// When the settings of the server were last found fit on this connection.
+    checked: Option<Instant>,
     /// The node to which the cluster has referred.
     node: Option<(String, u16)>,
     /// Whether this node only answers the next call, because it is just taking over the queue's part of the keys.
     is_asked_once: bool,
     /// Position of the host in the URL that is asked first.
     next_host: usize,
-    /// Number of connections that were opened.
-    connections: u64,
     /// When a call has last failed, or has led to another server.
     last_interruption: Option<Instant>,
     /// The primary server that Sentinel has named last.
     primary: Option<(String, u16)>,
     /// When Sentinel is asked again whether this server still is the primary.
     confirm_at: Instant,
+    /// Set by another thread when the process ends. Calls are not repeated then.
+    pub(super) is_ending: Arc<AtomicBool>,
 }
 
 // === impl Server ===
 
 impl Server {
-    pub(super) fn new(url: RedisUrl, password_file: Option<PathBuf>) -> Self {
-        Self {
-            url,
-            password_file,
+    /// # Errors
+    /// The flags for TLS or their files cannot be used.
+    pub(super) fn new(config: &RedisConfig) -> Result<Self, ConfigError> {
+        if !config.url.has_tls && config.tls != TlsSettings::default() {
+            let message = "the flags for certificates of Redis need TLS; begin the URL with rediss"
+                .to_owned();
+            return Err(ConfigError::message(
+                Location::Flag("store".to_owned()),
+                message,
+            ));
+        }
+        let connector = config.url.has_tls.then(|| Connector::new(&config.tls));
+        Ok(Self {
+            connector: connector.transpose()?,
+            sentinel_user: config.sentinel_user.clone(),
+            sentinel_password_file: config.sentinel_password_file.clone(),
+            url: config.url.clone(),
+            password_file: config.password_file.clone(),
+            durability: config.durability,
+            key: keys::description(&config.prefix),
             connection: None,
+            checked: None,
             node: None,
             is_asked_once: false,
             next_host: 0,
-            connections: 0,
             last_interruption: None,
             primary: None,
             confirm_at: Instant::now(),
-        }
-    }
-
-    /// Number of connections that were opened. After a new one, another server may answer.
-    pub(super) fn connections(&self) -> u64 {
-        self.connections
+            is_ending: Arc::default(),
+        })
     }
 
     /// When a call has last failed, or has led to another server.
@@ -85,7 +106,7 @@ impl Server {
     /// Makes a call, and repeats it for at most this time. The call must have the same effect if it is made twice.
     ///
     /// # Errors
-    /// The server refuses the call, or no server has answered.
+    /// The server refuses the call, no server has answered, or the server could lose the queue ([`UnsuitableServer`]).
     pub(super) fn call<T: FromRedisValue>(
         &mut self,
         within: Duration,
@@ -98,8 +119,17 @@ impl Server {
         self.confirm_primary();
         let mut referrals = 0;
         loop {
-            let answer = match self.connection() {
-                Ok(connection) => call(connection),
+            let answer = match self.objection() {
+                Ok(None) => self.connection_for_key().and_then(&call),
+                Ok(Some(objection)) => {
+                    self.last_interruption = Some(Instant::now());
+                    self.disconnect();
+                    return Err(UnsuitableServer(format!(
+                        "the Redis server {} {objection}",
+                        self.url
+                    ))
+                    .into());
+                }
                 Err(error) => Err(error),
             };
             let error = match answer {
@@ -110,23 +140,43 @@ impl Server {
             self.last_interruption = Some(Instant::now());
             let can_repeat = self.redirect(&error);
             if !can_repeat {
+                let error = explain(error.to_string());
                 return Err(anyhow!("the Redis server {} answers: {error}", self.url));
             }
             if self.node.is_some() && referrals < REFERRALS_MAX {
                 referrals += 1;
                 continue;
             }
-            if Instant::now() >= until {
+            if Instant::now() >= until || self.is_ending.load(Ordering::Relaxed) {
                 let reason = if error.is_timeout() {
                     "it does not answer in time".to_owned()
                 } else {
-                    error.to_string()
+                    explain(error.to_string())
                 };
                 let message = format!("the Redis server {} cannot be used: {reason}", self.url);
-                return Err(NotYet(message).into());
+                return Err(TemporaryError(message).into());
             }
             thread::park_timeout(PAUSE);
         }
+    }
+
+    /// Why the server cannot keep the queue. A replica or a restarted server has settings of its own, so each new
+    /// connection is checked.
+    fn objection(&mut self) -> RedisResult<Option<String>> {
+        if self.checked.is_some_and(|at| at.elapsed() < CHECK_EVERY) {
+            return Ok(None);
+        }
+        let info = Info(cmd("INFO").query(self.connection()?)?);
+        let Some(objection) = info.objection(self.durability) else {
+            self.checked = Some(Instant::now());
+            return Ok(None);
+        };
+
+        // The settings of a node that only refers to another one do not matter.
+        let mut command = cmd("EXISTS");
+        command.arg(&self.key);
+        command.exec(self.connection_for_key()?)?;
+        Ok(Some(objection))
     }
 
     /// Decides after an error which server gets the next call. Returns false if no server would accept it.
@@ -153,6 +203,8 @@ impl Server {
             // The server is running a slow script, has fewer replicas than `min-replicas-to-write`, or has too many
             // clients.
             _ => {
+                // While a password is changed, another node or Sentinel may accept the one that this process has.
+                self.next_host += usize::from(error.code() == Some("WRONGPASS"));
                 matches!(error.code(), Some("BUSY" | "NOREPLICAS"))
                     || error.to_string().contains("max number of clients")
             }
@@ -168,7 +220,7 @@ impl Server {
         if self.connection.is_none() || Instant::now() < self.confirm_at {
             return;
         }
-        let Ok(primary) = self.ask_for_primary(group) else {
+        let Ok(primary) = self.ask_for_primary(&group.clone()) else {
             self.next_host += 1;
             self.confirm_at = Instant::now() + CONFIRM_AFTER_ERROR;
             return;
@@ -187,6 +239,7 @@ impl Server {
 
     fn disconnect(&mut self) {
         self.connection = None;
+        self.checked = None;
         self.node = None;
         self.is_asked_once = false;
     }
@@ -194,110 +247,106 @@ impl Server {
     /// The open connection, or a new one.
     fn connection(&mut self) -> RedisResult<&mut Connection> {
         if self.connection.is_none() {
-            let mut connection = self.connect()?;
-            if self.is_asked_once {
-                cmd("ASKING").exec(&mut connection)?;
-            }
-            self.connection = Some(connection);
-            self.connections += 1;
+            self.connection = Some(self.connect()?);
         }
         Ok(self.connection.as_mut().expect("it was just opened"))
     }
 
+    /// The connection, prepared for one command with a key of the queue.
+    fn connection_for_key(&mut self) -> RedisResult<&mut Connection> {
+        let is_asked_once = self.is_asked_once;
+        let connection = self.connection()?;
+        if is_asked_once {
+            cmd("ASKING").exec(connection)?;
+        }
+        Ok(connection)
+    }
+
     fn connect(&mut self) -> RedisResult<Connection> {
-        if let Some(node) = &self.node {
-            return self.connect_to(node, true, self.url.database);
-        }
-        match &self.url.kind {
-            Kind::Single | Kind::Cluster => self.connect_to(self.host(), true, self.url.database),
-            Kind::Sentinel { group } => {
-                let primary = self.ask_for_primary(group)?;
+        let address = match (self.node.clone(), self.url.kind.clone()) {
+            (Some(node), _) => node,
+            (None, Kind::Single | Kind::Cluster) => self.host().clone(),
+            (None, Kind::Sentinel { group }) => {
+                let primary = self.ask_for_primary(&group)?;
                 self.primary = Some(primary.clone());
-                self.connect_to(&primary, true, self.url.database)
+                primary
             }
+        };
+        let mut connection = self.connect_to(&address)?;
+        if let Some(password) = self.password()? {
+            let mut login = cmd("AUTH");
+            login.arg(&self.url.user).arg(password);
+            login.exec(&mut connection)?;
         }
+        if self.url.database != 0 {
+            cmd("SELECT").arg(self.url.database).exec(&mut connection)?;
+        }
+        Ok(connection)
     }
 
     /// Asks Sentinel for the address of the primary server.
-    fn ask_for_primary(&self, group: &str) -> RedisResult<(String, u16)> {
+    fn ask_for_primary(&mut self, group: &str) -> RedisResult<(String, u16)> {
         let mut command = cmd("SENTINEL");
         command.arg("get-master-addr-by-name").arg(group);
-        // A Sentinel without a password refuses a login. One with a password usually has that of the servers.
-        let primary: Option<(String, u16)> =
-            match command.query(&mut self.connect_to(self.host(), false, 0)?) {
-                Err(error) if error.code() == Some("NOAUTH") => {
-                    command.query(&mut self.connect_to(self.host(), true, 0)?)?
-                }
-                answer => answer?,
-            };
+        let mut sentinel = self.connect_to(&self.host().clone())?;
+        // A Sentinel without a password refuses a login.
+        let primary: Option<(String, u16)> = match command.query(&mut sentinel) {
+            Err(error) if matches!(error.code(), Some("NOAUTH" | "NOPERM")) => {
+                self.log_in_to_sentinel(&mut sentinel)?;
+                command.query(&mut sentinel)?
+            }
+            answer => answer?,
+        };
         primary.ok_or_else(|| {
             let kind = ErrorKind::MasterNameNotFoundBySentinel;
             (kind, "Sentinel does not know this group", group.to_owned()).into()
         })
     }
 
-    fn connect_to(
-        &self,
-        (host, port): &(String, u16),
-        has_login: bool,
-        database: i64,
-    ) -> RedisResult<Connection> {
-        let address = if self.url.has_tls {
-            ConnectionAddr::TcpTls {
-                host: host.clone(),
-                port: *port,
-                insecure: false,
-                tls_params: None,
-            }
-        } else {
-            ConnectionAddr::Tcp(host.clone(), *port)
+    /// Logs in with the user and the password for Sentinel, or else with those of the servers.
+    fn log_in_to_sentinel(&mut self, sentinel: &mut Connection) -> RedisResult<()> {
+        let own_user = self.sentinel_user.as_ref();
+        let mut login = cmd("AUTH");
+        match &self.sentinel_password_file {
+            Some(path) => login.arg(own_user).arg(read_password(path)?),
+            None => login
+                .arg(own_user.or(self.url.user.as_ref()))
+                .arg(self.password()?.unwrap_or_default()),
         };
-        let mut settings = RedisConnectionInfo::default()
-            .set_db(database)
-            // The client ignores errors in the answer to its name, such as that the server has too many clients.
-            .set_skip_set_lib_name();
-        if has_login {
-            if let Some(user) = &self.url.user {
-                settings = settings.set_username(user);
+        match login.exec(sentinel) {
+            Err(error) if error.code() == Some("WRONGPASS") => {
+                // While the password is changed, another Sentinel may accept it.
+                self.next_host += 1;
+                let reason = "Sentinel refuses the login; check --redis-sentinel-password-file and \
+                              --redis-sentinel-user";
+                Err((ErrorKind::AuthenticationFailed, reason).into())
             }
-            if let Some(password) = self.password()? {
-                settings = settings.set_password(password);
-            }
+            result => result,
         }
-        let info = address.into_connection_info()?.set_redis_settings(settings);
-        let connection = Client::open(info)?.get_connection_with_timeout(CONNECT_WITHIN)?;
-        connection.set_read_timeout(Some(ANSWER_WITHIN))?;
-        connection.set_write_timeout(Some(ANSWER_WITHIN))?;
-        Ok(connection)
+    }
+
+    fn connect_to(&mut self, address: &(String, u16)) -> RedisResult<Connection> {
+        Ok(match &mut self.connector {
+            Some(connector) => connector.connect(address, &self.url.hosts)?,
+            None => Connection::plain(address)?,
+        })
     }
 
     /// The current password. Its file may have changed since the last connection.
     fn password(&self) -> RedisResult<Option<String>> {
-        let Some(path) = &self.password_file else {
-            return Ok(self.url.password.clone());
-        };
-        let text = read_text(path, PASSWORD_BYTES_MAX).map_err(|error| {
-            let detail = format!("{}: {error}", path.display());
-            (
-                ErrorKind::InvalidClientConfig,
-                "the password file cannot be read",
-                detail,
-            )
-        })?;
-        Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
+        match &self.password_file {
+            Some(path) => read_password(path).map(Some),
+            None => Ok(self.url.password.clone()),
+        }
     }
 
     /// Waits until the last call is stored as `--redis-durability` says.
     ///
     /// # Errors
     /// The call was not stored before the deadline.
-    pub(super) fn wait_until_stored(
-        &mut self,
-        durability: Durability,
-        deadline: Instant,
-    ) -> Result<()> {
+    pub(super) fn wait_until_stored(&mut self, deadline: Instant) -> Result<()> {
         loop {
-            let reason = match self.missing_copies(durability) {
+            let reason = match self.missing_copies() {
                 Ok(None) => return Ok(()),
                 Ok(Some(_)) if Instant::now() < deadline => continue,
                 Ok(Some(reason)) => reason,
@@ -310,18 +359,18 @@ impl Server {
                 "the Redis server {} has not stored the last change as --redis-durability demands: {reason}",
                 self.url
             );
-            return Err(NotYet(message).into());
+            return Err(TemporaryError(message).into());
         }
     }
 
     /// Waits a moment for the copies of the last call. Returns a description of those that are still missing.
-    fn missing_copies(&mut self, durability: Durability) -> RedisResult<Option<String>> {
+    fn missing_copies(&mut self) -> RedisResult<Option<String>> {
         // The server knows the last call only on the same connection.
         let Some(connection) = &mut self.connection else {
             return Err((ErrorKind::Io, "the connection was closed").into());
         };
         let limit_ms = (ANSWER_WITHIN / 4).as_millis() as u64;
-        match durability {
+        match self.durability {
             Durability::Async => Ok(None),
             Durability::Replicas(expected) => {
                 let replicas: u32 = cmd("WAIT").arg(expected).arg(limit_ms).query(connection)?;
@@ -336,6 +385,15 @@ impl Server {
             }
         }
     }
+}
+
+fn read_password(path: &Path) -> RedisResult<String> {
+    let text = read_text(path, PASSWORD_BYTES_MAX).map_err(|error| {
+        let detail = format!("{}: {error}", path.display());
+        let kind = ErrorKind::InvalidClientConfig;
+        (kind, "the password file cannot be read", detail)
+    })?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Reads the node in an answer such as `MOVED 3999 10.0.0.1:6379`. If the host is empty, it is that of the node which

@@ -8,7 +8,7 @@ const SENTINEL_PORT: u16 = 26379;
 
 /// Addresses of Redis servers, and the login.
 #[derive(Clone, PartialEq, Eq)]
-pub struct RedisUrl {
+pub(crate) struct RedisUrl {
     pub(super) kind: Kind,
     pub(super) has_tls: bool,
     pub(super) user: Option<String>,
@@ -36,7 +36,7 @@ impl RedisUrl {
     ///
     /// # Errors
     /// The URL is wrong. The error says what was expected instead.
-    pub fn parse(url: &str) -> Result<Self, String> {
+    pub(crate) fn parse(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once("://").ok_or("expected a URL")?;
         let scheme = scheme.to_ascii_lowercase();
         let (protocol, kind) = scheme.split_once('+').unwrap_or((&scheme, ""));
@@ -148,7 +148,7 @@ fn address(text: &str, default_port: u16) -> Result<(String, u16), String> {
 
 /// Reads a user name or a password. An empty one counts as missing.
 fn decoded(text: &str) -> Result<Option<String>, String> {
-    let decoded = String::from_utf8(crate::name::decoded(text))
+    let decoded = String::from_utf8(queue::name::decoded(text))
         .map_err(|_| "expected a login in UTF-8".to_owned())?;
     Ok((!decoded.is_empty()).then_some(decoded))
 }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_as_other_clients_take_them() {
+    fn urls_are_parsed_as_by_other_redis_clients() {
         let url = RedisUrl::parse("redis://:p%40ss@cache/2").unwrap();
         assert_eq!(url.hosts, [("cache".to_owned(), 6379)]);
         assert_eq!((url.user, url.password), (None, Some("p@ss".to_owned())));

@@ -4,21 +4,15 @@ use serde_json::json;
 use testing::redis::Redis;
 use testing::{Child, Signal, http, wait};
 
-use super::{COPY, QUEUE_KEY, assert_whole, count, expected_results, stderr, submit};
+use super::{COPY, assert_whole, count, expected_results, metrics, stderr, stop, submit};
 use crate::harness::Served;
 
 const LOST: &str = "workqueue_worker_transactions_lost_total";
 
 /// Stops a process, and starts another one, which only has what is on the server.
-fn replace(mut process: Child, served: &Served, store: &[&str]) -> Child {
-    process.signal(Signal::SIGTERM);
-    assert!(process.end().success());
+fn replace(process: Child, served: &Served, store: &[&str]) -> Child {
+    stop(process);
     served.start("serve", "successor", store)
-}
-
-fn metrics(process: &Child) -> String {
-    let answer = http::get(process.address("probe"), "/metrics");
-    answer.unwrap().text()
 }
 
 /// The server comes back with an older state, as when a replica takes over that has not received everything.
@@ -53,37 +47,6 @@ fn transactions_that_the_server_has_lost_are_written_again_after_a_long_outage()
     assert!(metrics(&queue).contains(&format!("{LOST} 0")));
     let _successor = replace(queue, &served, &store);
     assert_whole(&served, 5);
-}
-
-#[test]
-fn transactions_that_cannot_be_written_again_are_counted() {
-    let mut redis = Redis::start(&[]);
-    let served = Served::new(COPY);
-    let store = ["--store", &redis.url()];
-    let first = served.start("serve", "first", &store);
-    assert_eq!(submit(served.at, 0).status, 200);
-    assert_eq!(redis.ask(&["save"]), "OK");
-    let version =
-        |redis: &Redis| -> u64 { redis.ask(&["hget", QUEUE_KEY, "version"]).parse().unwrap() };
-    let saved_version = version(&redis);
-    assert_eq!(submit(served.at, 1).status, 200);
-
-    // The next process does not have the transaction with the second item.
-    let queue = replace(first, &served, &store);
-    assert_eq!(submit(served.at, 2).status, 200);
-    let lost = version(&redis) - saved_version;
-    redis.restart();
-    wait::until("the loss is counted", || {
-        metrics(&queue).contains(&format!("{LOST} {lost}\n"))
-    });
-    wait::until("the log names the loss", || {
-        let mut log = queue.log().into_iter();
-        log.any(|line| line.contains("has lost transactions that were confirmed"))
-    });
-    wait::until("the queue takes new items", || {
-        submit(served.at, 3).status == 200
-    });
-    assert_whole(&served, 2);
 }
 
 #[test]

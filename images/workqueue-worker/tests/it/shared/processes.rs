@@ -1,27 +1,16 @@
 //! Several processes that serve one queue.
 
 use std::fs;
-use std::net::SocketAddr;
 
 use serde_json::json;
 use testing::redis::{Redis, Sentinel};
-use testing::{Child, Signal, free_address, http, wait};
+use testing::{Signal, http, wait};
 
-use super::{COPY, assert_whole, count, expected_results, submit, write_files};
+use super::{
+    COPY, SERVES, add_process, assert_whole, count, expected_results, readiness, submit,
+    write_files,
+};
 use crate::harness::{Served, told};
-
-const SERVES: &str = "this process serves the queue";
-
-/// Starts a process at an address of its own. Later commands of `served` go there.
-fn add_process(
-    served: &mut Served,
-    role: &str,
-    state: &str,
-    flags: &[&str],
-) -> (Child, SocketAddr) {
-    served.at = free_address();
-    (served.start(role, state, flags), served.at)
-}
 
 #[test]
 fn each_process_answers_for_the_whole_queue() {
@@ -92,6 +81,11 @@ fn a_process_that_passes_requests_on_checks_their_tokens() {
         tokens.to_str().unwrap(),
     ];
     let _first = add_process(&mut served, "serve", "first", &flags);
+    // The owner does not have the last token of the second process yet.
+    let more_tokens = "submit little-token\nadmin mighty-token\nadmin new-token\n";
+    served.folder.write("more-tokens", more_tokens);
+    let tokens = served.folder.path("more-tokens");
+    let flags = [&flags[..3], &[tokens.to_str().unwrap()]].concat();
     let (_second, address) = add_process(&mut served, "serve", "second", &flags);
 
     for (token, status) in [("wrong", 401), ("little-token", 403), ("mighty-token", 200)] {
@@ -99,6 +93,18 @@ fn a_process_that_passes_requests_on_checks_their_tokens() {
         let answer = http::call(address, "POST", "/v1/resume", &[header], "{}").unwrap();
         assert_eq!(answer.status, status, "{}", answer.text());
     }
+}
+
+#[test]
+fn a_process_with_the_address_of_the_living_owner_names_the_flags_to_set() {
+    let redis = Redis::start(&[]);
+    let mut served = Served::new(COPY);
+    let flags = ["--store", &redis.url(), "--advertise-url", &served.url()];
+    let _first = served.start("serve", "first", &flags);
+    let (second, _) = add_process(&mut served, "serve", "second", &flags);
+    wait::until("the check names the remedy", || {
+        readiness(&second).1.contains("--listen 0.0.0.0:8650")
+    });
 }
 
 #[test]

@@ -1,12 +1,48 @@
 //! Redis servers that need a login, TLS or Sentinel, and those that are unfit for a queue.
 
-use std::fs;
+use std::process::Command;
 
-use testing::redis::{Redis, Sentinel};
-use testing::{free_port, wait};
+use testing::redis::{Cluster, Redis, Sentinel};
+use testing::{Child, free_port, wait};
 
-use super::{COPY, assert_whole, stderr, submit, try_to_serve};
-use crate::harness::Served;
+use super::{
+    COPY, QUEUE_KEY, assert_whole, readiness, serve_command, stderr, stop, submit, try_to_serve,
+};
+use crate::harness::{Served, program, told};
+
+const MANUAL: &str = include_str!("../../../../../docs/queue-on-redis.md");
+
+/// The command of the manual that creates this user, with this password in the place of `PASSWORD`.
+fn user_of_manual(user: &str, password: &str) -> Vec<String> {
+    let start = format!("ACL SETUSER {user} ");
+    let line = MANUAL
+        .lines()
+        .find(|line| line.starts_with(&start))
+        .unwrap();
+    let line = line.replace("PASSWORD", password);
+    line.split(' ').map(str::to_owned).collect()
+}
+
+/// Creates the user `queue` with the password `first`, and with only the rights that the manual lists.
+fn add_user(redis: &Redis) {
+    let command = user_of_manual("queue", "first");
+    let command: Vec<&str> = command.iter().map(String::as_str).collect();
+    assert_eq!(redis.ask(&command), "OK");
+}
+
+/// Writes a new self-signed certificate for `localhost` to `NAME.crt` and `NAME.key`, and returns their paths.
+fn write_certificate(served: &Served, name: &str) -> [String; 2] {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    // `openssl req -x509` marks its certificates like this.
+    parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let certificate = parameters.self_signed(&key).unwrap();
+    [("crt", certificate.pem()), ("key", key.serialize_pem())].map(|(ending, text)| {
+        let file = format!("{name}.{ending}");
+        served.folder.write(&file, &text);
+        served.folder.path(&file).display().to_string()
+    })
+}
 
 #[test]
 fn an_unfit_server_is_refused_with_the_setting_to_change() {
@@ -26,12 +62,11 @@ fn an_unfit_server_is_refused_with_the_setting_to_change() {
     }
 }
 
-/// Cloud providers forbid commands such as `CONFIG` and `KEYS`. The README names the rights of this user.
+/// Cloud providers forbid commands such as `CONFIG` and `KEYS`. The manual names the rights of this user.
 #[test]
 fn a_user_with_few_rights_goes_on_after_the_password_has_changed() {
     let redis = Redis::start(&[]);
-    let rights = "acl setuser queue on ~{workqueue}:* +@hash +exists +select +info +time +wait +evalsha +script|load >first";
-    assert_eq!(redis.ask(&rights.split(' ').collect::<Vec<_>>()), "OK");
+    add_user(&redis);
     let served = Served::new(COPY);
     served.folder.write("password", "first\r\n");
     let url = redis.url().replace("//", "//queue@") + "/3";
@@ -42,12 +77,15 @@ fn a_user_with_few_rights_goes_on_after_the_password_has_changed() {
         "--redis-password-file",
         file.to_str().unwrap(),
     ];
-    let _queue = served.start("serve", "queue", &store);
+    let queue = served.start("serve", "queue", &store);
     assert_eq!(submit(served.at, 0).status, 200);
 
     redis.ask(&["acl", "setuser", "queue", "resetpass", ">second word"]);
-    served.folder.write("password", "second word\n");
     redis.ask(&["client", "kill", "user", "queue"]);
+    wait::until("the idle queue is not ready", || readiness(&queue).0 == 503);
+
+    served.folder.write("password", "second word\n");
+    wait::until("the queue is ready again", || readiness(&queue).0 == 200);
     wait::until("the queue takes items", || {
         submit(served.at, 1).status == 200
     });
@@ -68,28 +106,104 @@ fn a_wrong_password_ends_the_start_and_is_not_shown() {
 }
 
 #[test]
-fn a_server_with_tls_is_used_if_its_certificate_is_trusted() {
-    let names = vec!["127.0.0.1".to_owned()];
-    let certificate = rcgen::generate_simple_self_signed(names).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).display().to_string();
-    fs::write(path("cert.pem"), certificate.cert.pem()).unwrap();
-    fs::write(path("key.pem"), certificate.signing_key.serialize_pem()).unwrap();
+fn the_rights_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue() {
+    let valkey = Redis::valkey(&["--appendonly", "yes", "--appendfsync", "always"]);
+    add_user(&valkey);
+    valkey.ask(&["acl", "setuser", "queue", "+waitaof"]);
+    let served = Served::new(COPY);
+    let url = valkey.url().replace("//", "//queue:first@");
+    let store = ["--store", &url, "--redis-durability", "waitaof"];
+    let queue = served.start("serve", "queue", &store);
+    assert_eq!(submit(served.at, 0).status, 200);
+    valkey.ask(&["flushall"]);
+    wait::until("the queue is restored", || {
+        submit(served.at, 1).status == 200
+    });
+    stop(queue);
 
+    let [file, state] =
+        ["export", "queue"].map(|name| served.folder.path(name).display().to_string());
+    for command in ["export", "import"] {
+        let output = program(&[&[command, &file, "--state", &state], &store[..]].concat()).output();
+        assert_eq!(told(&output.unwrap()), ("items=2".to_owned(), Some(0)));
+        if command == "export" {
+            valkey.ask(&["flushall"]);
+        }
+    }
+    let _successor = served.start("serve", "successor", &store);
+    assert_whole(&served, 2);
+    assert_eq!(valkey.ask(&["acl", "log"]), "");
+}
+
+#[test]
+fn the_rights_of_the_manual_are_enough_while_a_cluster_moves_the_queue() {
+    let cluster = Cluster::start();
+    cluster.nodes.iter().for_each(add_user);
+    let served = Served::new(COPY);
+    let url = cluster.url().replace("//", "//queue:first@");
+    let store = ["--store", &url, "--redis-durability", "wait:1"];
+    let _queue = served.start("serve", "queue", &store);
+    wait::until("the item is stored", || submit(served.at, 0).status == 200);
+
+    cluster.move_slot(QUEUE_KEY);
+    wait::until("the item is stored", || submit(served.at, 1).status == 200);
+    for node in &cluster.nodes {
+        assert_eq!(node.ask(&["acl", "log"]), "");
+    }
+}
+
+#[test]
+fn self_signed_certificates_of_both_sides_may_change_while_the_queue_runs() {
+    let served = Served::new(COPY);
+    let [server_cert, server_key] = write_certificate(&served, "server");
+    let [client_cert, client_key] = write_certificate(&served, "client");
     let port = free_port();
     let options = [
         ["--tls-port", &port.to_string()],
-        ["--tls-cert-file", &path("cert.pem")],
-        ["--tls-key-file", &path("key.pem")],
-        ["--tls-auth-clients", "no"],
+        ["--tls-cert-file", &server_cert],
+        ["--tls-key-file", &server_key],
+        ["--tls-ca-cert-file", &client_cert],
     ];
-    let _server = Redis::start(options.as_flattened());
+    let mut redis = Redis::start(options.as_flattened());
+    let flags = [
+        ["--store", &format!("rediss://127.0.0.1:{port}")],
+        ["--redis-server-name", "localhost"],
+        ["--redis-ca-file", &server_cert],
+        ["--redis-cert-file", &client_cert],
+        ["--redis-key-file", &client_key],
+    ];
 
-    let mut served = Served::new(COPY);
-    served.env = vec![("SSL_CERT_FILE", path("cert.pem").leak())];
-    let store = ["--store", &format!("rediss://127.0.0.1:{port}")];
-    let _queue = served.start("serve", "queue", &store);
+    let wrong_key = [
+        flags[..4].as_flattened(),
+        &["--redis-key-file", &server_key],
+    ]
+    .concat();
+    let output = try_to_serve(&served, &wrong_key);
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(
+        stderr(&output).contains("another certificate"),
+        "{output:?}"
+    );
+
+    let stranger = Child::start(serve_command(
+        &served,
+        "stranger",
+        flags[..3].as_flattened(),
+    ));
+    wait::until("the log names the missing flag", || {
+        stranger.log().concat().contains("set --redis-cert-file")
+    });
+    drop(stranger);
+
+    let _queue = served.start("serve", "queue", flags.as_flattened());
     assert_eq!(submit(served.at, 0).status, 200);
+    write_certificate(&served, "server");
+    write_certificate(&served, "client");
+    redis.restart();
+    wait::until("the queue takes items", || {
+        submit(served.at, 1).status == 200
+    });
+    assert_whole(&served, 2);
 }
 
 #[test]
@@ -107,4 +221,34 @@ fn sentinel_names_the_server_that_has_taken_over() {
         submit(served.at, 1).status == 200
     });
     assert_whole(&served, 2);
+}
+
+#[test]
+fn sentinel_may_have_a_login_of_its_own() {
+    let sentinel = Sentinel::start(None);
+    add_user(&sentinel.primary);
+    let lock_out = ["acl", "setuser", "default", "resetpass", ">unknown"].map(str::to_owned);
+    for command in [user_of_manual("finder", "other"), lock_out.to_vec()] {
+        let mut redis_cli = Command::new("redis-cli");
+        redis_cli
+            .args(["-p", &sentinel.port.to_string()])
+            .args(command);
+        assert_eq!(redis_cli.output().unwrap().stdout, b"OK\n");
+    }
+
+    let served = Served::new(COPY);
+    served.folder.write("password", "other\n");
+    let file = served.folder.path("password");
+    let flags = [
+        ["--store", &sentinel.url().replace("//", "//queue:first@")],
+        ["--redis-sentinel-user", "finder"],
+        ["--redis-sentinel-password-file", file.to_str().unwrap()],
+    ];
+    let output = try_to_serve(&served, &flags[0]);
+    assert!(
+        stderr(&output).contains("--redis-sentinel-password-file"),
+        "{output:?}"
+    );
+    let _queue = served.start("serve", "queue", flags.as_flattened());
+    assert_eq!(submit(served.at, 0).status, 200);
 }

@@ -1,0 +1,341 @@
+//! Records of items, submissions and groups, as they are stored.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Metadata of an item or a file: names with any JSON values.
+pub type Meta = serde_json::Map<String, serde_json::Value>;
+
+/// An input or output file.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct File {
+    /// Relative path of the file. Bytes that are not printable UTF-8, and `%`, are written as `%` and
+    /// two hex digits.
+    pub name: String,
+    /// Size of the file in bytes.
+    #[serde(default)]
+    pub size: u64,
+    /// Where the content is.
+    #[serde(flatten)]
+    pub content: Content,
+    /// Metadata that the producer of the file has added.
+    #[serde(default, skip_serializing_if = "Meta::is_empty")]
+    pub meta: Meta,
+}
+
+/// Where the content of a file is.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Content {
+    /// The content itself. Small text files are stored like this.
+    Text(String),
+    /// Key of a blob, which `/v1/blobs/{key}` returns.
+    Blob(String),
+    /// Path of a file on a disk that the workers share.
+    Path(String),
+}
+
+/// State of an item.
+#[derive(
+    Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, Ord, PartialEq, PartialOrd, Serialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// The item waits for another item with the same key.
+    #[default]
+    Held,
+    /// The item waits for its time, such as that of the next attempt.
+    Delayed,
+    /// The item can start as soon as a worker is free.
+    Ready,
+    /// A worker has the item and runs its command.
+    Leased,
+    /// The item succeeded, and its outputs are saved.
+    Done,
+    /// The item was given up. `requeue` tries it again.
+    Dead,
+    /// The item was cancelled, or expired before it started.
+    Cancelled,
+}
+
+/// One piece of work: the input files of one run of a stage's command.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Item {
+    /// Unique id of the item.
+    pub id: String,
+    /// Name of the stage.
+    pub stage: String,
+    /// Name of the submission to which the item belongs.
+    pub run: String,
+    /// Id of the submitted item from which this item came.
+    pub root: String,
+    /// Default name of the output if the item has several input files.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// Input files.
+    pub files: Vec<File>,
+    /// Metadata of the item.
+    #[serde(default, skip_serializing_if = "Meta::is_empty")]
+    pub meta: Meta,
+    /// Value of the stage's `key`. Items with different keys take turns.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub key: String,
+    /// Priority from 0 to 9. Each step doubles the share of starts.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub priority: u64,
+    /// Earliest time to start the item, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub due_ms: u64,
+    /// Time after which the item is cancelled if it has not started, in milliseconds since 1970. 0:
+    /// never.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub expires_ms: u64,
+
+    /// Whether the queue remembers the id after it has removed the item.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub remember: bool,
+
+    /// Current state.
+    pub state: State,
+    /// Position among the items in the same state.
+    pub order: u64,
+    /// Number that counts all items of the queue in the order of their creation.
+    pub number: u64,
+    /// Position in the fair order in which items of a stage start.
+    pub turn: u64,
+    /// Number of the current lease. Only the worker with this number can finish the item.
+    pub epoch: u64,
+    /// Whether the item counts towards the stage's `concurrency`.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub counted: bool,
+    /// Position among all items that came from the same submitted item. A `join` or `reduce` gets its
+    /// files in this order.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub place: String,
+    /// For an item that a `join` or `reduce` has collected: where its input files came from.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Part>,
+    /// Names of `split` stages that had no route for a file of this item, one for each such file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unrouted: Vec<String>,
+    /// Whether the item is an intermediate step of a `join` or `reduce` with `fan`.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub partial: bool,
+    /// Failed attempts.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub failures: u64,
+    /// Attempts that ended with a crash of the worker.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub crashes: u64,
+    /// The worker that has, or last had, the item.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub worker: String,
+    /// When the item was created, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// When the state last changed, in milliseconds since 1970.
+    pub changed_ms: u64,
+    /// When the last attempt began, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub started_ms: u64,
+    /// How long the attempt took that succeeded, in milliseconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub took_ms: u64,
+    /// Processor time and memory of the attempt that succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+    /// Version of the stage that has made the outputs. It changes when the stage has another command, or
+    /// when its outputs go to other stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub made_by: String,
+    /// Output files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<File>,
+    /// Keys of blobs with the whole output of the last attempts. Only stages with `logs: keep` have
+    /// them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<String>,
+    /// The last failed attempts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attempts: Vec<Failure>,
+}
+
+/// Part of a `join` or `reduce`: the files that one item has contributed.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Part {
+    /// Unique id. It begins with the id of the item that made the files.
+    pub id: String,
+    /// Id of the submitted item from which the files came.
+    pub root: String,
+    /// Position among all parts with the same `root`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub place: String,
+    /// Number of files. They stand together in the files of the item.
+    pub files: usize,
+}
+
+/// A failed attempt.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Failure {
+    /// Short reason, such as `exit 1`.
+    pub cause: String,
+    /// What happens to the item after this failure.
+    #[serde(default)]
+    pub verdict: Verdict,
+    /// End of the command's output.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub log: String,
+    /// Duration of the attempt in milliseconds.
+    #[serde(default)]
+    pub took_ms: u64,
+    /// Milliseconds to wait before the next attempt. Without it, the stage's `retry` decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_ms: Option<u64>,
+    /// When the failure was reported, in milliseconds since 1970.
+    #[serde(default)]
+    pub at_ms: u64,
+    /// Processor time and memory that the attempt has used. A claim gets this only with the header
+    /// `WQ-Include: usage`, and a list with that header or a `User-Agent`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+}
+
+/// Processor time and memory that an attempt has used.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+pub struct Usage {
+    /// Processor time of the command and of all processes that it started, in milliseconds.
+    pub cpu_ms: u64,
+    /// Largest amount of memory that one of these processes used at any time, in bytes.
+    pub memory_bytes: u64,
+}
+
+/// What happens to an item after a failed attempt.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// The item is tried again, up to `retry.max` times.
+    #[default]
+    Retry,
+    /// The item is given up.
+    Dead,
+    /// The command or its worker crashed. The item is tried again, up to `retry.crashes` times.
+    Crash,
+    /// The command cannot be started. The whole stage pauses, and the item loses no attempt.
+    Misconfigured,
+    /// The attempt could not begin. The item is tried again and loses no attempt.
+    Postponed,
+}
+
+/// A submission, with the number of its items in each state.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Run {
+    /// Whether more items may still be submitted under this name.
+    pub open: bool,
+    /// Items that are not finished.
+    pub left: u64,
+    /// Items that are done.
+    pub done: u64,
+    /// Items that were given up.
+    pub dead: u64,
+    /// Items that were cancelled.
+    pub cancelled: u64,
+    /// When the submission began, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// When one of its items last ended, in milliseconds since 1970.
+    pub changed_ms: u64,
+    /// Number of submitted items, without those that the queue knew already. 0 if an earlier version
+    /// began the submission.
+    #[serde(default)]
+    pub submitted: u64,
+    /// Number of files that no route of a `split` stage has taken.
+    #[serde(default)]
+    pub unrouted: u64,
+    /// Whether `notify` was told that the submission has ended.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub notified: bool,
+}
+
+/// State of a `join` or `reduce` that collects the parts of a submitted item or of a submission.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub(crate) struct Group {
+    /// Number of items from which more parts may come.
+    pub pending: u64,
+    /// Number of parts that wait for the others.
+    pub parts: u64,
+    /// Number of intermediate steps so far, if the stage has a `fan`.
+    pub rounds: u64,
+    /// Number of items that were given up, and for which the group does not wait.
+    pub dead: u64,
+    /// Whether all parts were passed on.
+    pub fired: bool,
+    /// Parts that were passed on without a command. Otherwise the item of the command has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passed: Vec<Part>,
+    /// Files of the parts in `passed`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passed_files: Vec<File>,
+}
+
+// === impl State ===
+
+impl State {
+    /// All states. The position of a state is its number in stored queues, so new states come last.
+    pub const ALL: [Self; 7] = [
+        Self::Held,
+        Self::Delayed,
+        Self::Ready,
+        Self::Leased,
+        Self::Done,
+        Self::Dead,
+        Self::Cancelled,
+    ];
+
+    /// Name of the state in the API and in messages.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Held => "held",
+            Self::Delayed => "delayed",
+            Self::Ready => "ready",
+            Self::Leased => "leased",
+            Self::Done => "done",
+            Self::Dead => "dead",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    /// Whether nothing more happens to an item by itself.
+    #[must_use]
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Done | Self::Dead | Self::Cancelled)
+    }
+}
+
+// === impl Content ===
+
+impl Default for Content {
+    fn default() -> Self {
+        Self::Text(String::new())
+    }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+fn is_false(truth: &bool) -> bool {
+    !truth
+}
+
+// === impl Run ===
+
+impl Run {
+    /// Number of the submission's items that ended in this state.
+    pub(crate) fn ended(&mut self, state: State) -> &mut u64 {
+        match state {
+            State::Dead => &mut self.dead,
+            State::Cancelled => &mut self.cancelled,
+            _ => &mut self.done,
+        }
+    }
+}

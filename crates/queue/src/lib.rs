@@ -1,0 +1,27 @@
+//! The work queue as a state machine: requests go in, and changed records and replies come out.
+//!
+//! Files flow through the stages of a pipeline as items. Workers get items with leases, and each result counts once,
+//! however often workers crash, hang or come back. The caller passes the time and the records, so a simulation can
+//! replay every failure. Threads, disks and clocks belong to the caller.
+//!
+//! Reading order: [`pipeline`] (the stages), `item` (the records of items and submissions), [`ask`] (the requests and
+//! their replies), `machine` ([`Queue`], which handles them), [`records`] (where the state is kept), [`notify`] (events
+//! for users), [`name`] and [`exact`] (file names and long numbers as text).
+
+pub mod pipeline;
+
+mod item;
+mod machine;
+pub mod notify;
+pub mod records;
+
+pub mod exact;
+pub mod name;
+
+pub use item::{Content, Failure, File, Item, Meta, Part, Run, State, Usage, Verdict};
+pub use machine::{
+    Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
+    Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,
+    Outcome, Page, Pause, Queue, Receipt, Reply, Report, Request, RunList, Scale, ScaleQuery,
+    StageStatus, Status, Submission, Submitted, TransactionResult, ask, has_had_items, is_item,
+};

@@ -1,0 +1,699 @@
+//! The queue as a state machine. It handles requests, which change items, submissions and joins.
+//!
+//! The caller passes the time and the records, so a test can replay everything. One transaction saves the results
+//! of an item, the items that follow from them, and the joins that wait for them.
+//!
+//! An item is in exactly one [`State`]. Each lease of an item has a higher number than the one before, the `epoch`.
+//! Workers report with this number, so only the last worker that got an item can finish it. If a worker does not
+//! renew a lease in time, another worker gets the item. Renewals are kept in memory only, so all leases begin
+//! again after a restart.
+//!
+//! Keys and priorities take turns by start-time fair queueing (Goyal, Vin and Cheng, 1996): each has a
+//! clock that advances with each of its items, and the lowest clock is next. A flood of items with one
+//! key cannot delay the others.
+
+pub mod ask;
+mod causes;
+mod claim;
+mod events;
+mod expiry;
+mod flow;
+mod fsck;
+mod gather;
+mod key;
+mod known;
+mod message;
+mod order;
+mod remembered;
+mod report;
+mod requeue;
+mod select;
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
+
+pub use ask::Request;
+pub use causes::{Cause, CauseList};
+pub use events::Events;
+pub use key::is_item;
+pub use known::IDS_MAX;
+pub use message::{
+    Again, Beat, Changed, Checked, Claim, Claimed, Collected, Held, Known, KnownItem, Leftover,
+    Leftovers, Outcome, Page, Pause, Receipt, Reply, Report, ScaleQuery, Submission, Submitted,
+};
+pub use select::{Choice, NamedRun, RunList};
+pub use status::{Scale, StageStatus, Status};
+
+use crate::item::{Content, Failure, File, Item, Meta, Part, Run, State, Usage, Verdict};
+use crate::pipeline::{Kind, Pipeline};
+use crate::records::{INCOMPLETE, Records};
+
+#[cfg(test)]
+mod tests;
+
+/// Error when an index names an item that has no record.
+const MISSING_ITEM: &str = "the data of the queue is damaged: an item has no record; `fsck` lists \
+                            all damage";
+
+/// Error when the queue has the record [`INCOMPLETE`].
+pub const IMPORT_UNFINISHED: &str = "filling this queue was interrupted, so items are missing; repeat the `import`, or begin a new queue";
+
+/// Longest id of an item in bytes.
+const ID_BYTES_MAX: usize = 1024;
+
+/// The queue of one pipeline, as far as it is kept in memory. The items are in the records.
+pub struct Queue {
+    pipeline: Arc<Pipeline>,
+    /// For each stage: the `join` and `reduce` stages after it.
+    gathers: Vec<Vec<usize>>,
+    /// The number of each stage in the records.
+    numbers: Vec<u16>,
+    /// The version of each stage, with which its results are marked.
+    versions: Vec<String>,
+    summary: Summary,
+    /// The summary as it was last written.
+    saved: Summary,
+    /// Submissions that changed since the last [`Queue::save`].
+    runs: BTreeMap<String, Run>,
+    leases: Leases,
+    /// Names of `split` stages that had no route for a file of the item that is being passed on.
+    unrouted: Vec<String>,
+    causes: causes::CauseIndex,
+    /// Number of the last event for `notify` since the start.
+    last_event: u64,
+    /// Numbers since the start of the process.
+    pub counters: Counters,
+}
+
+/// Result of a transaction.
+#[derive(Debug, Default)]
+pub struct TransactionResult {
+    /// The answers to the requests.
+    pub replies: Vec<Reply>,
+    /// The answers to the claims of waiting workers.
+    pub claim_replies: Vec<Reply>,
+    /// Number of items in each stage and state.
+    pub status: Status,
+    /// When the next lease or pause ends, in milliseconds since 1970.
+    pub due: Option<u64>,
+}
+
+/// Numbers since the start of the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Reports of workers whose lease had expired.
+    pub fenced: u64,
+    /// Leases that have expired.
+    pub lost: u64,
+    /// Failed attempts.
+    pub failed: u64,
+    /// Items that are done.
+    pub done: u64,
+}
+
+/// The record with the counters and clocks of the whole queue.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+struct Summary {
+    /// Number of the last item.
+    next: u64,
+    /// The latest time that the queue has seen. After a restart, time continues from here, even if the
+    /// clock was set back.
+    now_ms: u64,
+    /// All stages that the queue has ever had. The position of a stage is its number in the records.
+    stages: Vec<StageRecord>,
+    /// New items begin with this epoch. An item that is made again has the id of the one before it, and
+    /// must not accept the report of a worker that still has the old one.
+    #[serde(default)]
+    epoch_min: u64,
+    /// Number of events that were not delivered yet.
+    #[serde(default)]
+    events: u64,
+}
+
+/// Counters and clocks of a stage.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+struct StageRecord {
+    name: String,
+    /// The clock of fair queueing: the `turn` of the item that was started last.
+    turn: u64,
+    /// Why the stage is paused.
+    paused: Option<String>,
+    /// Number of items in each state, in the order of [`State::ALL`].
+    #[serde(deserialize_with = "read_counts")]
+    counts: [u64; State::ALL.len()],
+    /// Number of files that no route of the stage has taken.
+    #[serde(default)]
+    unrouted: u64,
+    /// Number of done items by the version of the stage that has made them. Items of queues that do not
+    /// store versions are left out.
+    #[serde(default)]
+    made_by: BTreeMap<String, u64>,
+    /// For a stage with a `rate`: how many items may start, and the time of this number.
+    tokens: f64,
+    tokens_ms: u64,
+}
+
+/// The leases of all workers, by item and by the time when they expire.
+#[derive(Debug, Default)]
+struct Leases {
+    by_id: BTreeMap<String, Lease>,
+    by_time: BTreeSet<(u64, String)>,
+}
+
+#[derive(Debug)]
+struct Lease {
+    until_ms: u64,
+    stage: usize,
+    /// The record of the item.
+    item: Item,
+    progress: String,
+}
+
+/// The queue with its records and the time, while it handles requests.
+struct Transaction<'a> {
+    queue: &'a mut Queue,
+    records: &'a mut dyn Records,
+    now: u64,
+}
+
+/// Reads the numbers of items of a stage. An earlier version has stored fewer states.
+fn read_counts<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<[u64; State::ALL.len()], D::Error> {
+    let stored = Vec::<u64>::deserialize(deserializer)?;
+    let mut counts = [0; State::ALL.len()];
+    if stored.len() > counts.len() {
+        return Err(D::Error::custom(
+            "a later version of workqueue-worker has written this queue; use that version",
+        ));
+    }
+    counts[..stored.len()].copy_from_slice(&stored);
+    Ok(counts)
+}
+
+// === impl Queue ===
+
+impl Queue {
+    /// Opens a stored queue. `now` is the time in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// The records cannot be read, or the pipeline lacks a stage that has unfinished items.
+    pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Self> {
+        ensure!(records.get(INCOMPLETE)?.is_none(), IMPORT_UNFINISHED);
+        let mut summary: Summary = read(records, key::SUMMARY)?.unwrap_or_default();
+        summary.now_ms = summary.now_ms.max(now);
+        let mut numbers = Vec::new();
+        for stage in &pipeline.stages {
+            numbers.push(summary.number_of(&stage.name)?);
+        }
+        let gathers = pipeline.gathers_after();
+        let versions = pipeline.stage_versions();
+        let mut queue = Self {
+            versions,
+            pipeline: Arc::new(pipeline),
+            gathers,
+            numbers,
+            summary,
+            saved: Summary::default(),
+            runs: BTreeMap::new(),
+            leases: Leases::default(),
+            unrouted: Vec::new(),
+            last_event: 0,
+            causes: causes::CauseIndex::default(),
+            counters: Counters::default(),
+        };
+        // This process must deliver the events that an earlier one has left.
+        queue.last_event = queue.summary.events;
+
+        let now = queue.summary.now_ms;
+        queue.restart_leases(records, now)?;
+        queue.refuse_lost_stages()?;
+        queue.refuse_lost_groups(records)?;
+        queue.transaction(records, now).recheck_held_items()?;
+        Ok(queue)
+    }
+
+    /// Begins the leases of all items again that workers have. Their last renewals are not stored.
+    fn restart_leases(&mut self, records: &dyn Records, now: u64) -> Result<()> {
+        for stage in 0..self.numbers.len() {
+            let [from, to] = key::items_in_state(self.numbers[stage], State::Leased, "");
+            for (_, id) in records.scan(&from, &to, usize::MAX)? {
+                let id = String::from_utf8(id)?;
+                let item: Item = read(records, &key::item(&id))?.context(MISSING_ITEM)?;
+                self.lease(stage, item, now);
+            }
+        }
+        Ok(())
+    }
+
+    fn transaction<'a>(&'a mut self, records: &'a mut dyn Records, now: u64) -> Transaction<'a> {
+        Transaction {
+            queue: self,
+            records,
+            now,
+        }
+    }
+
+    /// Fails if a removed stage has unfinished items, because these would wait for ever.
+    fn refuse_lost_stages(&self) -> Result<()> {
+        for record in &self.summary.stages {
+            let name = &record.name;
+            let unfinished: u64 = record.counts[..State::Done as usize].iter().sum();
+            let is_removed = self.pipeline.index(name).is_none();
+            ensure!(
+                !is_removed || unfinished == 0,
+                "stage {name} was removed from the pipeline, but has {unfinished} unfinished items; \
+                 put the stage back, then let them finish or cancel them with `cancel --stage {name}`"
+            );
+        }
+        Ok(())
+    }
+
+    /// Fails if a stage has collected files, but is not a `join` or `reduce` any more. The files would be lost.
+    fn refuse_lost_groups(&self, records: &dyn Records) -> Result<()> {
+        for (number, record) in (0..).zip(&self.summary.stages) {
+            let name = &record.name;
+            let stage = self.pipeline.index(name);
+            let kind = stage.map(|stage| &self.pipeline.stages[stage].kind);
+            if matches!(kind, Some(Kind::Gather { .. })) {
+                continue;
+            }
+            let [from, to] = key::all_parts(number);
+            ensure!(
+                records.scan(&from, &to, 1)?.is_empty(),
+                "stage {name} is not a `join` or `reduce` any more, but still holds files that it \
+                 has collected; change it back until their submissions have ended (`wait RUN` shows \
+                 what is left)"
+            );
+        }
+        Ok(())
+    }
+
+    /// The pipeline that new items use.
+    #[must_use]
+    pub fn pipeline(&self) -> &Pipeline {
+        &self.pipeline
+    }
+
+    /// The latest time that the queue has seen, in milliseconds since 1970.
+    #[must_use]
+    pub fn now(&self) -> u64 {
+        self.summary.now_ms
+    }
+
+    /// Handles requests in one transaction, and then gives items to waiting workers. After an error, the
+    /// memory and the records can differ, and the caller must open the queue again.
+    ///
+    /// # Errors
+    /// The records cannot be read or written.
+    pub fn transact<'c>(
+        &mut self,
+        records: &mut dyn Records,
+        requests: Vec<Request>,
+        waiting: impl IntoIterator<Item = &'c Claim>,
+        now: u64,
+    ) -> Result<TransactionResult> {
+        let now = self.summary.now_ms.max(now);
+        self.summary.now_ms = now;
+        self.transaction(records, now).handle_due_items()?;
+
+        let mut done = TransactionResult::default();
+        for request in requests {
+            done.replies.push(self.apply(records, request, now)?);
+        }
+        for claim in waiting {
+            let reply = if self.has_ready() {
+                self.apply(records, Request::Claim(claim.clone()), now)?
+            } else {
+                Reply::Items(Page::default())
+            };
+            done.claim_replies.push(reply);
+        }
+
+        done.status = self.transaction(records, now).status()?;
+        done.due = self.next_due(records)?;
+        // Everything above changes the summary, so it is written last.
+        self.save(records)?;
+        Ok(done)
+    }
+
+    fn apply(&mut self, records: &mut dyn Records, request: Request, now: u64) -> Result<Reply> {
+        let mut transaction = self.transaction(records, now);
+        if let Request::Requeue(choice) | Request::Cancel(choice) | Request::List(choice) = &request
+            && let Some(id) = transaction.unknown(&choice.ids)?
+        {
+            return Ok(Reply::Refused(format!("there is no item {id}")));
+        }
+        if let Request::Report(reports) = &request
+            && let Some(report) = reports.iter().find(|report| !report.is_valid())
+        {
+            let id = report.id.escape_debug();
+            return Ok(Reply::Refused(format!(
+                "item \"{id}\": the name of an output leads out of its folder; use relative names \
+                 without `..`"
+            )));
+        }
+        match request {
+            Request::Submit(submission) => transaction.submit(submission),
+            Request::Claim(claim) if transaction.queue.has_other_pipeline(&claim) => {
+                Ok(Reply::Pipeline(Pipeline::clone(&transaction.queue.pipeline)))
+            }
+            Request::Claim(claim) => {
+                let items = transaction.claim(&claim)?;
+                Ok(Reply::Items(Page { items, next: None }))
+            }
+            Request::Beat(beats) => Ok(Reply::Held(Held {
+                held: transaction.beat(beats),
+            })),
+            Request::Report(reports) => {
+                let mut held = Vec::with_capacity(reports.len());
+                for report in reports {
+                    held.push(transaction.report(report)?);
+                }
+                Ok(Reply::Held(Held { held }))
+            }
+            Request::Requeue(choice) => transaction.requeue(&choice),
+            Request::Cancel(choice) => transaction.cancel(&choice),
+            Request::Pause(pause) => Ok(transaction.pause(&pause)),
+            Request::List(choice) => transaction.list(&choice),
+            Request::Item(id) => Ok(match transaction.item(&id)? {
+                Some(item) => Reply::Item(Box::new(item)),
+                None => Reply::Refused(format!("there is no item {id}")),
+            }),
+            Request::Status => Ok(Reply::Status(transaction.status()?)),
+            Request::Scale(query) => Ok(match transaction.status()?.scale(&query) {
+                Ok(scale) => Reply::Scale(scale),
+                Err(reason) => Reply::Refused(reason),
+            }),
+            Request::Pipeline => Ok(Reply::Pipeline(Pipeline::clone(&transaction.queue.pipeline))),
+            Request::Adopt(pipeline) => self.adopt(records, pipeline, now),
+            Request::Run(name) => Ok(match transaction.run(&name)? {
+                Some(run) => Reply::Run(run.clone()),
+                None => Reply::Refused(format!("there is no submission {name}")),
+            }),
+            Request::Causes => transaction.causes().map(Reply::Causes),
+            Request::Runs(after) => transaction.runs(after.as_deref()).map(Reply::Runs),
+            Request::Known(ids) => transaction.known(&ids),
+            Request::Check => transaction.check(),
+            Request::Events => transaction.events(),
+            Request::Delivered(numbers) => {
+                transaction.delivered(&numbers)?;
+                Ok(Reply::Changed(Changed::default()))
+            }
+            Request::Forget(keep_ms) => {
+                transaction.forget_unused()?;
+                transaction.forget_old(keep_ms)
+            }
+            Request::Blobs => transaction.blobs().map(Reply::Blobs),
+            // The server answers these, because it has the blobs and knows the time of retention. They only come here
+            // if a server that was passing them on has taken the queue over meanwhile.
+            Request::Collect | Request::Leftovers => Ok(Reply::Refused(
+                "the queue has just moved to another process, and nothing was removed; repeat the request".to_owned(),
+            )),
+        }
+    }
+
+    /// Whether a worker must get the current pipeline before it gets items.
+    fn has_other_pipeline(&self, claim: &Claim) -> bool {
+        !claim.version.is_empty() && claim.version != self.pipeline.version
+    }
+
+    /// Replaces the pipeline. Running commands finish as they began.
+    fn adopt(&mut self, records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Reply> {
+        self.save(records)?;
+        let counters = self.counters;
+        match Self::open(records, pipeline, now) {
+            Ok(queue) => *self = Self { counters, ..queue },
+            Err(error) => return Ok(Reply::Refused(format!("{error:#}"))),
+        }
+        Ok(Reply::Changed(Changed::default()))
+    }
+
+    /// Writes the changes that are only in memory.
+    fn save(&mut self, records: &mut dyn Records) -> Result<()> {
+        for (name, mut run) in std::mem::take(&mut self.runs) {
+            self.notify_of_run(records, &name, &mut run)?;
+            write(records, &key::run(&name), &run)?;
+        }
+        self.saved.now_ms = self.summary.now_ms;
+        // A change of the time alone is not written.
+        if self.saved != self.summary {
+            self.saved = self.summary.clone();
+            write(records, key::SUMMARY, &self.summary)?;
+        }
+        Ok(())
+    }
+
+    /// When the next lease or pause ends.
+    fn next_due(&self, records: &dyn Records) -> Result<Option<u64>> {
+        let mut due_times = Vec::new();
+        if let Some((lease_end, _)) = self.leases.by_time.first() {
+            due_times.push(*lease_end);
+        }
+        for (stage, number) in self.pipeline.stages.iter().zip(&self.numbers) {
+            let record = &self.summary.stages[usize::from(*number)];
+            if record.counts[State::Delayed as usize] > 0 {
+                let [from, to] = key::items_in_state(*number, State::Delayed, "");
+                let next_item = records.scan(&from, &to, 1)?.pop();
+                due_times.extend(next_item.map(|(key, _)| key::order(&key)));
+            }
+
+            let may_start = record.counts[State::Ready as usize] > 0 && record.paused.is_none();
+            if let Some(rate) = stage.rate
+                && may_start
+                && record.tokens < 1.0
+            {
+                let missing_ms = (1.0 - record.tokens) / rate * 1000.0;
+                due_times.push(record.tokens_ms + missing_ms.ceil() as u64);
+            }
+        }
+        Ok(due_times.into_iter().min())
+    }
+
+    /// Whether an item is ready to start.
+    fn has_ready(&self) -> bool {
+        self.numbers.iter().any(|number| {
+            let record = &self.summary.stages[usize::from(*number)];
+            record.counts[State::Ready as usize] > 0
+        })
+    }
+
+    /// The item with this id, if a worker has it with this epoch.
+    #[must_use]
+    pub fn leased_item(&self, id: &str, epoch: u64) -> Option<&Item> {
+        let item = &self.leases.by_id.get(id)?.item;
+        (item.epoch == epoch).then_some(item)
+    }
+
+    /// Renews all leases, because the queue could not receive heartbeats.
+    pub fn extend_all(&mut self, now: u64) {
+        for lease in std::mem::take(&mut self.leases).by_id.into_values() {
+            self.extend(lease, now);
+        }
+    }
+
+    /// Begins the lease of an item that a worker has.
+    fn lease(&mut self, stage: usize, item: Item, now: u64) {
+        let lease = Lease {
+            until_ms: 0,
+            stage,
+            item,
+            progress: String::new(),
+        };
+        self.extend(lease, now);
+    }
+
+    /// Stores a lease that ends after the time of its stage.
+    fn extend(&mut self, mut lease: Lease, now: u64) {
+        lease.until_ms = now + self.pipeline.stages[lease.stage].lease_ms;
+        let id = lease.item.id.clone();
+        self.leases.by_time.insert((lease.until_ms, id.clone()));
+        self.leases.by_id.insert(id, lease);
+    }
+}
+
+// === impl Summary ===
+
+impl Summary {
+    /// The number of a stage in the records. A new stage gets the next one.
+    fn number_of(&mut self, name: &str) -> Result<u16> {
+        let known = self.stages.iter().position(|record| record.name == name);
+        let number = known.unwrap_or(self.stages.len());
+        if known.is_none() {
+            self.stages.push(StageRecord {
+                name: name.to_owned(),
+                ..StageRecord::default()
+            });
+        }
+        u16::try_from(number)
+            .context("too many stages: over time, a queue can have 65536 different names of stages")
+    }
+}
+
+// === impl StageRecord ===
+
+impl StageRecord {
+    /// Counts an item that is done for its version of the stage.
+    fn count_version(&mut self, item: &Item) {
+        if let Some(count) = self.made_by.get_mut(&item.made_by) {
+            *count += 1;
+        } else {
+            self.made_by.insert(item.made_by.clone(), 1);
+        }
+    }
+
+    /// Takes an item that is or was done out of the numbers of its version.
+    fn forget_version(&mut self, item: &Item) {
+        if item.state != State::Done {
+            return;
+        }
+        if let Some(count) = self.made_by.get_mut(&item.made_by) {
+            *count -= 1;
+            if *count == 0 {
+                self.made_by.remove(&item.made_by);
+            }
+        }
+    }
+
+    /// Number of done items that an earlier version of the stage has made.
+    fn outdated(&self, version: &str) -> u64 {
+        let mut outdated = 0;
+        for (made_by, count) in &self.made_by {
+            if made_by != version {
+                outdated += count;
+            }
+        }
+        outdated
+    }
+}
+
+// === impl Leases ===
+
+impl Leases {
+    fn remove(&mut self, id: &str) -> Option<Lease> {
+        let lease = self.by_id.remove(id)?;
+        self.by_time.remove(&(lease.until_ms, id.to_owned()));
+        Some(lease)
+    }
+
+    /// Removes the lease with this epoch. A worker with an older epoch has lost the item.
+    fn take(&mut self, id: &str, epoch: u64) -> Option<Lease> {
+        let current_epoch = self.by_id.get(id)?.item.epoch;
+        if current_epoch != epoch {
+            return None;
+        }
+        self.remove(id)
+    }
+}
+
+// === Records ===
+
+/// Whether an item was ever added to the queue with these records, even if it has been removed since.
+///
+/// # Errors
+/// The records cannot be read.
+pub fn has_had_items(records: &dyn Records) -> Result<bool> {
+    let summary: Option<Summary> = read(records, key::SUMMARY)?;
+    Ok(summary.is_some_and(|summary| summary.next > 0))
+}
+
+fn read<T: DeserializeOwned>(records: &dyn Records, key: &[u8]) -> Result<Option<T>> {
+    let Some(bytes) = records.get(key)? else {
+        return Ok(None);
+    };
+    let value = serde_json::from_slice(&bytes).with_context(|| {
+        let key = String::from_utf8_lossy(key);
+        format!("the record {key} of the queue is damaged")
+    })?;
+    Ok(Some(value))
+}
+
+fn write(records: &mut dyn Records, key: &[u8], value: &impl Serialize) -> Result<()> {
+    records.put(key, &serde_json::to_vec(value)?)
+}
+
+impl Transaction<'_> {
+    fn item(&self, id: &str) -> Result<Option<Item>> {
+        read(self.records, &key::item(id))
+    }
+
+    /// The record of a submission, to change it.
+    fn run(&mut self, name: &str) -> Result<Option<&mut Run>> {
+        if !self.queue.runs.contains_key(name) {
+            let Some(run) = read(self.records, &key::run(name))? else {
+                return Ok(None);
+            };
+            self.queue.runs.insert(name.to_owned(), run);
+        }
+        Ok(self.queue.runs.get_mut(name))
+    }
+
+    fn number(&self, stage: usize) -> u16 {
+        self.queue.numbers[stage]
+    }
+
+    fn stage_record(&mut self, stage: usize) -> &mut StageRecord {
+        &mut self.queue.summary.stages[usize::from(self.queue.numbers[stage])]
+    }
+
+    /// Position of an item's stage. Returns `None` if the pipeline has no such stage.
+    fn stage_of(&self, item: &Item) -> Option<usize> {
+        self.queue.pipeline.index(&item.stage)
+    }
+
+    /// Removes an item that is finished.
+    fn forget(&mut self, stage: usize, item: &Item) -> Result<()> {
+        if item.state == State::Dead {
+            let number = self.number(stage);
+            self.queue.causes.remove(number, item);
+        }
+        self.remember(item)?;
+        self.forget_unrouted(item);
+        self.stage_record(stage).forget_version(item);
+        self.records.remove(&key::index(self.number(stage), item))?;
+        self.stage_record(stage).counts[item.state as usize] -= 1;
+        self.records.remove(&key::item(&item.id))
+    }
+
+    /// Takes the files of an item that no route has taken out of the numbers of their stages.
+    fn forget_unrouted(&mut self, item: &Item) {
+        for name in &item.unrouted {
+            let mut stages = self.queue.summary.stages.iter_mut();
+            if let Some(stage_record) = stages.find(|stage_record| stage_record.name == *name) {
+                stage_record.unrouted = stage_record.unrouted.saturating_sub(1);
+            }
+        }
+    }
+
+    /// Puts an item into a state, at the position `order` among the items in this state.
+    fn set_state(&mut self, stage: usize, item: &mut Item, state: State, order: u64) -> Result<()> {
+        let number = self.number(stage);
+        if item.changed_ms > 0 {
+            if item.state == State::Dead {
+                self.queue.causes.remove(number, item);
+            }
+            self.records.remove(&key::index(number, item))?;
+            self.stage_record(stage).counts[item.state as usize] -= 1;
+        }
+        self.stage_record(stage).forget_version(item);
+        if state == State::Dead {
+            self.notify_of_dead(item)?;
+        }
+        item.state = state;
+        item.order = order;
+        item.changed_ms = self.now;
+        if state == State::Done {
+            item.made_by.clone_from(&self.queue.versions[stage]);
+            self.stage_record(stage).count_version(item);
+        }
+        self.stage_record(stage).counts[state as usize] += 1;
+        self.records
+            .put(&key::index(number, item), item.id.as_bytes())?;
+        write(self.records, &key::item(&item.id), item)
+    }
+}

@@ -1,0 +1,155 @@
+//! All requests to the queue, each with the type of its reply.
+//!
+//! A caller makes a request such as [`Submit`], and gets its [`Ask::Reply`]. In between, threads and servers pass
+//! requests of all kinds on together, as [`Request`] and [`Reply`].
+
+use std::collections::BTreeSet;
+
+use super::{Changed, Claimed, Collected, Reply};
+
+/// A request whose reply has a known type.
+pub trait Ask: Into<Request> {
+    /// The reply if the queue does not refuse the request.
+    type Reply: FromReply;
+}
+
+/// The content of a reply.
+pub trait FromReply: Sized {
+    /// Returns `None` for a refusal, and for a reply of another kind, which a foreign server may send.
+    fn from_reply(reply: Reply) -> Option<Self>;
+}
+
+/// Makes a type and a variant of [`Request`] from each row `Name(content: Type) -> Reply`.
+macro_rules! requests {
+    ($($(#[$doc:meta])* $name:ident $(($content:ident: $type:ty))? -> $reply:ty;)+) => {
+        /// Any request to the queue, as threads and servers pass it on.
+        #[derive(Clone, Debug)]
+        pub enum Request {
+            $($(#[$doc])* $name $(($type))?,)+
+        }
+
+        $(
+            $(#[$doc])*
+            #[derive(Clone, Debug)]
+            pub struct $name $((pub $type))?;
+
+            impl From<$name> for Request {
+                fn from($name $(($content))?: $name) -> Self {
+                    Self::$name $(($content))?
+                }
+            }
+
+            impl Ask for $name {
+                type Reply = $reply;
+            }
+        )+
+    };
+}
+
+requests! {
+    /// Submits items.
+    Submit(submission: super::Submission) -> super::Receipt;
+    /// Gives items to a worker, each with a lease.
+    Claim(claim: super::Claim) -> Claimed;
+    /// Renews the leases of items that a worker still has.
+    Beat(beats: Vec<super::Beat>) -> super::Held;
+    /// Reports how attempts have ended.
+    Report(reports: Vec<super::Report>) -> super::Held;
+    /// Tries items again.
+    Requeue(choice: super::Choice) -> Changed;
+    /// Cancels items.
+    Cancel(choice: super::Choice) -> Changed;
+    /// Pauses stages, or resumes them.
+    Pause(pause: super::Pause) -> Changed;
+    /// Lists items.
+    List(choice: super::Choice) -> super::Page;
+    /// Returns the item with this id.
+    Item(id: String) -> Box<super::Item>;
+    /// Counts the items of each stage and state.
+    Status -> super::Status;
+    /// Counts the workers that are needed.
+    Scale(query: super::ScaleQuery) -> super::Scale;
+    /// Returns the pipeline.
+    Pipeline -> super::Pipeline;
+    /// Replaces the pipeline.
+    Adopt(pipeline: super::Pipeline) -> Changed;
+    /// Returns the progress of the submission with this name.
+    Run(name: String) -> super::Run;
+    /// Returns submissions, from the one after this name on.
+    Runs(after: Option<String>) -> super::RunList;
+    /// Returns the progress of the submitted items with these ids.
+    Known(ids: Vec<String>) -> super::Known;
+    /// Returns the causes of failed items.
+    Causes -> super::CauseList;
+    /// Compares all records with each other, and returns the contradictions.
+    Check -> super::Checked;
+    /// Removes items that ended more than this number of milliseconds ago.
+    Forget(keep_ms: u64) -> Changed;
+    /// Returns the keys of all blobs that an item needs.
+    Blobs -> BTreeSet<String>;
+    /// Removes expired items, and the blobs that no item needs. The server does this with [`Forget`] and [`Blobs`].
+    Collect -> Collected;
+    /// Lists the blobs in the store that no item needs. The server does this with [`Blobs`].
+    Leftovers -> super::Leftovers;
+    /// Returns events that were not delivered yet.
+    Events -> super::Events;
+    /// Removes events that were delivered. Their numbers came with [`Events`].
+    Delivered(numbers: Vec<u64>) -> Changed;
+}
+
+/// Implements [`FromReply`] for types that have exactly one variant of [`Reply`].
+macro_rules! replies {
+    ($($variant:ident($type:ty),)+) => {
+        $(impl FromReply for $type {
+            fn from_reply(reply: Reply) -> Option<Self> {
+                match reply {
+                    Reply::$variant(content) => Some(content),
+                    _ => None,
+                }
+            }
+        })+
+    };
+}
+
+replies! {
+    Blobs(BTreeSet<String>),
+    Causes(super::CauseList),
+    Changed(Changed),
+    Checked(super::Checked),
+    Events(super::Events),
+    Held(super::Held),
+    Item(Box<super::Item>),
+    Items(super::Page),
+    Known(super::Known),
+    Leftovers(super::Leftovers),
+    Pipeline(super::Pipeline),
+    Run(super::Run),
+    Runs(super::RunList),
+    Scale(super::Scale),
+    Status(super::Status),
+    Submitted(super::Receipt),
+}
+
+impl FromReply for Claimed {
+    fn from_reply(reply: Reply) -> Option<Self> {
+        match reply {
+            Reply::Items(page) => Some(Self::Items(page.items)),
+            Reply::Pipeline(pipeline) => Some(Self::Pipeline(pipeline)),
+            _ => None,
+        }
+    }
+}
+
+impl FromReply for Collected {
+    fn from_reply(reply: Reply) -> Option<Self> {
+        match reply {
+            Reply::Collected(collected) => Some(collected),
+            // Queues of earlier versions do not report blobs.
+            Reply::Changed(Changed { changed, .. }) => Some(Self {
+                changed,
+                ..Self::default()
+            }),
+            _ => None,
+        }
+    }
+}

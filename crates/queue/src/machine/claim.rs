@@ -1,0 +1,235 @@
+//! Gives items to workers, each with a lease.
+
+use std::cmp::min;
+
+use anyhow::{Context, Result};
+
+use super::{Beat, Claim, Failure, Item, Lease, MISSING_ITEM, State, Transaction, Verdict, key};
+use crate::pipeline::Stage;
+use crate::records::key_after;
+
+/// One transaction handles at most this many due items. The number is small in tests, so that they reach
+/// the limit.
+const DUE_MAX: usize = if cfg!(test) { 2 } else { 256 };
+/// How far an item with the lowest priority advances the clock of its key.
+const CLOCK_STEP: u64 = 1 << 10;
+
+impl Transaction<'_> {
+    /// Handles leases that have expired, and items whose time to start has come.
+    pub(super) fn handle_due_items(&mut self) -> Result<()> {
+        for _ in 0..DUE_MAX {
+            let Some((until, id)) = self.queue.leases.by_time.first().cloned() else {
+                break;
+            };
+            if until > self.now {
+                break;
+            }
+            let Some(Lease {
+                stage, mut item, ..
+            }) = self.queue.leases.remove(&id)
+            else {
+                continue;
+            };
+            self.queue.counters.lost += 1;
+            // The worker may still be running the command, and must not finish the item.
+            item.epoch += 1;
+            let cause = format!("the lease expired: worker {} did not renew it", item.worker);
+            let failure = Failure {
+                cause,
+                verdict: Verdict::Crash,
+                ..Failure::default()
+            };
+            self.failed(stage, item, failure)?;
+        }
+        for stage in 0..self.queue.pipeline.stages.len() {
+            if self.stage_record(stage).counts[State::Delayed as usize] == 0 {
+                continue;
+            }
+            let [from, _] = key::items_in_state(self.number(stage), State::Delayed, "");
+            let to = [from.as_slice(), &(self.now + 1).to_be_bytes()].concat();
+            for (_, id) in self.records.scan(&from, &to, DUE_MAX)? {
+                let id = String::from_utf8(id)?;
+                let item = self.item(&id)?.context(MISSING_ITEM)?;
+                self.enqueue(stage, item)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks again at items that wait for others with the same key, because a new pipeline may allow more
+    /// of them at the same time.
+    pub(super) fn recheck_held_items(&mut self) -> Result<()> {
+        for stage in 0..self.queue.pipeline.stages.len() {
+            if self.stage_record(stage).counts[State::Held as usize] == 0 {
+                continue;
+            }
+            let [mut from, to] = key::all_items_in_state(self.number(stage), State::Held);
+            while let Some((index, id)) = self.records.scan(&from, &to, 1)?.pop() {
+                from = key_after(&index);
+                let item = self.item(&String::from_utf8(id)?)?.context(MISSING_ITEM)?;
+                if self.must_wait_for_key(stage, &item)? {
+                    // All further items with this key must wait too, and are not read.
+                    let [_, end_of_key] =
+                        key::items_in_state(self.number(stage), State::Held, &item.key);
+                    from = from.max(end_of_key);
+                } else {
+                    self.enqueue(stage, item)?;
+                }
+            }
+        }
+        self.queue.save(self.records)
+    }
+
+    /// Whether as many items with the key of this one have started as the stage allows.
+    fn must_wait_for_key(&self, stage: usize, item: &Item) -> Result<bool> {
+        let concurrency = self.queue.pipeline.stages[stage].concurrency;
+        let Some(most) = concurrency.filter(|_| !item.counted) else {
+            return Ok(false);
+        };
+        Ok(self.count(&key::busy(self.number(stage), &item.key))? >= most)
+    }
+
+    /// Makes an item ready. An item that must wait for its time or for its key is delayed or held.
+    pub(super) fn enqueue(&mut self, stage: usize, mut item: Item) -> Result<()> {
+        if item.due_ms > self.now {
+            let due = item.due_ms;
+            return self.set_state(stage, &mut item, State::Delayed, due);
+        }
+        let pipeline = self.queue.pipeline.clone();
+        if let Some(most) = pipeline.stages[stage].concurrency.filter(|_| !item.counted) {
+            let busy = key::busy(self.number(stage), &item.key);
+            let count = self.count(&busy)?;
+            if count >= most {
+                let turn = item.turn;
+                return self.set_state(stage, &mut item, State::Held, turn);
+            }
+            self.records.put(&busy, &(count + 1).to_be_bytes())?;
+            item.counted = true;
+        }
+        let turn = item.turn;
+        self.set_state(stage, &mut item, State::Ready, turn)
+    }
+
+    /// Lets the next item with the same key start, because this one has ended.
+    pub(super) fn release_key(&mut self, stage: usize, item: &mut Item) -> Result<()> {
+        if !std::mem::take(&mut item.counted) {
+            return Ok(());
+        }
+        let busy = key::busy(self.number(stage), &item.key);
+        match self.count(&busy)? {
+            0 | 1 => self.records.remove(&busy)?,
+            count => self.records.put(&busy, &(count - 1).to_be_bytes())?,
+        }
+        let [from, to] = key::items_in_state(self.number(stage), State::Held, &item.key);
+        let Some((_, next)) = self.records.scan(&from, &to, 1)?.pop() else {
+            return Ok(());
+        };
+        let next = self
+            .item(&String::from_utf8(next)?)?
+            .context(MISSING_ITEM)?;
+        self.enqueue(stage, next)
+    }
+
+    fn count(&self, key: &[u8]) -> Result<u64> {
+        let bytes = self
+            .records
+            .get(key)?
+            .and_then(|bytes| bytes.try_into().ok());
+        Ok(bytes.map_or(0, u64::from_be_bytes))
+    }
+
+    /// The turn of a new item: after the last item with the same key and priority, and not before the item
+    /// that was started last.
+    pub(super) fn next_turn(&mut self, stage: usize, item: &Item) -> Result<u64> {
+        let flow = key::flow(self.number(stage), &item.key, item.priority);
+        let turn =
+            self.count(&flow)?.max(self.stage_record(stage).turn) + (CLOCK_STEP >> item.priority);
+        self.records.put(&flow, &turn.to_be_bytes())?;
+        Ok(turn)
+    }
+
+    pub(super) fn claim(&mut self, claim: &Claim) -> Result<Vec<Item>> {
+        let pipeline = self.queue.pipeline.clone();
+        let mut free = claim.free;
+        let mut taken = Vec::new();
+        // Later stages come first, so that submissions end instead of piling up between the stages.
+        for (at, stage) in pipeline.stages.iter().enumerate().rev() {
+            if !claim.stages.is_empty() && !claim.stages.contains(&stage.name) {
+                continue;
+            }
+            let needs = stage.needs_of_machine;
+            // An item that needs more than the whole machine starts when everything is free.
+            let cpu = min(needs.cpu, claim.total.cpu);
+            let memory = min(needs.memory, claim.total.memory);
+            while (taken.len() as u64) < claim.max && cpu <= free.cpu && memory <= free.memory {
+                let Some(item) = self.begin(at, stage, &claim.worker)? else {
+                    break;
+                };
+                taken.push(item);
+                free.cpu -= cpu;
+                free.memory -= memory;
+            }
+        }
+        Ok(taken)
+    }
+
+    /// Leases the next item of a stage.
+    fn begin(&mut self, at: usize, stage: &Stage, worker: &str) -> Result<Option<Item>> {
+        let now = self.now;
+        let number = self.number(at);
+        let stage_record = self.stage_record(at);
+        if stage_record.paused.is_some() || stage_record.counts[State::Ready as usize] == 0 {
+            return Ok(None);
+        }
+        if let Some(rate) = stage.rate {
+            let passed = now.saturating_sub(stage_record.tokens_ms) as f64 / 1000.0;
+            stage_record.tokens = (stage_record.tokens + passed * rate).min(rate.max(1.0));
+            stage_record.tokens_ms = now;
+            if stage_record.tokens < 1.0 {
+                return Ok(None);
+            }
+        }
+        let [from, to] = key::items_in_state(number, State::Ready, "");
+        loop {
+            let Some((_, id)) = self.records.scan(&from, &to, 1)?.pop() else {
+                return Ok(None);
+            };
+            let mut item = self.item(&String::from_utf8(id)?)?.context(MISSING_ITEM)?;
+            let turn = self.stage_record(at).turn.max(item.turn);
+            self.stage_record(at).turn = turn;
+            let flow = key::flow(number, &item.key, item.priority);
+            if self.count(&flow)? <= turn {
+                self.records.remove(&flow)?;
+            }
+            if item.expires_ms > 0 && item.expires_ms <= now {
+                self.finish(at, item, State::Cancelled)?;
+                continue;
+            }
+            self.stage_record(at).tokens -= 1.0;
+            item.epoch += 1;
+            worker.clone_into(&mut item.worker);
+            item.started_ms = now;
+            self.set_state(at, &mut item, State::Leased, now)?;
+            self.queue.lease(at, item.clone(), now);
+            return Ok(Some(item));
+        }
+    }
+
+    pub(super) fn beat(&mut self, beats: Vec<Beat>) -> Vec<bool> {
+        let held = beats.into_iter().map(|beat| {
+            let lease = self.queue.leases.take(&beat.id, beat.epoch);
+            let held = lease.is_some();
+            if let Some(lease) = lease {
+                self.queue.extend(
+                    Lease {
+                        progress: beat.progress,
+                        ..lease
+                    },
+                    self.now,
+                );
+            }
+            held
+        });
+        held.collect()
+    }
+}

@@ -1,0 +1,117 @@
+//! Events for notifications, which are stored until they were delivered.
+
+use anyhow::Result;
+
+use super::{Item, Queue, Reply, Run, Transaction, key, read, write};
+use crate::notify::{Event, EventKind, Notify};
+use crate::records::Records;
+
+/// Most events that wait for their delivery. Further ones are not stored, so that a webhook that never
+/// answers cannot fill the disk.
+const WAITING_MAX: u64 = 10_000;
+/// Number of events in one answer.
+const EVENTS_MAX: usize = 100;
+
+/// Events that were not delivered yet.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Events {
+    /// Commands and webhooks that get the events.
+    pub notify: Notify,
+    /// The first events with their numbers.
+    pub events: Vec<(u64, Event)>,
+}
+
+impl Queue {
+    /// A number that changes when there are new events to deliver. 0 stands for none.
+    #[must_use]
+    pub fn last_event(&self) -> u64 {
+        self.last_event
+    }
+
+    /// Stores an event until it was delivered. If too many events wait already, it is dropped.
+    fn add_event(&mut self, records: &mut dyn Records, event: &Event) -> Result<()> {
+        if self.summary.events >= WAITING_MAX {
+            return Ok(());
+        }
+        self.summary.next += 1;
+        self.summary.events += 1;
+        self.last_event = self.summary.next;
+        write(records, &key::event(self.summary.next), event)
+    }
+
+    /// Adds an event for a submission that has just ended.
+    pub(super) fn notify_of_run(
+        &mut self,
+        records: &mut dyn Records,
+        name: &str,
+        run: &mut Run,
+    ) -> Result<()> {
+        if self.pipeline.notify.submission.is_none() {
+            return Ok(());
+        }
+        let has_items = run.done + run.dead + run.cancelled > 0;
+        let has_ended = !run.open && run.left == 0 && has_items;
+        let is_news = has_ended && !run.notified;
+        // An item may be tried again, and the submission end once more.
+        run.notified = has_ended;
+        if !is_news {
+            return Ok(());
+        }
+        let event = Event::of_submission(name, run.done, run.dead, run.cancelled);
+        self.add_event(records, &event)
+    }
+}
+
+impl Transaction<'_> {
+    /// Adds an event for an item that was given up.
+    pub(super) fn notify_of_dead(&mut self, item: &Item) -> Result<()> {
+        if self.queue.pipeline.notify.dead.is_none() {
+            return Ok(());
+        }
+        let run = self.run(&item.run)?.cloned().unwrap_or_default();
+        let name = item.files.first().map(|file| file.name.clone());
+        let name = name.unwrap_or_default();
+        let cause = item.attempts.last().map(|attempt| attempt.cause.clone());
+        let cause = cause.unwrap_or_default();
+        let event = Event {
+            event: EventKind::Dead,
+            run: item.run.clone(),
+            text: format!("{name} was given up in stage {}: {cause}", item.stage),
+            done: run.done,
+            dead: run.dead,
+            cancelled: run.cancelled,
+            item: item.id.clone(),
+            stage: item.stage.clone(),
+            name,
+            cause,
+        };
+        self.queue.add_event(self.records, &event)
+    }
+
+    /// The events that are to be delivered next.
+    pub(super) fn events(&self) -> Result<Reply> {
+        let mut events = Vec::new();
+        let [from, to] = key::all(key::EVENT);
+        for (key, _) in self.records.scan(&from, &to, EVENTS_MAX)? {
+            if let Some(event) = read(self.records, &key)? {
+                events.push((key::event_number(&key), event));
+            }
+        }
+        Ok(Reply::Events(Events {
+            notify: self.queue.pipeline.notify.clone(),
+            events,
+        }))
+    }
+
+    /// Removes events that were delivered.
+    pub(super) fn delivered(&mut self, numbers: &[u64]) -> Result<()> {
+        for number in numbers {
+            let key = key::event(*number);
+            if self.records.get(&key)?.is_some() {
+                self.records.remove(&key)?;
+                self.queue.summary.events = self.queue.summary.events.saturating_sub(1);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! Removes finished items and submissions after some time, and finds the blobs that are still needed.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+
+use super::{
+    Changed, Content, File, Item, MISSING_ITEM, Reply, Run, State, Transaction, key, read,
+};
+use crate::item::Group;
+
+/// Items of a stage and state that one request removes, so that workers need not wait for long.
+const ITEMS_REMOVED_MAX: usize = 5_000;
+
+impl Transaction<'_> {
+    /// Removes items and submissions that ended longer than `keep_ms` ago. Items that were given up stay
+    /// until a user retries or cancels them.
+    pub(super) fn forget_old(&mut self, keep_ms: u64) -> Result<Reply> {
+        let before = self.now.saturating_sub(keep_ms);
+        let mut changed = 0;
+        for stage in 0..self.queue.pipeline.stages.len() {
+            for state in [State::Done, State::Cancelled] {
+                changed += self.forget_old_items(stage, state, before)?;
+            }
+        }
+        self.forget_old_submissions(before)?;
+        Ok(Reply::Changed(Changed {
+            changed,
+            next: None,
+        }))
+    }
+
+    /// Removes items of a stage that have been in a final state since this time. Returns their number.
+    fn forget_old_items(&mut self, stage: usize, state: State, before: u64) -> Result<u64> {
+        let [from, _] = key::items_in_state(self.number(stage), state, "");
+        let to = [from.as_slice(), &before.to_be_bytes()].concat();
+        let mut removed = 0;
+        for (_, id) in self.records.scan(&from, &to, ITEMS_REMOVED_MAX)? {
+            let item = self.item(str::from_utf8(&id)?)?.context(MISSING_ITEM)?;
+            if self.forget_groups(Some(stage), &item)? {
+                self.forget(stage, &item)?;
+                removed += 1;
+            }
+        }
+        Ok(removed)
+    }
+
+    fn forget_old_submissions(&mut self, before: u64) -> Result<()> {
+        // Some changes of this transaction are only in memory.
+        self.queue.save(self.records)?;
+        let mut old = Vec::new();
+        self.each(b'r', |_, key, value| {
+            let run: Run = serde_json::from_slice(value)?;
+            if !run.open && run.left + run.dead == 0 && run.changed_ms < before {
+                old.push(key.to_vec());
+            }
+            Ok(())
+        })?;
+
+        for key in old {
+            let submission = Item {
+                run: String::from_utf8_lossy(&key[1..]).into_owned(),
+                ..Item::default()
+            };
+            if self.forget_groups(None, &submission)? {
+                self.records.remove(&key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the joins of a submitted item, or of a whole submission. Returns false, and removes
+    /// nothing, if more items may come to one of them.
+    fn forget_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<bool> {
+        let mut keys = Vec::new();
+        for (at, scope, _) in self.groups(stage, item) {
+            let is_own = stage.is_none() || scope == item.id;
+            if is_own {
+                keys.push(key::group(self.number(at), &scope));
+            }
+        }
+        for key in &keys {
+            let group: Option<Group> = read(self.records, key)?;
+            if group.is_some_and(|group| group.pending > 0) {
+                return Ok(false);
+            }
+        }
+        for key in &keys {
+            self.records.remove(key)?;
+        }
+        Ok(true)
+    }
+
+    /// Returns the keys of all blobs that items and joins need.
+    pub(super) fn blobs(&self) -> Result<BTreeSet<String>> {
+        let mut keys = BTreeSet::new();
+        self.each(b'i', |_, _, value| {
+            let item: Item = serde_json::from_slice(value)?;
+            keys.extend(blob_keys(item.files));
+            keys.extend(blob_keys(item.outputs));
+            keys.extend(item.logs);
+            Ok(())
+        })?;
+        self.each(b'p', |_, _, value| {
+            keys.extend(blob_keys(serde_json::from_slice(value)?));
+            Ok(())
+        })?;
+        Ok(keys)
+    }
+}
+
+fn blob_keys(files: Vec<File>) -> impl Iterator<Item = String> {
+    files.into_iter().filter_map(|file| match file.content {
+        Content::Blob(key) => Some(key),
+        _ => None,
+    })
+}

@@ -1,0 +1,272 @@
+//! Groups: what the `join` and `reduce` stages collect until they are complete.
+//!
+//! A group counts the items from which more parts may come. An item leaves its groups only after the
+//! items that follow from it have entered them. So the count reaches zero once, when all parts are there.
+
+use anyhow::Result;
+
+use super::order::{byte_place, sort_by_name};
+use super::report::{below, following};
+use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
+use crate::item::Group;
+use crate::pipeline::{Kind, OnDead, Order, Scope};
+
+/// The parts that were taken from a group, in their order.
+#[derive(Default)]
+struct Taken {
+    parts: Vec<Part>,
+    files: Vec<File>,
+}
+
+impl Transaction<'_> {
+    /// The groups to which more may come from an item: those of later stages, and that of its own stage
+    /// if the item is an intermediate step or not collected yet. Without a stage, the item stands for a
+    /// whole submission.
+    pub(super) fn groups(&self, stage: Option<usize>, item: &Item) -> Vec<(usize, String, OnDead)> {
+        let stages = &self.queue.pipeline.stages;
+        let is_new = item.changed_ms == 0 && item.number == 0;
+        let own = stage.filter(|_| item.partial || is_new);
+        let after = match stage {
+            Some(stage) => self.queue.gathers[stage].clone(),
+            None => (0..stages.len()).collect(),
+        };
+
+        let mut groups = Vec::new();
+        for at in own.into_iter().chain(after) {
+            let Kind::Gather { per, on_dead, .. } = stages[at].kind else {
+                continue;
+            };
+            match per {
+                Scope::Run => groups.push((at, item.run.clone(), on_dead)),
+                Scope::Root if stage.is_some() => groups.push((at, item.root.clone(), on_dead)),
+                Scope::Root => {}
+            }
+        }
+        groups
+    }
+
+    /// Makes the groups wait for an item.
+    pub(super) fn enter_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
+        for (at, scope, _) in self.groups(stage, item) {
+            self.enter_group(at, &scope)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn enter_group(&mut self, at: usize, scope: &str) -> Result<()> {
+        let key = key::group(self.number(at), scope);
+        let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+        group.pending += 1;
+        write(self.records, &key, &group)
+    }
+
+    /// Says that no more comes from an item that [`Transaction::enter_groups`] has announced.
+    pub(super) fn leave_entered(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
+        for (at, scope, _) in self.groups(stage, item) {
+            self.leave_group(at, &scope, item, false)?;
+        }
+        Ok(())
+    }
+
+    /// Says that no more comes from an item, to those groups for which `leaves` is true.
+    pub(super) fn leave_groups(
+        &mut self,
+        stage: usize,
+        item: &Item,
+        leaves: impl Fn(OnDead) -> bool,
+    ) -> Result<()> {
+        let dead = item.state == State::Dead;
+        for (at, scope, on_dead) in self.groups(Some(stage), item) {
+            if leaves(on_dead) {
+                self.leave_group(at, &scope, item, dead)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn leave_group(&mut self, at: usize, scope: &str, item: &Item, dead: bool) -> Result<()> {
+        let key = key::group(self.number(at), scope);
+        let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+        group.pending = group.pending.saturating_sub(1);
+        group.dead += u64::from(dead);
+        write(self.records, &key, &group)?;
+
+        if group.pending > 0 {
+            return Ok(());
+        }
+        self.fire(at, scope, item, group)
+    }
+
+    /// Adds the files of an item to its group.
+    pub(super) fn gather(&mut self, at: usize, item: Item) -> Result<()> {
+        let Kind::Gather { per, .. } = self.queue.pipeline.stages[at].kind else {
+            return Ok(());
+        };
+        let scope = match per {
+            Scope::Run => &item.run,
+            Scope::Root => &item.root,
+        };
+        let key = key::group(self.number(at), scope);
+        let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+        if group.fired {
+            // An earlier version has requeued an item for which the group had not waited.
+            return Ok(());
+        }
+
+        let part = key::part(self.number(at), scope, &item);
+        group.parts += u64::from(self.records.get(&part)?.is_none());
+        write(self.records, &part, &item.files)?;
+        self.start_rounds(at, scope, &mut group, &item)?;
+        write(self.records, &key, &group)
+    }
+
+    /// Starts an intermediate step whenever as many parts are there as the `fan` of the stage says.
+    fn start_rounds(
+        &mut self,
+        at: usize,
+        scope: &str,
+        group: &mut Group,
+        last: &Item,
+    ) -> Result<()> {
+        let pipeline = self.queue.pipeline.clone();
+        let stage = &pipeline.stages[at];
+        let Kind::Gather { fan: Some(fan), .. } = stage.kind else {
+            return Ok(());
+        };
+        while group.parts >= fan {
+            group.rounds += 1;
+            let taken = self.take_parts(at, scope, Some(fan))?;
+            group.parts -= taken.parts.len() as u64;
+            // The new item enters this group, so the record must be up to date.
+            let key = key::group(self.number(at), scope);
+            write(self.records, &key, group)?;
+
+            let item = Item {
+                id: below(scope, &format!("{}:{}", stage.name, group.rounds)),
+                place: place_of(&taken.parts),
+                files: taken.files,
+                parts: taken.parts,
+                partial: true,
+                ..following(last)
+            };
+            self.insert(at, item)?;
+            if let Some(stored) = read(self.records, &key)? {
+                *group = stored;
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes a group on, because nothing more can come.
+    fn fire(&mut self, at: usize, scope: &str, last: &Item, mut group: Group) -> Result<()> {
+        if group.fired {
+            return Ok(());
+        }
+        let pipeline = self.queue.pipeline.clone();
+        let stage = &pipeline.stages[at];
+        let Kind::Gather { per, on_dead, .. } = stage.kind else {
+            return Ok(());
+        };
+        let key = key::group(self.number(at), scope);
+        if group.parts == 0 && group.dead == 0 {
+            return self.records.remove(&key);
+        }
+        self.start_rounds(at, scope, &mut group, last)?;
+        if group.pending > 0 {
+            return write(self.records, &key, &group);
+        }
+
+        let taken = self.take_parts(at, scope, None)?;
+        let is_result_of_rounds = group.parts == 1 && group.rounds > 0;
+        let fails = on_dead == OnDead::Fail && group.dead > 0;
+        // Rounds publish nothing, so their result needs a last command that does.
+        let run = stage.run.as_ref();
+        let has_command = run.is_some_and(|run| !is_result_of_rounds || run.publish.is_some());
+        group.fired = true;
+        if !has_command && !fails {
+            group.passed.clone_from(&taken.parts);
+            group.passed_files.clone_from(&taken.files);
+        }
+        write(self.records, &key, &group)?;
+
+        let mut item = Item {
+            id: below(scope, &stage.name),
+            place: place_of(&taken.parts),
+            files: taken.files,
+            ..following(last)
+        };
+        if per == Scope::Run {
+            item.place.clear();
+            item.root = item.id.clone();
+            item.name.clone_from(&stage.name);
+        }
+        if fails {
+            let cause = format!(
+                "{} items of this join were given up, and `on_dead` is `fail`",
+                group.dead
+            );
+            let failure = Failure {
+                cause,
+                verdict: Verdict::Dead,
+                at_ms: self.now,
+                ..Failure::default()
+            };
+            item.attempts = vec![failure];
+            item.parts = taken.parts;
+            return self.insert_ended(at, item, State::Dead);
+        }
+        if has_command {
+            item.parts = taken.parts;
+            return self.insert(at, item);
+        }
+        self.pass_on(at, None, item)
+    }
+
+    /// Takes parts out of a group in their order, at most `limit` of them.
+    fn take_parts(&mut self, at: usize, scope: &str, limit: Option<u64>) -> Result<Taken> {
+        let range = key::parts(self.number(at), scope);
+        let mut found = Vec::new();
+        for (key, files) in self.records.scan(&range[0], &range[1], usize::MAX)? {
+            let files: Vec<File> = serde_json::from_slice(&files)?;
+            let part = key::read_part(&key, scope, files.len());
+            found.push((part, files, key));
+        }
+        // Parts with the same root are sorted by their place, and the roots by their names.
+        found.sort_by(|(one, ..), (other, ..)| {
+            (&one.root, &one.place, &one.id).cmp(&(&other.root, &other.place, &other.id))
+        });
+        match self.queue.pipeline.stages[at].order {
+            Order::Natural => sort_by_name(&mut found, |(part, ..)| name_of_root(&part.root)),
+            Order::Bytes => found.sort_by_cached_key(|(part, ..)| {
+                let name = name_of_root(&part.root).to_owned();
+                (name, part.root.clone(), byte_place(&part.place))
+            }),
+        }
+        found.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
+
+        let mut taken = Taken::default();
+        for (part, files, key) in found {
+            self.records.remove(&key)?;
+            taken.parts.push(part);
+            taken.files.extend(files);
+        }
+        Ok(taken)
+    }
+}
+
+/// Name of a submitted file. `submit` adds `@` and a hash of its version to make the id.
+fn name_of_root(root: &str) -> &str {
+    const HASH_DIGITS: usize = 16;
+    match root.rsplit_once('@') {
+        Some((name, hash)) if hash.len() == HASH_DIGITS => name,
+        _ => root,
+    }
+}
+
+/// The place of an item that was collected from these parts: that of the first one.
+fn place_of(parts: &[Part]) -> String {
+    parts
+        .first()
+        .map(|part| part.place.clone())
+        .unwrap_or_default()
+}

@@ -1,0 +1,195 @@
+//! Keys of records: a letter for the kind, then what orders them.
+
+use crate::item::{Item, Part, State};
+
+/// The summary: what the queue knows besides its items.
+pub(super) const SUMMARY: &[u8] = b"s";
+
+/// An item.
+pub(super) fn item(id: &str) -> Vec<u8> {
+    text(b'i', id)
+}
+
+/// Whether a record with this key is an item.
+pub fn is_item(key: &[u8]) -> bool {
+    key.first() == Some(&b'i')
+}
+
+/// Kind of the records of [`remembered`].
+pub(super) const REMEMBERED: u8 = b'o';
+
+/// A submitted item that was removed, but must not be processed twice.
+pub(super) fn remembered(id: &str) -> Vec<u8> {
+    text(REMEMBERED, id)
+}
+
+/// Kind of the records of [`event`].
+pub(super) const EVENT: u8 = b'n';
+
+/// An event that was not delivered yet.
+pub(super) fn event(number: u64) -> Vec<u8> {
+    [&[EVENT][..], &number.to_be_bytes()].concat()
+}
+
+/// The number of an event, from its key.
+pub(super) fn event_number(key: &[u8]) -> u64 {
+    let number = key.get(1..).and_then(|bytes| bytes.try_into().ok());
+    number.map_or(0, u64::from_be_bytes)
+}
+
+/// A submission.
+pub(super) fn run(name: &str) -> Vec<u8> {
+    text(b'r', name)
+}
+
+/// All keys of a kind.
+pub(super) fn all(kind: u8) -> [Vec<u8>; 2] {
+    [vec![kind], vec![kind + 1]]
+}
+
+/// Where an item is in the index; the record has its id.
+pub(super) fn index(stage: u16, item: &Item) -> Vec<u8> {
+    let key = if item.state == State::Held {
+        item.key.as_str()
+    } else {
+        ""
+    };
+    let mut bytes = place(stage, item.state, key);
+    bytes.extend(item.order.to_be_bytes());
+    bytes.extend(item.number.to_be_bytes());
+    bytes
+}
+
+/// The position of an item among those in the same state, from its key in the index.
+pub(super) fn order(index: &[u8]) -> u64 {
+    let order = index
+        .len()
+        .checked_sub(16)
+        .and_then(|at| index[at..at + 8].try_into().ok());
+    order.map_or(0, u64::from_be_bytes)
+}
+
+/// The items of a stage in a state, those with this key if they are held.
+pub(super) fn items_in_state(stage: u16, state: State, key: &str) -> [Vec<u8>; 2] {
+    let from = place(stage, state, key);
+    let mut to = from.clone();
+    to.extend([0xff; 17]);
+    [from, to]
+}
+
+/// All items of a stage in a state, whatever their keys.
+pub(super) fn all_items_in_state(stage: u16, state: State) -> [Vec<u8>; 2] {
+    let from = begin(b'x', stage, &[state as u8]);
+    let to = begin(b'x', stage, &[state as u8 + 1]);
+    [from, to]
+}
+
+fn place(stage: u16, state: State, key: &str) -> Vec<u8> {
+    begin(
+        b'x',
+        stage,
+        &[&[state as u8], key.as_bytes(), &[0]].concat(),
+    )
+}
+
+/// Number of unfinished items with this key that count towards the stage's `concurrency`.
+pub(super) fn busy(stage: u16, key: &str) -> Vec<u8> {
+    begin(b'k', stage, key.as_bytes())
+}
+
+/// The last turn that an item with this key and priority got.
+pub(super) fn flow(stage: u16, key: &str, priority: u64) -> Vec<u8> {
+    begin(b'f', stage, format!("{priority}{key}").as_bytes())
+}
+
+/// Key of the group in which a stage collects parts. `scope` is the submitted item or the submission.
+pub(super) fn group(stage: u16, scope: &str) -> Vec<u8> {
+    begin(b'g', stage, scope.as_bytes())
+}
+
+/// A part that waits in a group for the others. The record has its files, and the key says where they
+/// came from. Keys of earlier versions end after the id.
+pub(super) fn part(stage: u16, scope: &str, item: &Item) -> Vec<u8> {
+    part_of(stage, scope, [&item.id, &item.place, &item.root])
+}
+
+/// Puts back a part that was taken out of its group.
+pub(super) fn part_again(stage: u16, scope: &str, part: &Part) -> Vec<u8> {
+    part_of(stage, scope, [&part.id, &part.place, &part.root])
+}
+
+fn part_of(stage: u16, scope: &str, [id, place, root]: [&String; 3]) -> Vec<u8> {
+    let root = if root == scope { "" } else { root };
+    begin(
+        b'p',
+        stage,
+        format!("{scope}\0{id}\0{place}\0{root}").as_bytes(),
+    )
+}
+
+/// Says where the files of a part came from, from the key of the part.
+pub(super) fn read_part(key: &[u8], scope: &str, files: usize) -> Part {
+    // The key begins with its kind, the stage, the scope and a separator.
+    let start = 1 + 2 + scope.len() + 1;
+    let text = String::from_utf8_lossy(key.get(start..).unwrap_or_default());
+    let mut fields = text.split('\0').map(str::to_owned);
+    let id = fields.next().unwrap_or_default();
+    let place = fields.next().unwrap_or_default();
+    let root = match fields.next() {
+        Some(root) if root.is_empty() => scope.to_owned(),
+        Some(root) => root,
+        None => id.split('>').next().unwrap_or_default().to_owned(),
+    };
+    Part {
+        root,
+        id,
+        place,
+        files,
+    }
+}
+
+/// All parts that a stage has collected.
+pub(super) fn all_parts(stage: u16) -> [Vec<u8>; 2] {
+    let end = [&[b'p'][..], &(u32::from(stage) + 1).to_be_bytes()[2..]].concat();
+    [begin(b'p', stage, &[]), end]
+}
+
+/// All parts of a group.
+pub(super) fn parts(stage: u16, scope: &str) -> [Vec<u8>; 2] {
+    [
+        begin(b'p', stage, format!("{scope}\0").as_bytes()),
+        begin(b'p', stage, format!("{scope}\u{1}").as_bytes()),
+    ]
+}
+
+/// The parts of a group whose ids begin with a text.
+pub(super) fn parts_below(stage: u16, scope: &str, prefix: &str) -> [Vec<u8>; 2] {
+    let from = begin(b'p', stage, format!("{scope}\0{prefix}").as_bytes());
+    [from.clone(), after(from)]
+}
+
+/// All items whose ids begin with a text.
+pub(super) fn items_below(prefix: &str) -> [Vec<u8>; 2] {
+    let from = item(prefix);
+    [from.clone(), after(from)]
+}
+
+/// The end of all keys that begin with a text. Text has no byte 255, so the last byte can be increased.
+fn after(mut prefix: Vec<u8>) -> Vec<u8> {
+    if let Some(last) = prefix.last_mut() {
+        *last += 1;
+    }
+    prefix
+}
+
+fn text(kind: u8, text: &str) -> Vec<u8> {
+    [&[kind], text.as_bytes()].concat()
+}
+
+fn begin(kind: u8, stage: u16, rest: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(24 + rest.len());
+    bytes.push(kind);
+    bytes.extend(stage.to_be_bytes());
+    bytes.extend(rest);
+    bytes
+}

@@ -1,0 +1,377 @@
+//! The contents of requests to the queue, and of its replies.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{CauseList, Events, Failure, File, Item, Meta, Run, RunList, Scale, Status, Usage};
+use crate::name::is_inside;
+use crate::pipeline::{Pipeline, Resources};
+
+/// Asks how many workers are needed.
+#[derive(Clone, Debug)]
+pub struct ScaleQuery {
+    /// Name of the stage. Without it, all stages.
+    pub stage: Option<String>,
+    /// How many items each worker processes at the same time.
+    pub slots: NonZeroU64,
+}
+
+/// Pauses or resumes stages.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Pause {
+    /// Name of the stage. Without it, all stages.
+    pub stage: Option<String>,
+    /// Why the stage is paused. `status` shows it.
+    pub reason: Option<String>,
+}
+
+/// Any answer of the queue, as threads and servers pass it on. In JSON, the variants are told apart by their fields.
+/// The code that has asked gets the type of its own request, [`Ask::Reply`](super::ask::Ask::Reply).
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(untagged)]
+pub enum Reply {
+    /// The submission was accepted.
+    Submitted(Receipt),
+    /// A list of items, or the items that a worker got.
+    Items(Page),
+    /// Says of which items the worker still had the lease.
+    Held(Held),
+    /// Number of removed items and blobs.
+    Collected(Collected),
+    /// Number of changed items.
+    Changed(Changed),
+    /// Blobs that no item needs.
+    Leftovers(Leftovers),
+    /// Number of items in each stage and state.
+    Status(Status),
+    /// The pipeline. A worker that has another version gets it instead of items.
+    Pipeline(Pipeline),
+    /// Progress of a submission.
+    Run(Run),
+    /// An item.
+    Item(Box<Item>),
+    /// Progress of submitted items.
+    Known(Known),
+    /// Contradictions between records.
+    Checked(Checked),
+    /// Causes of failed items.
+    Causes(CauseList),
+    /// Submissions.
+    Runs(RunList),
+    /// Number of workers that are needed.
+    Scale(Scale),
+    /// Keys of blobs that items need.
+    #[serde(skip)]
+    Blobs(BTreeSet<String>),
+    /// Events that were not delivered yet.
+    #[serde(skip)]
+    Events(Events),
+    /// The queue has refused the request, for this reason.
+    #[serde(skip)]
+    Refused(String),
+}
+
+/// The answer to a worker's request for items.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Claimed {
+    /// The items that the worker got, possibly none.
+    Items(Vec<Item>),
+    /// The worker has another version of the pipeline, and must use this one before it gets items.
+    Pipeline(Pipeline),
+}
+
+/// Result of a submission.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Receipt {
+    /// Name of the submission.
+    pub run: String,
+    /// Number of new items.
+    pub new: u64,
+    /// Number of items that the queue knew already. They are not processed again, unless they
+    /// have `again`.
+    pub known: u64,
+}
+
+/// A list of items.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Page {
+    /// The items.
+    pub items: Vec<Item>,
+    /// If there are more items: the value for `after` in the next request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// Tells a worker which of its items it still has.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Held {
+    /// One value for each item of the request, in the same order. `false`: the lease has expired or the
+    /// item was cancelled, so the worker must stop.
+    pub held: Vec<bool>,
+}
+
+/// Number of items or stages that were changed.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Changed {
+    /// Number of changed items, or of stages for `pause` and `resume`.
+    pub changed: u64,
+    /// If there are more items: the value for `after` in the next request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// What `gc` has removed.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Collected {
+    /// Number of expired items that were removed.
+    pub changed: u64,
+    /// Number of removed blobs.
+    pub blobs: u64,
+    /// Total size of the removed blobs in bytes.
+    pub bytes: u64,
+}
+
+/// Blobs that no item needs. Each list has at most 10000 entries; the numbers count all.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Leftovers {
+    /// Number of blobs that `POST /v1/gc` would remove.
+    pub blobs: u64,
+    /// Total size of these blobs in bytes.
+    pub bytes: u64,
+    /// The blobs that `POST /v1/gc` would remove.
+    pub removable: Vec<Leftover>,
+    /// Number of objects that look like blobs of an earlier version, but may belong to another queue or
+    /// program. `gc` never removes them.
+    pub unclear_blobs: u64,
+    /// Objects that may be blobs of an earlier version.
+    pub unclear: Vec<Leftover>,
+    /// Folders of other queues in the same store. `gc` removes nothing in them.
+    pub other_queues: Vec<String>,
+}
+
+/// An object in the blob store.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Leftover {
+    /// Name of the object in the store.
+    pub name: String,
+    /// Size in bytes.
+    pub bytes: u64,
+}
+
+/// Result of `fsck`.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Checked {
+    /// Number of items that were checked.
+    pub checked: u64,
+    /// One sentence for each problem that was found.
+    pub problems: Vec<String>,
+    /// Number of records that another program had changed on the Redis server, and that were restored.
+    #[serde(default)]
+    pub mended: u64,
+}
+
+/// Progress of submitted items.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Known {
+    /// The requested items that the queue knows.
+    pub submitted: Vec<KnownItem>,
+}
+
+/// Progress of a submitted item: how many items came from it, itself included, by their state.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct KnownItem {
+    /// Id of the submitted item.
+    pub id: String,
+    /// Name of the submission to which the item belongs.
+    pub run: String,
+    /// Items that are not finished.
+    pub left: u64,
+    /// Items that are done.
+    pub done: u64,
+    /// Items that were given up.
+    pub dead: u64,
+    /// Items that were cancelled.
+    pub cancelled: u64,
+    /// Results that were made before the pipeline was changed. Those of `reduce` stages for the whole
+    /// submission are among them.
+    #[serde(default)]
+    pub outdated: u64,
+}
+
+/// Files to process.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Submission {
+    /// Name of the submission. If empty, the queue chooses one.
+    #[serde(default)]
+    pub run: String,
+    /// Whether more items follow in another request with the same name. `reduce` stages wait for them.
+    #[serde(default)]
+    pub more: bool,
+    /// The items. Each stage without `needs` processes all of them.
+    pub items: Vec<Submitted>,
+}
+
+/// Which results are made again.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Again {
+    /// Results that were made before the pipeline was changed, and those that are missing because items
+    /// were given up or cancelled.
+    Outdated,
+    /// All results.
+    All,
+}
+
+/// An item to process.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Submitted {
+    /// Unique id. An item whose id the queue knows already is not processed again.
+    pub id: String,
+    /// Input files, usually one.
+    pub files: Vec<File>,
+    /// Metadata for commands, conditions and keys.
+    #[serde(default)]
+    pub meta: Meta,
+    /// Priority from 0 to 9. Each step doubles the share of starts.
+    #[serde(default)]
+    pub priority: u64,
+    /// Milliseconds to wait before the item can start.
+    #[serde(default)]
+    pub delay_ms: u64,
+    /// Milliseconds after which the item is cancelled if it has not started. 0: never.
+    #[serde(default)]
+    pub ttl_ms: u64,
+    /// Whether the queue remembers the id after it has removed the finished item, so that the item is
+    /// not processed twice.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub remember: bool,
+    /// Which results are made again if the queue knows the item. Without a value, none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub again: Option<Again>,
+}
+
+/// A worker's request for items.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Claim {
+    /// Unique name of the worker process. A restarted worker needs a new name.
+    pub worker: String,
+    /// Stages from which the worker takes items. If empty, all stages.
+    #[serde(default)]
+    pub stages: Vec<String>,
+    /// Version of the pipeline that the worker knows. If the queue has another one, the answer is the new
+    /// pipeline instead of items. If empty, the versions are not compared.
+    #[serde(default)]
+    pub version: String,
+    /// Largest number of items to return.
+    pub max: u64,
+    /// Free processor time and memory of the worker's machine.
+    #[serde(default)]
+    pub free: Resources,
+    /// All processor time and memory of the machine. An item that needs more starts when everything is
+    /// free.
+    #[serde(default)]
+    pub total: Resources,
+    /// Milliseconds to wait for an item if none is ready, at most 60000.
+    #[serde(default)]
+    pub wait_ms: u64,
+}
+
+/// Heartbeat of a worker for an item. It renews the lease.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Beat {
+    /// Id of the item.
+    pub id: String,
+    /// Number of the lease: the `epoch` of the item when the worker got it.
+    pub epoch: u64,
+    /// Progress in the command's own words. `status` shows it.
+    #[serde(default)]
+    pub progress: String,
+}
+
+/// A worker's report about an item that it had.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Report {
+    /// Id of the item.
+    pub id: String,
+    /// Number of the worker's lease.
+    pub epoch: u64,
+    /// How the attempt has ended.
+    pub outcome: Outcome,
+    /// Key of the blob with the whole output of the command, if the stage keeps it.
+    pub log_key: Option<String>,
+    /// Processor time and memory of the attempt.
+    pub usage: Option<Usage>,
+}
+
+/// How an attempt has ended.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The attempt succeeded, and has made these files.
+    Done(Vec<File>),
+    /// The attempt failed.
+    Failed(Failure),
+    /// The worker returns the item without a result, for example because it is being stopped. This does
+    /// not count as an attempt.
+    Released,
+}
+
+fn is_false(value: &bool) -> bool {
+    !value
+}
+
+// === impl Outcome ===
+
+impl From<Failure> for Outcome {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+// === impl Report ===
+
+impl Report {
+    /// A report from the worker that has the current lease of an item.
+    #[must_use]
+    pub fn new(item: &Item, outcome: Outcome) -> Self {
+        Self::of(item.id.clone(), item.epoch, outcome)
+    }
+
+    /// A report about the item with this id, from the worker that got it with this epoch.
+    #[must_use]
+    pub fn of(id: String, epoch: u64, outcome: Outcome) -> Self {
+        Self {
+            id,
+            epoch,
+            outcome,
+            log_key: None,
+            usage: None,
+        }
+    }
+
+    /// Adds the processor time and memory of the attempt. They are left out if the queue that has given
+    /// out the item is of an earlier version, because that would refuse the report.
+    #[must_use]
+    pub fn with_usage(self, item: &Item, usage: Option<Usage>) -> Self {
+        // Earlier versions do not say when an attempt has begun.
+        let is_accepted = item.started_ms > 0;
+        Self {
+            usage: usage.filter(|_| is_accepted),
+            ..self
+        }
+    }
+
+    /// Whether others can use its files by their names.
+    pub(super) fn is_valid(&self) -> bool {
+        match &self.outcome {
+            Outcome::Done(files) => files.iter().all(|file| is_inside(&file.name)),
+            _ => true,
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Ids of submitted files whose items were removed: `submit --watch` must not process them twice.
+//!
+//! The command asks for the files that it sees. An id that was not asked for in a long time belongs to a
+//! file that is gone, and is removed.
+
+use anyhow::Result;
+
+use super::{Item, KnownItem, Transaction, key};
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+/// Ids are removed when no command has asked for them for this time.
+const UNUSED_MAX_MS: u64 = 90 * DAY_MS;
+
+impl Transaction<'_> {
+    /// Remembers an item that is being removed, if its submission wants it.
+    pub(super) fn remember(&mut self, item: &Item) -> Result<()> {
+        if item.remember && item.id == item.root {
+            let key = key::remembered(&item.id);
+            self.records.put(&key, &self.now.to_be_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// Whether the queue has had this item. Asking keeps the id for a longer time.
+    pub(super) fn is_remembered(&mut self, id: &str) -> Result<bool> {
+        let key = key::remembered(id);
+        let Some(last_used) = self.records.get(&key)? else {
+            return Ok(false);
+        };
+        if self.now.saturating_sub(read_time(&last_used)) > DAY_MS {
+            self.records.put(&key, &self.now.to_be_bytes())?;
+        }
+        Ok(true)
+    }
+
+    /// The progress of an item that was removed after it had ended.
+    pub(super) fn remembered(&mut self, id: &str) -> Result<Option<KnownItem>> {
+        let is_remembered = self.is_remembered(id)?;
+        Ok(is_remembered.then(|| KnownItem {
+            id: id.to_owned(),
+            done: 1,
+            ..KnownItem::default()
+        }))
+    }
+
+    /// Removes the ids of files that are gone.
+    pub(super) fn forget_unused(&mut self) -> Result<()> {
+        let mut unused = Vec::new();
+        self.each(key::REMEMBERED, |transaction, key, last_used| {
+            if transaction.now.saturating_sub(read_time(last_used)) > UNUSED_MAX_MS {
+                unused.push(key.to_vec());
+            }
+            Ok(())
+        })?;
+        for key in unused {
+            self.records.remove(&key)?;
+        }
+        Ok(())
+    }
+}
+
+fn read_time(bytes: &[u8]) -> u64 {
+    bytes.try_into().map_or(0, u64::from_be_bytes)
+}

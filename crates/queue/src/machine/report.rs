@@ -1,0 +1,243 @@
+//! Handles the reports of workers: an item is done, has failed, or is handed back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use retry_policy::RetryPolicy;
+
+use super::order::{place_below, sort_by_name, with_byte_number};
+use super::{Failure, File, Item, Lease, Outcome, Report, State, Transaction, Verdict};
+use crate::name::hash;
+use crate::pipeline::OnDead;
+
+/// Pause before an attempt that could not begin is repeated.
+const POSTPONED_MS: u64 = 5_000;
+/// Number of failed attempts that are stored with an item. The number is small in tests, so that they
+/// reach the limit.
+const ATTEMPTS_MAX: usize = if cfg!(test) { 1 } else { 5 };
+
+/// An item that follows from an output of another one.
+struct Follower {
+    /// Position of the stage that gets the item.
+    stage: usize,
+    /// The port from which the output came.
+    port: Option<String>,
+    item: Item,
+}
+
+impl Transaction<'_> {
+    /// Handles the report of a worker. Returns false if the worker's lease had expired.
+    pub(super) fn report(&mut self, report: Report) -> Result<bool> {
+        let lease = self.queue.leases.take(&report.id, report.epoch);
+        let Some(Lease {
+            stage, mut item, ..
+        }) = lease
+        else {
+            // The worker repeats its report if the answer was lost.
+            let done = |item: Item| item.epoch == report.epoch && item.state == State::Done;
+            let again = matches!(report.outcome, Outcome::Done(_))
+                && self.item(&report.id)?.is_some_and(done);
+            self.queue.counters.fenced += u64::from(!again);
+            return Ok(again);
+        };
+        item.logs.extend(report.log_key);
+        if item.logs.len() > ATTEMPTS_MAX {
+            item.logs.remove(0);
+        }
+        match report.outcome {
+            Outcome::Done(files) => {
+                item.usage = report.usage;
+                self.done(stage, item, files)?;
+            }
+            Outcome::Failed(mut failure) => {
+                failure.usage = failure.usage.or(report.usage);
+                self.failed(stage, item, failure)?;
+            }
+            Outcome::Released => self.enqueue(stage, item)?,
+        }
+        Ok(true)
+    }
+
+    /// Gives the outputs of an item to the next stages, and finishes the item.
+    fn done(&mut self, stage: usize, mut item: Item, files: Vec<File>) -> Result<()> {
+        self.queue.counters.done += 1;
+        if item.started_ms > 0 {
+            item.took_ms = self.now.saturating_sub(item.started_ms);
+        }
+        if item.partial {
+            let part = Item {
+                files,
+                id: item.id.clone(),
+                partial: false,
+                ..following(&item)
+            };
+            self.gather(stage, part)?;
+            return self.finish(stage, item, State::Done);
+        }
+        self.queue.unrouted.clear();
+        for follower in self.followers(stage, &mut item, files) {
+            self.deliver(follower.stage, follower.item)?;
+        }
+        item.unrouted = std::mem::take(&mut self.queue.unrouted);
+        self.finish(stage, item, State::Done)
+    }
+
+    /// The items that follow from the outputs of an item, with their stages and in their order. Files
+    /// that no stage needs stay with the item.
+    fn followers(&self, stage: usize, item: &mut Item, files: Vec<File>) -> Vec<Follower> {
+        let pipeline = &self.queue.pipeline;
+        let mut ports: BTreeMap<Option<String>, Vec<File>> = BTreeMap::new();
+        for mut file in files {
+            let port = file.name.split_once('/').and_then(|(port, rest)| {
+                pipeline.takers(stage, Some(port)).next()?;
+                Some((port.to_owned(), rest.to_owned()))
+            });
+            let port = port.map(|(port, rest)| {
+                file.name = rest;
+                port
+            });
+            ports.entry(port).or_default().push(file);
+        }
+
+        let mut followers = Vec::new();
+        for (port, mut files) in ports {
+            let takers: Vec<usize> = pipeline.takers(stage, port.as_deref()).collect();
+            if takers.is_empty() {
+                item.outputs.extend(files);
+                continue;
+            }
+            sort_by_name(&mut files, |file| &file.name);
+            let is_alone = files.len() == 1;
+            for file in files {
+                let mut next = following(item);
+                next.meta.extend(file.meta.clone());
+                let name = file.name.clone();
+                next.files = vec![file];
+                for &taker in &takers {
+                    let to = &pipeline.stages[taker].name;
+                    let way = match (&port, is_alone) {
+                        (None, true) => to.clone(),
+                        (None, false) => format!("{to}:{name}"),
+                        // Another port may have a file of the same name.
+                        (Some(port), true) => format!("{to}:{port}"),
+                        (Some(port), false) => format!("{to}:{port}/{name}"),
+                    };
+                    let id = below(&item.id, &way);
+                    followers.push(Follower {
+                        stage: taker,
+                        port: port.clone(),
+                        item: Item { id, ..next.clone() },
+                    });
+                }
+            }
+        }
+        if followers.len() > 1 {
+            // Stable, so that the files for each stage stay in their order.
+            followers.sort_by_key(|follower| &pipeline.stages[follower.stage].name);
+            for (position, follower) in followers.iter_mut().enumerate() {
+                follower.item.place = place_below(&item.place, position);
+            }
+            if pipeline.needs_byte_order(stage, &self.queue.gathers[stage]) {
+                self.add_byte_numbers(&mut followers);
+            }
+        }
+        followers
+    }
+
+    /// Adds to the places of followers their numbers in the order of bytes.
+    fn add_byte_numbers(&self, followers: &mut [Follower]) {
+        let mut positions: Vec<usize> = (0..followers.len()).collect();
+        positions.sort_by_key(|&position| {
+            let Follower { stage, port, item } = &followers[position];
+            let file_name = item.files.first().map(|file| &file.name);
+            (&self.queue.pipeline.stages[*stage].name, port, file_name)
+        });
+        for (byte_number, position) in positions.into_iter().enumerate() {
+            if byte_number != position {
+                let item = &mut followers[position].item;
+                item.place = with_byte_number(&item.place, byte_number);
+            }
+        }
+    }
+
+    /// Handles a failed attempt: the item is tried again, or given up.
+    pub(super) fn failed(&mut self, at: usize, mut item: Item, mut failure: Failure) -> Result<()> {
+        self.queue.counters.failed += 1;
+        failure.at_ms = self.now;
+        let verdict = failure.verdict;
+        let after = failure.after_ms;
+        if verdict == Verdict::Misconfigured {
+            let reason = format!("{}: {}", failure.cause, failure.log.trim());
+            self.stage_record(at).paused.get_or_insert(reason);
+        }
+        item.attempts.push(failure);
+        if item.attempts.len() > ATTEMPTS_MAX {
+            item.attempts.remove(0);
+        }
+        item.failures += u64::from(verdict == Verdict::Retry);
+        item.crashes += u64::from(verdict == Verdict::Crash);
+        let retry = self.queue.pipeline.stages[at].retry;
+        let over = item.failures >= retry.max || item.crashes >= retry.crashes;
+        if verdict == Verdict::Dead || over {
+            return self.finish(at, item, State::Dead);
+        }
+        if verdict != Verdict::Misconfigured {
+            let policy = RetryPolicy {
+                first_pause: Duration::from_millis(retry.base_ms),
+                pause_max: Duration::from_millis(retry.cap_ms),
+            };
+            let earlier_failures = (item.failures + item.crashes).saturating_sub(1);
+            let earlier_failures = u32::try_from(earlier_failures).unwrap_or(u32::MAX);
+            let pause = policy.pause_us(earlier_failures) / 1000;
+            // Items that failed at the same time are not all repeated at the same time.
+            let spread = hash(&format!("{}{}", item.id, item.epoch)) % (pause / 5 * 2 + 1);
+            let pause = match verdict {
+                Verdict::Postponed => POSTPONED_MS,
+                _ => pause - pause / 5 + spread,
+            };
+            item.due_ms = self.now.saturating_add(after.unwrap_or(pause));
+        }
+        self.enqueue(at, item)
+    }
+
+    /// Puts an item into a final state, and tells its submission and its groups.
+    pub(super) fn finish(&mut self, stage: usize, mut item: Item, state: State) -> Result<()> {
+        self.release_key(stage, &mut item)?;
+        item.due_ms = 0;
+        let now = self.now;
+        self.set_state(stage, &mut item, state, now)?;
+        if let Some(run) = self.run(&item.run)? {
+            run.left = run.left.saturating_sub(1);
+            run.changed_ms = now;
+            *run.ended(state) += 1;
+        }
+        match state {
+            State::Dead => self.leave_groups(stage, &item, |on_dead| on_dead != OnDead::Wait),
+            _ => self.leave_groups(stage, &item, |_| true),
+        }
+    }
+}
+
+/// A new item with the properties that it inherits from the item before it.
+pub(super) fn following(item: &Item) -> Item {
+    Item {
+        run: item.run.clone(),
+        root: item.root.clone(),
+        place: item.place.clone(),
+        name: item.name.clone(),
+        meta: item.meta.clone(),
+        priority: item.priority,
+        ..Item::default()
+    }
+}
+
+/// The id of an item that follows from another one. Longer ids are replaced by a hash, so that they do
+/// not grow with each stage.
+pub(super) fn below(id: &str, way: &str) -> String {
+    const ID_BYTES_KEPT: usize = 256;
+    match id.len() > ID_BYTES_KEPT {
+        true => format!("~{:016x}>{way}", hash(id)),
+        false => format!("{id}>{way}"),
+    }
+}

@@ -1,0 +1,511 @@
+//! `requeue`: tries items again, and makes everything again that was made from them.
+//!
+//! The results of a finished item have gone on to other items, joins and reduces. All of these are taken
+//! back first, as if the item had never been done. Its new results then go the same way.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::report::{below, following};
+use super::{
+    Again, Changed, Choice, File, Item, Part, Reply, State, Transaction, key, read, write,
+};
+use crate::item::Group;
+use crate::pipeline::{Kind, OnDead};
+
+/// Items whose results are taken back.
+#[derive(Default)]
+struct Withdrawn {
+    /// For each item: the id of the submitted item, and the beginning of the ids of all that follows.
+    origins: BTreeSet<(String, String)>,
+}
+
+/// Parts of a group that were passed on, with their files.
+struct Passed {
+    parts: Vec<Part>,
+    files: Vec<File>,
+}
+
+impl Transaction<'_> {
+    /// Tries again items that were given up. Items that are named are tried again even if they are done
+    /// or cancelled.
+    pub(super) fn requeue(&mut self, choice: &Choice) -> Result<Reply> {
+        let named = [State::Dead, State::Done, State::Cancelled];
+        let states = if choice.ids.is_empty() {
+            &named[..1]
+        } else {
+            &named
+        };
+        let (items, next) = self.choose(choice, states)?;
+        for item in &items {
+            if let Some(reason) = self.why_not_renewable(item)?
+                && !self.can_start_over(&item.root)?
+            {
+                return Ok(Reply::Refused(reason));
+            }
+        }
+
+        let changed = items.len() as u64;
+        for item in items {
+            if self.why_not_renewable(&item)?.is_some() {
+                // The queue does not know the other parts of a join. All of them are made again.
+                self.make_again(&item.root, Again::All)?;
+            } else {
+                self.try_again(&item.id)?;
+            }
+        }
+        Ok(Reply::Changed(Changed { changed, next }))
+    }
+
+    /// Starts a finished item again, as if it were new.
+    pub(super) fn try_again(&mut self, id: &str) -> Result<()> {
+        // An item that was tried again before may have taken this one back, and makes it again.
+        let Some(item) = self.item(id)?.filter(|item| item.state.is_final()) else {
+            return Ok(());
+        };
+        let Some(stage) = self.stage_of(&item) else {
+            return Ok(());
+        };
+        self.enter_groups_again(stage, &item)?;
+        self.withdraw_results(stage, &item)?;
+        if self.queue.pipeline.stages[stage].run.is_none() {
+            return self.pass_on_again(stage, item);
+        }
+
+        let mut item = item;
+        let state = item.state;
+        let unrouted = item.unrouted.len() as u64;
+        if let Some(run) = self.run(&item.run)? {
+            run.left += 1;
+            *run.ended(state) -= 1;
+            run.unrouted = run.unrouted.saturating_sub(unrouted);
+        }
+        self.forget_unrouted(&item);
+        item.unrouted.clear();
+        item.outputs.clear();
+        item.usage = None;
+        item.took_ms = 0;
+        item.failures = 0;
+        item.crashes = 0;
+        item.expires_ms = 0;
+        item.turn = self.next_turn(stage, &item)?;
+        self.enqueue(stage, item)
+    }
+
+    /// Passes on an item of a stage without a command, as if it had just come.
+    fn pass_on_again(&mut self, stage: usize, item: Item) -> Result<()> {
+        if let Kind::Gather { .. } = self.queue.pipeline.stages[stage].kind {
+            // The files were collected from other items, and are still the same.
+            return self.leave_groups(stage, &item, |_| true);
+        }
+        self.remove(&item.id)?;
+        let like_new = Item {
+            id: item.id.clone(),
+            place: item.place.clone(),
+            files: item.files.clone(),
+            parts: item.parts.clone(),
+            ..following(&item)
+        };
+        self.enter(stage, like_new)?;
+        self.leave_groups(stage, &item, |_| true)
+    }
+
+    /// Makes results of a submitted item again.
+    pub(super) fn make_again(&mut self, id: &str, again: Again) -> Result<()> {
+        let pipeline = self.queue.pipeline.clone();
+        let entries: Vec<usize> = pipeline.entries().collect();
+        let Some(known) = self.item(id)? else {
+            return Ok(());
+        };
+        let mut first_items = Vec::new();
+        for (position, &stage) in entries.iter().enumerate() {
+            let mut item = Item {
+                id: known.id.clone(),
+                files: known.files.clone(),
+                ..following(&known)
+            };
+            if position > 0 {
+                item.id = below(&known.id, &pipeline.stages[stage].name);
+            }
+            match self.item(&item.id)? {
+                Some(first) => first_items.push(first),
+                // The stage is new in the pipeline.
+                None => self.enter(stage, item)?,
+            }
+        }
+
+        let mut chosen = Vec::new();
+        if again == Again::Outdated {
+            for item in &first_items {
+                chosen.extend(self.followers_of(item)?);
+            }
+            chosen.extend(self.results_of_run(&known.run)?);
+            chosen.extend(first_items);
+            let is_missing = |item: &Item| matches!(item.state, State::Dead | State::Cancelled);
+            chosen.retain(|item| is_missing(item) || self.is_outdated(item));
+            // An item makes those after it again, so the first stages come first.
+            chosen.sort_by_key(|item| self.stage_of(item));
+        } else {
+            chosen = first_items;
+        }
+        for item in chosen {
+            self.try_again(&item.id)?;
+        }
+        Ok(())
+    }
+
+    /// The results of the `reduce` stages for a submission, with the items that follow from them.
+    pub(super) fn results_of_run(&self, run: &str) -> Result<Vec<Item>> {
+        let mut results = Vec::new();
+        for stage in &self.queue.pipeline.stages {
+            if !stage.collects_runs() {
+                continue;
+            }
+            if let Some(result) = self.item(&below(run, &stage.name))? {
+                results.extend(self.followers_of(&result)?);
+                results.push(result);
+            }
+        }
+        Ok(results)
+    }
+
+    /// Makes the groups wait for an item again. Those that wait for dead items still count it.
+    fn enter_groups_again(&mut self, stage: usize, item: &Item) -> Result<()> {
+        let is_dead = item.state == State::Dead;
+        for (at, scope, on_dead) in self.groups(Some(stage), item) {
+            if is_dead && on_dead == OnDead::Wait {
+                continue;
+            }
+            self.enter_group(at, &scope)?;
+            if is_dead {
+                self.change_group(at, &scope, |group| {
+                    group.dead = group.dead.saturating_sub(1)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Says why the results of an item cannot be made again, if they cannot.
+    pub(super) fn why_not_renewable(&self, item: &Item) -> Result<Option<String>> {
+        let Some(stage) = self.stage_of(item).filter(|_| item.state != State::Dead) else {
+            return Ok(None);
+        };
+        for (at, scope, _) in self.groups(Some(stage), item) {
+            let key = key::group(self.number(at), &scope);
+            let group = read::<Group>(self.records, &key)?.unwrap_or_default();
+            if !self.can_reopen(at, &scope, &group, item)? {
+                let gather = &self.queue.pipeline.stages[at].name;
+                return Ok(Some(format!(
+                    "item {} was not tried again, because stage {gather} has used its results, and \
+                     the queue does not know the other files any more from which {gather} has made \
+                     its own: an earlier version has not stored them, or `retention` is over; \
+                     change the submitted files, for example with `touch`, and submit them again",
+                    item.id
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether everything that came from a submitted item can be made again from its beginning. This also
+    /// works for a `join` of an earlier version, which has not stored the parts that it has joined.
+    fn can_start_over(&self, root: &str) -> Result<bool> {
+        if self.item(root)?.is_none() {
+            return Ok(false);
+        }
+        let pipeline = &self.queue.pipeline;
+        for (position, stage) in pipeline.entries().enumerate() {
+            let id = if position == 0 {
+                root.to_owned()
+            } else {
+                below(root, &pipeline.stages[stage].name)
+            };
+            let Some(first) = self.item(&id)? else {
+                // The stage is new in the pipeline.
+                continue;
+            };
+            if !first.state.is_final() {
+                return Ok(false);
+            }
+            for (at, scope, _) in self.groups(Some(stage), &first) {
+                let key = key::group(self.number(at), &scope);
+                let group = read::<Group>(self.records, &key)?.unwrap_or_default();
+                // All parts of such a group come from the submitted item.
+                let is_made_again = scope == root && group.rounds == 0;
+                if !is_made_again && !self.can_reopen(at, &scope, &group, &first)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the queue knows all files that a group has passed on.
+    fn can_reopen(&self, at: usize, scope: &str, group: &Group, item: &Item) -> Result<bool> {
+        if scope == item.id {
+            // All files of the group come from this item, and are made again.
+            return Ok(true);
+        }
+        if group.fired && self.passed(at, scope, group)?.is_none() {
+            return Ok(false);
+        }
+        for round in 1..=group.rounds {
+            let step = self.item(&self.round_id(at, scope, round))?;
+            if step.is_some_and(|step| step.parts.is_empty()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Removes everything that was made from the results of an item.
+    fn withdraw_results(&mut self, stage: usize, item: &Item) -> Result<()> {
+        let mut withdrawn = Withdrawn::default();
+        let has_results = item.state != State::Dead;
+        if has_results {
+            withdrawn.add(item);
+            self.remove_followers(item, &mut withdrawn)?;
+        }
+        // Groups come in the order of their stages, so a group sees what was removed from those before it.
+        for (at, scope, _) in self.groups(Some(stage), item) {
+            let key = key::group(self.number(at), &scope);
+            let Some(group) = read::<Group>(self.records, &key)? else {
+                continue;
+            };
+            // A group that has gone on without a dead item must wait for it now.
+            let is_affected = group.fired || !withdrawn.origins.is_empty();
+            if is_affected && self.can_reopen(at, &scope, &group, item)? {
+                self.reopen(at, &scope, &group, item, &mut withdrawn)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes back what a group has passed on, and removes the parts that are made again.
+    fn reopen(
+        &mut self,
+        at: usize,
+        scope: &str,
+        group: &Group,
+        item: &Item,
+        withdrawn: &mut Withdrawn,
+    ) -> Result<()> {
+        if group.fired {
+            self.change_group(at, scope, |group| {
+                group.fired = false;
+                group.parts = 0;
+                group.passed.clear();
+                group.passed_files.clear();
+            })?;
+        }
+
+        // A step has only parts of earlier ones, so one look at each is enough.
+        let rounds = if withdrawn.origins.is_empty() {
+            0
+        } else {
+            group.rounds
+        };
+        for round in 1..=rounds {
+            let Some(step) = self.item(&self.round_id(at, scope, round))? else {
+                continue;
+            };
+            if step.id != item.id && step.parts.iter().any(|part| withdrawn.has(part)) {
+                withdrawn.add(&step);
+                self.remove(&step.id)?;
+                let passed = Passed {
+                    parts: step.parts,
+                    files: step.files,
+                };
+                self.put_back(at, scope, passed, withdrawn)?;
+            }
+        }
+
+        if group.fired {
+            let result = self.result_of(at, scope, item)?;
+            let passed = self.passed(at, scope, group)?;
+            withdrawn.add(&result);
+            self.remove_followers(&result, withdrawn)?;
+            self.remove(&result.id)?;
+            if let Some(passed) = passed {
+                self.put_back(at, scope, passed, withdrawn)?;
+            }
+        }
+
+        for (root, prefix) in &withdrawn.origins {
+            let [from, to] = key::parts_below(self.number(at), scope, prefix);
+            for (key, files) in self.records.scan(&from, &to, usize::MAX)? {
+                let part = key::read_part(&key, scope, files.len());
+                if part.root == *root {
+                    self.records.remove(&key)?;
+                    self.change_group(at, scope, |group| group.parts -= 1)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets parts wait in their group again, without those that are made again.
+    fn put_back(
+        &mut self,
+        at: usize,
+        scope: &str,
+        passed: Passed,
+        withdrawn: &Withdrawn,
+    ) -> Result<()> {
+        let mut files = passed.files.into_iter();
+        for part in passed.parts {
+            let own: Vec<File> = files.by_ref().take(part.files).collect();
+            if withdrawn.has(&part) {
+                continue;
+            }
+            let key = key::part_again(self.number(at), scope, &part);
+            write(self.records, &key, &own)?;
+            self.change_group(at, scope, |group| group.parts += 1)?;
+        }
+        Ok(())
+    }
+
+    /// Parts that a group has passed on as its result; none if the queue does not know them any more.
+    fn passed(&self, at: usize, scope: &str, group: &Group) -> Result<Option<Passed>> {
+        if !group.passed.is_empty() {
+            return Ok(Some(Passed {
+                parts: group.passed.clone(),
+                files: group.passed_files.clone(),
+            }));
+        }
+        let id = below(scope, &self.queue.pipeline.stages[at].name);
+        let result = self.item(&id)?;
+        let known = result.filter(|result| !result.parts.is_empty() || result.files.is_empty());
+        Ok(known.map(|result| Passed {
+            parts: result.parts,
+            files: result.files,
+        }))
+    }
+
+    /// The item that a group was passed on as. Without a command, only the items after it have records.
+    fn result_of(&self, at: usize, scope: &str, item: &Item) -> Result<Item> {
+        let stage = &self.queue.pipeline.stages[at];
+        let id = below(scope, &stage.name);
+        if let Some(result) = self.item(&id)? {
+            return Ok(result);
+        }
+        let root = if stage.collects_runs() {
+            id.clone()
+        } else {
+            scope.to_owned()
+        };
+        Ok(Item {
+            id,
+            root,
+            run: item.run.clone(),
+            stage: stage.name.clone(),
+            ..Item::default()
+        })
+    }
+
+    fn round_id(&self, at: usize, scope: &str, round: u64) -> String {
+        let stage = &self.queue.pipeline.stages[at].name;
+        below(scope, &format!("{stage}:{round}"))
+    }
+
+    /// Removes all items that came from another one without a join between them.
+    fn remove_followers(&mut self, item: &Item, withdrawn: &mut Withdrawn) -> Result<()> {
+        for follower in self.followers_of(item)? {
+            withdrawn.add(&follower);
+            self.remove(&follower.id)?;
+        }
+        Ok(())
+    }
+
+    /// Removes an item in any state. No group that waits for it is passed on by that.
+    fn remove(&mut self, id: &str) -> Result<()> {
+        let Some(mut item) = self.item(id)? else {
+            return Ok(());
+        };
+        // A worker may still have the item. Its report must not count for the next item with this id.
+        self.queue.summary.epoch_min = self.queue.summary.epoch_min.max(item.epoch);
+        self.queue.leases.remove(id);
+
+        let state = item.state;
+        let unrouted = item.unrouted.len() as u64;
+        if let Some(run) = self.run(&item.run)? {
+            if state.is_final() {
+                *run.ended(state) -= 1;
+            } else {
+                run.left -= 1;
+            }
+            run.unrouted = run.unrouted.saturating_sub(unrouted);
+        }
+        let Some(stage) = self.stage_of(&item) else {
+            return self.forget_lost(&item);
+        };
+        for (at, scope, on_dead) in self.groups(Some(stage), &item) {
+            if scope == item.id {
+                self.remove_group(at, &scope)?;
+                continue;
+            }
+            let is_awaited = !state.is_final() || state == State::Dead && on_dead == OnDead::Wait;
+            self.change_group(at, &scope, |group| {
+                group.pending -= u64::from(is_awaited);
+                group.dead -= u64::from(state == State::Dead && !is_awaited);
+            })?;
+        }
+        self.forget(stage, &item)?;
+        self.release_key(stage, &mut item)
+    }
+
+    /// Removes an item whose stage is not in the pipeline any more.
+    fn forget_lost(&mut self, item: &Item) -> Result<()> {
+        let stages = &mut self.queue.summary.stages;
+        if let Some(number) = stages.iter().position(|stage| stage.name == item.stage) {
+            stages[number].counts[item.state as usize] -= 1;
+            self.records.remove(&key::index(number as u16, item))?;
+        }
+        self.records.remove(&key::item(&item.id))
+    }
+
+    fn remove_group(&mut self, at: usize, scope: &str) -> Result<()> {
+        let [from, to] = key::parts(self.number(at), scope);
+        for (key, _) in self.records.scan(&from, &to, usize::MAX)? {
+            self.records.remove(&key)?;
+        }
+        self.records.remove(&key::group(self.number(at), scope))
+    }
+
+    /// Changes the record of a group, if there is one.
+    fn change_group(
+        &mut self,
+        at: usize,
+        scope: &str,
+        change: impl FnOnce(&mut Group),
+    ) -> Result<()> {
+        let key = key::group(self.number(at), scope);
+        let Some(mut group) = read::<Group>(self.records, &key)? else {
+            return Ok(());
+        };
+        change(&mut group);
+        write(self.records, &key, &group)
+    }
+}
+
+// === impl Withdrawn ===
+
+impl Withdrawn {
+    fn add(&mut self, item: &Item) {
+        let followers = below(&item.id, "");
+        self.origins.insert((item.root.clone(), followers));
+        // An intermediate step of a `fan` is a part of its own group, with its own id.
+        self.origins
+            .insert((item.root.clone(), format!("{}\0", item.id)));
+    }
+
+    /// Whether a part came from one of the items.
+    fn has(&self, part: &Part) -> bool {
+        let is_origin = |prefix: String| self.origins.contains(&(part.root.clone(), prefix));
+        let ends = part.id.match_indices('>').map(|(at, _)| at + 1);
+        is_origin(format!("{}\0", part.id))
+            || ends.map(|end| part.id[..end].to_owned()).any(is_origin)
+    }
+}

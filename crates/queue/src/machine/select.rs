@@ -1,0 +1,320 @@
+//! Lists and cancels the items that a user has chosen, and pauses stages.
+
+use anyhow::{Context, Result};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::causes::cause_of;
+use super::{
+    Changed, Content, Item, MISSING_ITEM, Page, Pause, Reply, Run, State, Transaction, key,
+};
+use crate::pipeline::OnDead;
+
+/// Records looked at for one request, so that workers need not wait for long.
+const LOOKED_AT_MAX: usize = 5_000;
+/// The same for a request with a `limit`. Pages in a browser send many of these.
+const LOOKED_AT_WITH_LIMIT_MAX: usize = 200;
+
+/// Chooses items. An item must fulfil all given conditions.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Choice {
+    /// Ids of items.
+    pub ids: Vec<String>,
+    /// Name of a stage.
+    pub stage: Option<String>,
+    /// Name of a submission.
+    pub run: Option<String>,
+    /// State of the items.
+    pub state: Option<State>,
+    /// Text that the reason or the output of the last failed attempt contains.
+    pub error: Option<String>,
+    /// Cause of failed items, as `/v1/causes` lists it.
+    // Earlier versions refuse fields that they do not know, so new ones are only sent if they are used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// Text that the id or the name of a file contains. Upper and lower case are the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Largest number of items to list or to change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u64>,
+    /// Whether to leave out the output of commands and the content of files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub brief: Option<bool>,
+    /// Value of `next` in the previous answer, to continue a list.
+    pub after: Option<String>,
+}
+
+/// Submissions with their names.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct RunList {
+    /// The submissions.
+    pub submissions: Vec<NamedRun>,
+    /// If there are more submissions: the name after which the next request continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// A submission with its name.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct NamedRun {
+    /// Name of the submission.
+    pub name: String,
+    /// Number of its items in each state.
+    #[serde(flatten)]
+    pub run: Run,
+}
+
+// === impl Choice ===
+
+impl Choice {
+    /// Whether all items are chosen.
+    pub fn is_all(&self) -> bool {
+        let all = Self {
+            limit: self.limit,
+            brief: self.brief,
+            after: self.after.clone(),
+            ..Self::default()
+        };
+        *self == all
+    }
+
+    /// Whether an item fulfils all conditions.
+    fn includes(&self, item: &Item) -> bool {
+        let is_equal = |wanted: &Option<String>, value: &str| {
+            wanted.as_deref().is_none_or(|wanted| wanted == value)
+        };
+        self.state.is_none_or(|state| state == item.state)
+            && is_equal(&self.stage, &item.stage)
+            && is_equal(&self.run, &item.run)
+            && self
+                .error
+                .as_deref()
+                .is_none_or(|text| has_error(item, text))
+            && self.name.as_deref().is_none_or(|text| has_name(item, text))
+    }
+}
+
+/// Whether the last failed attempt has a text in its reason or output.
+fn has_error(item: &Item, text: &str) -> bool {
+    let last = item.attempts.last();
+    last.is_some_and(|failure| failure.cause.contains(text) || failure.log.contains(text))
+}
+
+/// Whether the id or the name of a file has a text.
+fn has_name(item: &Item, text: &str) -> bool {
+    let text = text.to_lowercase();
+    let has_text = |name: &str| name.to_lowercase().contains(&text);
+    has_text(&item.id) || has_text(&item.name) || item.files.iter().any(|it| has_text(&it.name))
+}
+
+impl Transaction<'_> {
+    /// Returns the first id of which the queue has no item.
+    pub(super) fn unknown<'a>(&self, ids: &'a [String]) -> Result<Option<&'a String>> {
+        for id in ids {
+            if self.records.get(&key::item(id))?.is_none() {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the chosen items in any of these states, and where the next request continues.
+    pub(super) fn choose(
+        &mut self,
+        choice: &Choice,
+        states: &[State],
+    ) -> Result<(Vec<Item>, Option<String>)> {
+        let mut found = Vec::new();
+        if !choice.ids.is_empty() {
+            for id in &choice.ids {
+                let item = self.item(id)?;
+                let is_chosen = |item: &Item| {
+                    let cause = choice.cause.as_ref();
+                    let has_cause = cause.is_none_or(|cause| *cause == cause_of(item));
+                    states.contains(&item.state) && has_cause && choice.includes(item)
+                };
+                found.extend(item.filter(is_chosen));
+            }
+            return Ok((found, None));
+        }
+
+        let limit = choice
+            .limit
+            .map_or(usize::MAX, |limit| limit.max(1) as usize);
+        let mut to_look_at = match choice.limit {
+            Some(_) => LOOKED_AT_WITH_LIMIT_MAX,
+            None => LOOKED_AT_MAX,
+        };
+        let after = choice.after.as_deref().and_then(unhex).unwrap_or_default();
+        for stage in self.stages_in_order_of_keys() {
+            let name = &self.queue.pipeline.stages[stage].name;
+            if choice.stage.as_ref().is_some_and(|wanted| wanted != name) {
+                continue;
+            }
+            for &state in states {
+                if choice.state.is_some_and(|wanted| wanted != state) {
+                    continue;
+                }
+                let [from, to] = key::all_items_in_state(self.number(stage), state);
+                let from = from.max(after.clone());
+                let (entries, unread) = match &choice.cause {
+                    None => (self.records.scan(&from, &to, to_look_at)?, None),
+                    Some(_) if state != State::Dead || from >= to => continue,
+                    Some(cause) => self.failed_with_cause(stage, cause, &from, to_look_at)?,
+                };
+                for (key, id) in entries {
+                    to_look_at -= 1;
+                    let item = self.item(str::from_utf8(&id)?)?.context(MISSING_ITEM)?;
+                    found.extend(Some(item).filter(|item| choice.includes(item)));
+                    if to_look_at == 0 || found.len() >= limit {
+                        let next = [key.as_slice(), &[0]].concat();
+                        return Ok((found, Some(hex(&next))));
+                    }
+                }
+                if let Some(next) = unread {
+                    return Ok((found, Some(hex(&next))));
+                }
+            }
+        }
+        Ok((found, None))
+    }
+
+    /// The stages in the order of their keys in the index. A list that is read in several requests
+    /// continues at a key.
+    fn stages_in_order_of_keys(&self) -> Vec<usize> {
+        let mut stages: Vec<usize> = (0..self.queue.pipeline.stages.len()).collect();
+        stages.sort_by_key(|stage| self.number(*stage));
+        stages
+    }
+
+    /// Lists the chosen items.
+    pub(super) fn list(&mut self, choice: &Choice) -> Result<Reply> {
+        let (mut items, next) = self.choose(choice, &State::ALL)?;
+        if choice.brief == Some(true) {
+            items.iter_mut().for_each(shorten);
+        }
+        Ok(Reply::Items(Page { items, next }))
+    }
+
+    /// Lists submissions in the order of their names.
+    pub(super) fn runs(&mut self, after: Option<&str>) -> Result<RunList> {
+        // Submissions that this transaction has changed are only in memory.
+        self.queue.save(self.records)?;
+        let [first, end] = key::all(b'r');
+        let from = after.map_or(first, |name| [key::run(name), vec![0]].concat());
+        let records = self.records.scan(&from, &end, LOOKED_AT_MAX)?;
+
+        let mut list = RunList::default();
+        for (key, value) in &records {
+            list.submissions.push(NamedRun {
+                name: String::from_utf8_lossy(&key[1..]).into_owned(),
+                run: serde_json::from_slice(value)?,
+            });
+        }
+        if records.len() == LOOKED_AT_MAX {
+            list.next = list.submissions.last().map(|last| last.name.clone());
+        }
+        Ok(list)
+    }
+
+    /// Cancels the chosen items, unless they are done.
+    pub(super) fn cancel(&mut self, choice: &Choice) -> Result<Reply> {
+        let states = [
+            State::Held,
+            State::Delayed,
+            State::Ready,
+            State::Leased,
+            State::Dead,
+        ];
+        let (items, next) = self.choose(choice, &states)?;
+        let changed = items.len() as u64;
+        for item in items {
+            if let Some(stage) = self.stage_of(&item) {
+                self.cancel_item(stage, item)?;
+            }
+        }
+        if let (Some(run), None) = (&choice.run, &next) {
+            self.close(run)?;
+        }
+        Ok(Reply::Changed(Changed { changed, next }))
+    }
+
+    fn cancel_item(&mut self, stage: usize, mut item: Item) -> Result<()> {
+        // A worker that has the item learns this from its next heartbeat, and cannot finish the item.
+        self.queue.leases.remove(&item.id);
+        item.epoch += 1;
+        if item.state != State::Dead {
+            return self.finish(stage, item, State::Cancelled);
+        }
+
+        if let Some(run) = self.run(&item.run)? {
+            run.dead = run.dead.saturating_sub(1);
+            run.cancelled += 1;
+        }
+        let now = self.now;
+        self.set_state(stage, &mut item, State::Cancelled, now)?;
+        // Other joins have continued without the item when it was given up.
+        self.leave_groups(stage, &item, |on_dead| on_dead == OnDead::Wait)
+    }
+
+    /// Pauses a stage or all stages. Without a reason, they start items again.
+    pub(super) fn pause(&mut self, pause: &Pause) -> Reply {
+        let pipeline = self.queue.pipeline.clone();
+        let mut changed = 0;
+        for (at, stage) in pipeline.stages.iter().enumerate() {
+            if pause.stage.as_ref().is_none_or(|name| *name == stage.name) {
+                self.stage_record(at).paused.clone_from(&pause.reason);
+                changed += 1;
+            }
+        }
+        match &pause.stage {
+            Some(stage) if changed == 0 => Reply::Refused(format!("there is no stage {stage}")),
+            _ => Reply::Changed(Changed {
+                changed,
+                next: None,
+            }),
+        }
+    }
+
+    /// Calls `look` with the key and the value of each record of a kind.
+    pub(super) fn each(
+        &self,
+        kind: u8,
+        mut look: impl FnMut(&Self, &[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let [mut from, to] = key::all(kind);
+        loop {
+            let some = self.records.scan(&from, &to, LOOKED_AT_MAX)?;
+            let Some((last, _)) = some.last() else {
+                return Ok(());
+            };
+            from = [last.as_slice(), &[0]].concat();
+            for (key, value) in &some {
+                look(self, key, value)?;
+            }
+        }
+    }
+}
+
+/// Leaves out the output of commands and the content of files.
+fn shorten(item: &mut Item) {
+    for attempt in &mut item.attempts {
+        attempt.log.clear();
+    }
+    for file in item.files.iter_mut().chain(&mut item.outputs) {
+        if let Content::Text(text) = &mut file.content {
+            text.clear();
+        }
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn unhex(text: &str) -> Option<Vec<u8>> {
+    let pair = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+    (0..text.len()).step_by(2).map(pair).collect()
+}

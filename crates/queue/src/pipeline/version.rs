@@ -1,0 +1,58 @@
+//! Versions of stages: they tell which results were made before the pipeline was changed.
+
+use serde_json::{Value, json};
+
+use super::{Kind, Pipeline, Run, Stage};
+use crate::name::hash;
+
+impl Pipeline {
+    /// For each stage, a hash of everything on which the results of its items depend: its command, and
+    /// the stages to which the results go.
+    #[must_use]
+    pub fn stage_versions(&self) -> Vec<String> {
+        let mut routes: Vec<Value> = vec![Value::Null; self.stages.len()];
+        let mut versions = vec![String::new(); self.stages.len()];
+        let gathers = self.gathers_after();
+        // The last stages come first, because a stage depends on those after it.
+        for (at, stage) in self.stages.iter().enumerate().rev() {
+            let takers = self.stages.iter().enumerate().skip(at + 1);
+            let takers = takers.flat_map(|(taker, next)| {
+                let needs = next.needs.iter().filter(|need| need.stage == stage.name);
+                let route = &routes[taker];
+                needs.map(move |need| json!([next.name, need.port, route]))
+            });
+            let takers: Vec<Value> = takers.collect();
+
+            // Items pass a stage without a command at once, so its settings belong to the stage before it.
+            if passes_on(stage) {
+                routes[at] = json!([stage.kind, takers]);
+            }
+            let command = stage.run.as_ref().map(result_settings);
+            let mut version = json!([command, routes[at], takers]).to_string();
+            // The stages before a `join` note the order of their files, so they must run again for another order.
+            if self.needs_byte_order(at, &gathers[at]) {
+                version.push_str("bytes");
+            }
+            versions[at] = format!("{:08x}", hash(&version) as u32);
+        }
+        versions
+    }
+}
+
+/// Whether the stage gives its files to the next stages without running a command.
+fn passes_on(stage: &Stage) -> bool {
+    stage.kind != Kind::Run && stage.run.is_none()
+}
+
+/// The settings of a command that can change its results. Limits and pauses are not among them.
+fn result_settings(run: &Run) -> Value {
+    json!([
+        run.command,
+        run.mode,
+        run.stdin,
+        run.stdout,
+        run.exit_codes,
+        run.env,
+        run.publish,
+    ])
+}

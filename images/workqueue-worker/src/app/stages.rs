@@ -1,0 +1,44 @@
+//! Reads and checks `--stage`, which limits a worker to some stages.
+
+use anyhow::{Result, bail, ensure};
+use management::settings::Source;
+use management::{Loaded, Subcommand};
+use queue::pipeline::Pipeline;
+
+use crate::config::Args;
+
+/// The stages that flags, a variable or the configuration file name. Empty for all stages.
+pub(super) fn chosen(loaded: &Loaded<Args>) -> Vec<String> {
+    if let Subcommand::Other(_, matches) = &loaded.subcommand
+        && let Ok(Some(names)) = matches.try_get_many::<String>("stage")
+    {
+        return names.cloned().collect();
+    }
+    loaded.args.worker_stages.clone()
+}
+
+/// Refuses `--stage` before the name of a command such as `cancel`, which would then act on all stages.
+pub(super) fn refuse_misplaced(loaded: &Loaded<Args>) -> Result<()> {
+    let value = loaded.effective.get("stage");
+    if let Subcommand::Other(name, _) = &loaded.subcommand
+        && !["run", "work"].contains(&name.as_str())
+        && value.is_some_and(|value| value.source == Source::Flag)
+    {
+        bail!("--stage before the name of a command is only for workers; write it after `{name}`");
+    }
+    Ok(())
+}
+
+/// Fails if a worker would never get an item of one of these stages.
+pub(super) fn check(names: &[String], pipeline: &Pipeline) -> Result<()> {
+    let stages = pipeline.stages.iter().filter(|stage| stage.run.is_some());
+    let known: Vec<&str> = stages.map(|stage| stage.name.as_str()).collect();
+    for name in names {
+        ensure!(
+            known.contains(&name.as_str()),
+            "invalid --stage {name:?}: the pipeline has no stage of this name that runs a command; choose from {}",
+            known.join(", ")
+        );
+    }
+    Ok(())
+}

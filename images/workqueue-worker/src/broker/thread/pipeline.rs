@@ -1,0 +1,52 @@
+//! Chooses the pipeline with which the queue is opened, and tells the other processes of a queue on Redis about it.
+
+use anyhow::Result;
+use queue::pipeline::Pipeline;
+use queue::records::MemoryRecords;
+use queue::{Counters, Queue};
+
+use super::QueueThread;
+use crate::store::queue_store::QueueStore;
+
+/// Reads the queue from its records. A queue on Redis may have a later pipeline than this one, and keeps it.
+pub(super) fn open_queue(
+    store: &mut QueueStore,
+    pipeline: Pipeline,
+    counters: Counters,
+    now_ms: u64,
+) -> Result<Queue> {
+    let pipeline = store.pipeline_to_serve()?.unwrap_or(pipeline);
+    let is_shared = store.is_shared();
+    let queue = store.write_at_opening(|records| {
+        let mut queue = Queue::open(records, pipeline, now_ms)?;
+        queue.counters = counters;
+        if is_shared {
+            // The first transaction always writes the summary. Later, this would count as a change for clients.
+            queue.transact(records, Vec::new(), [], now_ms)?;
+        }
+        Ok(queue)
+    })?;
+    store.publish(queue.pipeline())?;
+    Ok(queue)
+}
+
+impl QueueThread {
+    /// Tells the other processes about a reloaded pipeline, unless the queue has refused it.
+    pub(super) fn publish_reload(&mut self, reloaded: Option<&Pipeline>) -> Result<()> {
+        let Some(pipeline) = reloaded.filter(|pipeline| *pipeline == self.queue.pipeline()) else {
+            return Ok(());
+        };
+        self.store.reload(pipeline)?;
+        self.store.publish(pipeline)
+    }
+
+    /// Keeps a reloaded pipeline for the time when this process takes over.
+    pub(super) fn reload_while_closed(&mut self, pipeline: Pipeline) -> Result<()> {
+        let mut queue = Queue::open(&mut MemoryRecords::default(), pipeline, self.clock.now_ms())?;
+        self.store.reload(queue.pipeline())?;
+        queue.counters = self.queue.counters;
+        self.queue = queue;
+        self.other_pipeline = None;
+        Ok(())
+    }
+}

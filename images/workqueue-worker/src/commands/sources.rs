@@ -1,0 +1,142 @@
+//! Finds the items that the arguments of `submit` name: files, objects of buckets, or rows of tables.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use clap::ArgMatches;
+use object_store::ObjectMeta;
+use queue::Meta;
+use queue::name::{encoded, hash};
+
+use super::inputs::{Input, Inputs, Origin, read_inputs};
+use crate::bucket::{self, Bucket};
+use crate::rows::{Row, RowReader};
+use crate::walk::FileFilter;
+
+/// Finds all items of a call. Nothing is sent before all of them are known.
+pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
+    const NOTHING: &str = "nothing was submitted";
+    let paths: Vec<&PathBuf> = matches.get_many("path").into_iter().flatten().collect();
+    if let Some(reader) = RowReader::new(matches) {
+        let rows = read_rows(reader, &paths).await.context(NOTHING)?;
+        return Ok(Inputs {
+            files: rows.into_iter().map(input_of_row).collect(),
+            skipped: Vec::new(),
+        });
+    }
+
+    let filter = FileFilter::new(matches)?;
+    let local_paths = paths.iter().copied().filter(|path| url(path).is_none());
+    let mut inputs = read_inputs(local_paths, &filter)?;
+    for url in paths.iter().filter_map(|path| url(path)) {
+        let (bucket, objects) = list(url).await.context(NOTHING)?;
+        let wanted = objects
+            .into_iter()
+            .filter(|(name, _)| filter.wants(Path::new(name)));
+        inputs
+            .files
+            .extend(wanted.map(|(name, object)| input_of_object(&bucket, &name, object)));
+    }
+
+    // A file may be named, and be in a folder that is named too.
+    let mut ids = BTreeSet::new();
+    inputs.files.retain(|input| ids.insert(input.id.clone()));
+    Ok(inputs)
+}
+
+/// The values of `--meta`.
+pub(super) fn flag_meta(matches: &ArgMatches) -> Meta {
+    let pairs = matches
+        .get_many::<(String, String)>("meta")
+        .into_iter()
+        .flatten();
+    pairs
+        .map(|(name, value)| (name.clone(), value.as_str().into()))
+        .collect()
+}
+
+/// Adds the values of `--meta` to an item. With other values it is another item, because it may have other results.
+pub(super) fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
+    if meta.is_empty() {
+        return Ok(());
+    }
+    for (name, value) in meta {
+        let column = input.meta.insert(name.clone(), value.clone());
+        ensure!(
+            column.is_none(),
+            "nothing was submitted: --meta sets {name}, which the rows have too; choose another name"
+        );
+    }
+    let version = format!("{} {}", input.id, serde_json::to_string(meta)?);
+    input.id = id(&input.name, &version);
+    Ok(())
+}
+
+fn url(path: &Path) -> Option<&str> {
+    path.to_str()
+        .filter(|text| bucket::is_url(text) && !path.exists())
+}
+
+async fn list(url: &str) -> Result<(Arc<Bucket>, Vec<(String, ObjectMeta)>)> {
+    let bucket = Bucket::open(url)?;
+    let objects = bucket
+        .files()
+        .await
+        .with_context(|| format!("listing {url} failed"))?;
+    ensure!(
+        !objects.is_empty(),
+        "{url} has no objects; name an object or a whole folder, and choose files with --include"
+    );
+    Ok((Arc::new(bucket), objects))
+}
+
+async fn read_rows(mut reader: RowReader, paths: &[&PathBuf]) -> Result<Vec<Row>> {
+    for path in paths {
+        let Some(url) = url(path) else {
+            reader.add_file(path)?;
+            continue;
+        };
+        let (bucket, objects) = list(url).await?;
+        for (_, object) in objects {
+            let url = bucket.url_of(&object.location);
+            let bytes = bucket.read(&object).await;
+            reader.add(
+                &url,
+                &bytes.with_context(|| format!("reading {url} failed"))?,
+            )?;
+        }
+    }
+    Ok(reader.into_rows())
+}
+
+fn input_of_row(row: Row) -> Input {
+    Input {
+        id: id(&row.name, &row.text),
+        name: row.name,
+        size: row.text.len() as u64,
+        origin: Origin::Row(row.text),
+        meta: row.meta,
+    }
+}
+
+fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Input {
+    let name = encoded(name.as_bytes());
+    let version = format!(
+        "{} {}",
+        bucket.url_of(&object.location),
+        bucket::version(&object)
+    );
+    Input {
+        id: id(&name, &version),
+        name,
+        size: object.size,
+        origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
+        meta: Meta::new(),
+    }
+}
+
+fn id(name: &str, version: &str) -> String {
+    format!("{name}@{:016x}", hash(version))
+}

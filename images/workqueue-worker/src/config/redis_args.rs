@@ -1,0 +1,89 @@
+//! The flags for a queue on Redis.
+
+use std::path::PathBuf;
+
+use rustls::pki_types::ServerName;
+
+use crate::store::redis::url::RedisUrl;
+use crate::store::redis::{Contact, Durability, RedisConfig, TlsSettings};
+
+/// Names of the flags of [`RedisArgs`].
+pub(super) const REDIS_FLAGS: &[&str] = &[
+    "redis-durability",
+    "redis-password-file",
+    "redis-prefix",
+    "redis-ca-file",
+    "redis-cert-file",
+    "redis-key-file",
+    "redis-server-name",
+    "redis-sentinel-user",
+    "redis-sentinel-password-file",
+];
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct RedisArgs {
+    /// When a change counts as stored in Redis: `async`, as soon as the server has it; `wait:N`, when N replicas have
+    /// it; `waitaof`, when it is on the disk of the server
+    #[arg(long, value_name = "WHEN", default_value = "async", value_parser = Durability::parse)]
+    redis_durability: Durability,
+    /// File with the password for Redis. It is read again for each connection
+    #[arg(long, value_name = "FILE")]
+    redis_password_file: Option<PathBuf>,
+    /// Beginning of all keys in Redis. Each queue needs its own
+    #[arg(long, value_name = "PREFIX", default_value = "workqueue", value_parser = prefix)]
+    redis_prefix: String,
+    /// PEM file with the authorities that have signed the certificates of the Redis servers, or with their self-signed
+    /// certificates. Default: the authorities of the system, or those in SSL_CERT_FILE
+    #[arg(long, value_name = "FILE")]
+    redis_ca_file: Option<PathBuf>,
+    /// PEM file with the client certificate for Redis
+    #[arg(long, value_name = "FILE")]
+    redis_cert_file: Option<PathBuf>,
+    /// PEM file with the private key of the client certificate for Redis. Default: the file of --redis-cert-file
+    #[arg(long, value_name = "FILE")]
+    redis_key_file: Option<PathBuf>,
+    /// Name that the certificates of all Redis servers must have. Default: the host of each server, or a host in
+    /// --store
+    #[arg(long, value_name = "NAME", value_parser = server_name)]
+    redis_server_name: Option<ServerName<'static>>,
+    /// User for the Sentinels, if it is not that of the Redis servers
+    #[arg(long, value_name = "USER")]
+    redis_sentinel_user: Option<String>,
+    /// File with the password for the Sentinels, if it is not that of the Redis servers. It is read again for each
+    /// connection
+    #[arg(long, value_name = "FILE")]
+    redis_sentinel_password_file: Option<PathBuf>,
+}
+
+impl RedisArgs {
+    pub(super) fn config(&self, url: &RedisUrl, contact: Contact) -> RedisConfig {
+        RedisConfig {
+            url: url.clone(),
+            password_file: self.redis_password_file.clone(),
+            sentinel_user: self.redis_sentinel_user.clone(),
+            sentinel_password_file: self.redis_sentinel_password_file.clone(),
+            tls: TlsSettings {
+                ca_file: self.redis_ca_file.clone(),
+                cert_file: self.redis_cert_file.clone(),
+                key_file: self.redis_key_file.clone(),
+                server_name: self.redis_server_name.clone(),
+            },
+            prefix: self.redis_prefix.clone(),
+            durability: self.redis_durability,
+            contact,
+        }
+    }
+}
+
+/// Reads `--redis-prefix`. The keys have the prefix in braces, as their hash tag.
+fn prefix(text: &str) -> Result<String, String> {
+    if text.is_empty() || text.contains(['{', '}']) {
+        return Err("expected a text without braces, such as my-queue".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn server_name(text: &str) -> Result<ServerName<'static>, String> {
+    ServerName::try_from(text.to_owned())
+        .map_err(|_| "expected a host name or an IP address, without a port".to_owned())
+}

@@ -1,0 +1,68 @@
+//! `run --each` for the lines of a list or the rows of a table.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use clap::ArgMatches;
+use management::lock;
+use queue::name::decoded;
+use queue::{Content, File, Submitted};
+
+use super::results::NamedOutputs;
+use super::{Each, Planned, item_id};
+use crate::rows::{Row, RowReader, ensure_columns};
+
+const NOTHING: &str = "nothing was run";
+
+/// Reads the rows of IN. Returns `None` if no flag asks for rows.
+pub(super) fn read(matches: &ArgMatches, input: Option<&PathBuf>) -> Result<Option<Vec<Row>>> {
+    let Some(input) = input else { return Ok(None) };
+    let Some(mut reader) = RowReader::new(matches) else {
+        ensure!(
+            !input.is_file(),
+            "{} is not a folder; to run the command for each of its lines or rows, add --lines, --csv or --jsonl",
+            input.display()
+        );
+        return Ok(None);
+    };
+    reader.add_file(input).context(NOTHING)?;
+    Ok(Some(reader.into_rows()))
+}
+
+impl Each {
+    pub(super) fn plan_rows(&self, rows: &[Row]) -> Result<Vec<Planned>> {
+        ensure_columns(&self.command, rows.iter().map(|row| &row.meta)).context(NOTHING)?;
+        Ok(rows.iter().map(|row| self.plan_row(row)).collect())
+    }
+
+    fn plan_row(&self, row: &Row) -> Planned {
+        // Another command makes other outputs.
+        let version = format!("{} {:?}", row.text, self.command);
+        let submitted = Submitted {
+            id: item_id(&row.name, &version),
+            files: vec![File {
+                name: row.name.clone(),
+                size: row.text.len() as u64,
+                content: Content::Text(row.text.clone()),
+                ..File::default()
+            }],
+            meta: row.meta.clone(),
+            ..Submitted::default()
+        };
+        lock(&self.known).insert(submitted.id.clone());
+
+        // Only messages show this path. The file of a row is written when its command starts.
+        let path = self.input.join(OsStr::from_bytes(&decoded(&row.name)));
+        let outputs = self.with_paths(&submitted, &path, |item_paths| {
+            NamedOutputs::new(&self.command, item_paths)
+        });
+        Planned {
+            submitted,
+            outputs,
+            path,
+            at_rest: true,
+        }
+    }
+}

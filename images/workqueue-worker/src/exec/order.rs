@@ -1,0 +1,97 @@
+//! Sends a command with its open files through a Unix socket, to a supervisor or to a shim.
+//!
+//! A message is the length of an [`Order`] in four bytes, and the order as JSON. Shims of all versions read this format.
+
+use std::ffi::OsString;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use queue::name::{decoded, encoded};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+use super::{Spawn, descriptors};
+
+/// Longest order. Linux does not accept as many arguments and variables.
+const ORDER_BYTES_MAX: u32 = 64 * 1024 * 1024;
+
+/// A [`Spawn`] as text.
+#[derive(Deserialize, Serialize)]
+struct Order {
+    stdin: String,
+    stdout: String,
+    words: Vec<String>,
+    env: Vec<(String, String)>,
+}
+
+impl From<&Spawn> for Order {
+    fn from(spawn: &Spawn) -> Self {
+        let text = |path: &Path| encoded(path.as_os_str().as_bytes());
+        let words = spawn.words.iter().map(|word| encoded(word.as_bytes()));
+        let env = spawn
+            .env
+            .iter()
+            .map(|(name, value)| (name.clone(), encoded(value.as_bytes())));
+        Self {
+            stdin: text(&spawn.stdin),
+            stdout: text(&spawn.stdout),
+            words: words.collect(),
+            env: env.collect(),
+        }
+    }
+}
+
+impl From<Order> for Spawn {
+    fn from(order: Order) -> Self {
+        let bytes = |text: &String| OsString::from_vec(decoded(text));
+        let env = order
+            .env
+            .into_iter()
+            .map(|(name, value)| (name, bytes(&value)));
+        Self {
+            stdin: bytes(&order.stdin).into(),
+            stdout: bytes(&order.stdout).into(),
+            env: env.collect(),
+            words: order.words.iter().map(bytes).collect(),
+        }
+    }
+}
+
+/// Sends a command with its open files.
+pub(super) fn send(
+    mut socket: &UnixStream,
+    spawn: &Spawn,
+    files: &[BorrowedFd<'_>],
+) -> io::Result<()> {
+    let order = serde_json::to_vec(&Order::from(spawn))?;
+    let length = u32::try_from(order.len()).map_err(io::Error::other)?;
+    // With one message, the receiver wakes up only once.
+    let message = [&length.to_be_bytes(), order.as_slice()].concat();
+    let sent = descriptors::send(socket, &message, files)?;
+    socket.write_all(&message[sent..])
+}
+
+/// Reads a command with its open files. Returns `None` if the socket closes without one.
+pub(super) fn receive<const FILES: usize>(
+    mut socket: &UnixStream,
+) -> io::Result<Option<(Spawn, [OwnedFd; FILES])>> {
+    let mut length = [0; 4];
+    let (received, files) = descriptors::receive(socket, &mut length)?;
+    if received == 0 {
+        return Ok(None);
+    }
+    socket.read_exact(&mut length[received..])?;
+    let length = u32::from_be_bytes(length);
+    if length > ORDER_BYTES_MAX {
+        return Err(ErrorKind::InvalidData.into());
+    }
+
+    let mut order = vec![0; length as usize];
+    socket.read_exact(&mut order)?;
+    let spawn = Spawn::from(serde_json::from_slice::<Order>(&order)?);
+    let files = files.try_into().map_err(|_| Errno::MFILE)?;
+    Ok(Some((spawn, files)))
+}

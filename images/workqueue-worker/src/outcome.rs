@@ -1,0 +1,35 @@
+//! The result of a run: how many files have ended in which way.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Result of `run --each`: the number of files in each state.
+#[derive(Clone, Debug, Default, JsonSchema, Serialize)]
+pub(crate) struct RunOutcome {
+    /// Files that are done.
+    pub(crate) done: u64,
+    /// Files that were given up.
+    pub(crate) dead: u64,
+    /// Files that were cancelled.
+    pub(crate) cancelled: u64,
+    /// Files that are not finished, because the run was stopped.
+    pub(crate) left: u64,
+}
+
+/// The last line of `run --each`, `wait` and `submit --wait`. Scripts read this line, so it must never change.
+impl fmt::Display for RunOutcome {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            done,
+            dead,
+            cancelled,
+            left,
+        } = self;
+        write!(
+            formatter,
+            "done={done} dead={dead} cancelled={cancelled} left={left}"
+        )
+    }
+}

@@ -1,0 +1,307 @@
+//! Makes items of the lines of lists, and of the rows of CSV and JSON Lines files.
+//!
+//! An item has its row twice: as metadata, which commands use as `{meta.COLUMN}`, and as a small file. Name and id
+//! come from the content, so the other rows stay known when rows are added, removed or sorted.
+
+mod table;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
+use encoding_rs::Encoding;
+use queue::Meta;
+use queue::exact::quote_long_numbers;
+use queue::name::{encoded, hash, is_inside};
+use serde_json::Value;
+
+/// The name that stands for standard input.
+pub(crate) const STDIN: &str = "-";
+/// Longest row, which is the limit for metadata.
+const ROW_BYTES_MAX: usize = 64 * 1024;
+/// How much of a row is repeated in its default name.
+const READABLE_CHARS_MAX: usize = 40;
+/// Longest name that file systems allow.
+const NAME_BYTES_MAX: usize = 255;
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Format {
+    Lines,
+    Csv,
+    JsonLines,
+}
+
+/// Reads the files of one call.
+pub(crate) struct RowReader {
+    format: Format,
+    delimiter: Option<u8>,
+    encoding: Option<&'static Encoding>,
+    /// Value of `--name`.
+    name_template: Option<String>,
+    rows: Vec<Row>,
+    /// For each name: where its first row is, and how many rows have it.
+    names: BTreeMap<String, (String, u64)>,
+}
+
+/// A line or row that becomes an item.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Row {
+    /// Encoded file name that no other row of the call has.
+    pub(crate) name: String,
+    /// Content of the item's file: the line, or the row as a JSON object.
+    pub(crate) text: String,
+    pub(crate) meta: Meta,
+}
+
+/// A row as it stands in a file.
+struct Record {
+    /// Number of the line on which the row begins.
+    line: usize,
+    /// The text by which people recognise the row.
+    label: String,
+    text: String,
+    meta: Meta,
+}
+
+/// Adds the flags that choose a format and say how it is read.
+pub(crate) fn with_flags(command: Command) -> Command {
+    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
+    let format = |name, help| flag(name, help).action(ArgAction::SetTrue);
+    let formats = ArgGroup::new("rows")
+        .args(["lines", "csv", "jsonl"])
+        .conflicts_with_all(["include", "exclude"]);
+    command.group(formats).args([
+        format("lines", "Make an item of each line of the file, or of standard input for `-`. Commands get the line as {meta.line}"),
+        format("csv", "Make an item of each row of a CSV file whose first row names the columns. Commands get them as {meta.COLUMN}"),
+        format("jsonl", "Make an item of each object of a JSON Lines file. Commands get its members as {meta.NAME}"),
+        flag("name", "File name for the item of a row, such as '{meta.id}.txt' or 'row-{number}' [default: the start of the row and a checksum]")
+            .value_name("TEMPLATE")
+            .requires("rows"),
+        flag("delimiter", "Character between the columns of --csv, or `tab` [default: a comma, semicolon or tab, as in the first row]")
+            .value_name("CHARACTER")
+            .value_parser(table::parse_delimiter)
+            .requires("rows")
+            .conflicts_with_all(["lines", "jsonl"]),
+        flag("encoding", "Encoding of a list or table without a byte order mark, such as windows-1252 [default: utf-8]")
+            .value_name("NAME")
+            .value_parser(text::parse_encoding)
+            .requires("rows"),
+    ])
+}
+
+// === impl RowReader ===
+
+impl RowReader {
+    /// Reads the flags of [`with_flags`]. Returns `None` if they choose no format.
+    pub(crate) fn new(matches: &ArgMatches) -> Option<Self> {
+        let formats = [
+            ("lines", Format::Lines),
+            ("csv", Format::Csv),
+            ("jsonl", Format::JsonLines),
+        ];
+        let (_, format) = formats
+            .into_iter()
+            .find(|(flag, _)| matches.get_flag(flag))?;
+        Some(Self {
+            format,
+            delimiter: matches.get_one("delimiter").copied(),
+            encoding: matches.get_one("encoding").copied(),
+            name_template: matches.get_one("name").cloned(),
+            rows: Vec::new(),
+            names: BTreeMap::new(),
+        })
+    }
+
+    /// Adds the rows of a file, or of standard input.
+    pub(crate) fn add_file(&mut self, path: &Path) -> Result<()> {
+        if path == Path::new(STDIN) {
+            let mut bytes = Vec::new();
+            io::stdin()
+                .read_to_end(&mut bytes)
+                .context("reading standard input failed")?;
+            return self.add("standard input", &bytes);
+        }
+        let file = path.display().to_string();
+        let bytes = std::fs::read(path).with_context(|| format!("reading {file} failed"))?;
+        self.add(&file, &bytes)
+    }
+
+    /// Adds the rows of the content of a file. Messages call the file `file`.
+    pub(crate) fn add(&mut self, file: &str, bytes: &[u8]) -> Result<()> {
+        let records = self.records(bytes).with_context(|| file.to_owned())?;
+        for record in records {
+            let place = format!("{file}: line {}", record.line);
+            let name = self.name(&record, &place).with_context(|| place.clone())?;
+            ensure!(
+                record.text.len() <= ROW_BYTES_MAX,
+                "{place} has more than 64 KiB; put such texts into files of their own"
+            );
+            self.rows.push(Row {
+                name,
+                text: record.text,
+                meta: record.meta,
+            });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn into_rows(self) -> Vec<Row> {
+        self.rows
+    }
+
+    fn records(&self, bytes: &[u8]) -> Result<Vec<Record>> {
+        let text = text::decode(bytes, self.encoding)?;
+        let lines = (1..).zip(text.lines());
+        let lines = lines.filter(|(_, line)| !line.trim().is_empty());
+        match self.format {
+            Format::Csv => table::read(&text, self.delimiter),
+            Format::Lines => Ok(lines
+                .map(|(number, line)| Record::of_line(number, line))
+                .collect()),
+            Format::JsonLines => lines
+                .map(|(number, line)| Record::of_json(number, line))
+                .collect(),
+        }
+    }
+
+    /// Gives a row a name that no other row has.
+    fn name(&mut self, record: &Record, place: &str) -> Result<String> {
+        let name = match &self.name_template {
+            Some(template) => record.name_from(template, self.rows.len() + 1)?,
+            None => record.default_name(),
+        };
+        let (first_place, count) = self
+            .names
+            .entry(name.clone())
+            .or_insert_with(|| (place.to_owned(), 0));
+        *count += 1;
+        if self.name_template.is_some() {
+            ensure!(
+                *count == 1,
+                "--name gives the name {name}, as it does for {first_place}; use a column whose values differ, or \
+                 add {{number}}"
+            );
+            return Ok(name);
+        }
+
+        let extension = if self.format == Format::Lines {
+            "txt"
+        } else {
+            "json"
+        };
+        Ok(match count {
+            1 => format!("{name}.{extension}"),
+            _ => format!("{name}-{count}.{extension}"),
+        })
+    }
+}
+
+// === impl Record ===
+
+impl Record {
+    fn of_line(number: usize, line: &str) -> Self {
+        Self {
+            line: number,
+            label: line.to_owned(),
+            text: format!("{line}\n"),
+            meta: Meta::from_iter([("line".to_owned(), line.into())]),
+        }
+    }
+
+    fn of_json(number: usize, line: &str) -> Result<Self> {
+        const EXPECTED: &str =
+            "--jsonl needs a whole JSON object on each line, as `jq -c '.[]'` writes them";
+        let meta = match serde_json::from_slice(&quote_long_numbers(line.as_bytes())) {
+            Ok(Value::Object(meta)) => meta,
+            Ok(_) => bail!("line {number} is not an object; {EXPECTED}"),
+            Err(error) => bail!(
+                "line {number} is not valid JSON at column {}; {EXPECTED}",
+                error.column()
+            ),
+        };
+        let label = meta
+            .keys()
+            .next()
+            .map(|name| queue::pipeline::text(&meta, name));
+        Ok(Self {
+            line: number,
+            label: label.unwrap_or_default(),
+            text: format!("{}\n", line.trim()),
+            meta,
+        })
+    }
+
+    /// The first words of the row, and a checksum of all of it.
+    fn default_name(&self) -> String {
+        let words = self.label.split(|c: char| !c.is_alphanumeric());
+        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+        let start: String = words.join("-").chars().take(READABLE_CHARS_MAX).collect();
+        let start = if start.is_empty() {
+            "row"
+        } else {
+            start.trim_end_matches('-')
+        };
+        format!("{start}-{:012x}", hash(&self.text) & 0xffff_ffff_ffff)
+    }
+
+    fn name_from(&self, template: &str, number: usize) -> Result<String> {
+        let empty_column = RefCell::new(None);
+        let name = command_quoting::fill_argument(template, &|placeholder| {
+            if placeholder == "number" {
+                return Some(number.to_string().into());
+            }
+            let column = placeholder.strip_prefix("meta.");
+            let value = column.map(|column| queue::pipeline::text(&self.meta, column));
+            let value = value.filter(|value| !value.is_empty());
+            if value.is_none() {
+                empty_column.replace(Some(placeholder.to_owned()));
+            }
+            value.map(Into::into)
+        });
+        if let Some(placeholder) = empty_column.take() {
+            bail!(
+                "--name has {{{placeholder}}}, but the row has no such value; there are {{number}}, {}",
+                placeholders(self.meta.keys())
+            );
+        }
+
+        let is_usable = |part: &[u8]| !matches!(part, b"" | b".") && part.len() <= NAME_BYTES_MAX;
+        let has_usable_parts = name.as_bytes().split(|byte| *byte == b'/').all(is_usable);
+        let name = encoded(name.as_bytes());
+        ensure!(
+            has_usable_parts && is_inside(&name) && name.len() <= 3 * NAME_BYTES_MAX,
+            "--name gives {name:?}, which is too long or not a relative file name; use another column, or {{number}}"
+        );
+        Ok(name)
+    }
+}
+
+/// Fails if a command uses a column that no row has. The command would get an empty text for it, as after a typing
+/// error or with a table that lacks its header.
+pub(crate) fn ensure_columns<'a>(
+    command: &[String],
+    rows: impl Iterator<Item = &'a Meta>,
+) -> Result<()> {
+    let columns: BTreeSet<&String> = rows.flat_map(Meta::keys).collect();
+    let used = command.iter().flat_map(|word| word.split("{meta.").skip(1));
+    let mut used = used.filter_map(|rest| Some(rest.split_once('}')?.0.to_owned()));
+    match used.find(|column| !columns.contains(column)) {
+        Some(column) if !columns.is_empty() => bail!(
+            "the command has {{meta.{column}}}, but the rows have only {}; correct the command or the header",
+            placeholders(columns.into_iter())
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn placeholders<'a>(columns: impl Iterator<Item = &'a String>) -> String {
+    let placeholders: Vec<String> = columns.map(|column| format!("{{meta.{column}}}")).collect();
+    placeholders.join(", ")
+}

@@ -1,0 +1,65 @@
+//! Keeps a copy of a queue in a file, if the Redis server has another state and neither contains the other.
+
+use std::fs::{self, File};
+use std::io::BufWriter;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::export;
+use super::queue_store::QueueStore;
+use super::redis::random_name;
+
+const NAME_START: &str = "kept-queue-";
+const NAME_END: &str = ".export";
+/// Name of the file until it is complete.
+const PART_FILE: &str = "kept-queue.part";
+
+/// Writes the records to a new file in the state folder, as `export` does. Returns the file and the number of items.
+pub(super) fn write(
+    copy: &mut QueueStore,
+    state: &Path,
+    still_alive: &dyn Fn(),
+) -> Result<(PathBuf, u64)> {
+    let path = state.join(format!("{NAME_START}{}{NAME_END}", random_name()?));
+    let items = write_file(copy, &path, still_alive).with_context(|| {
+        format!(
+            "the Redis server has another state of the queue than this process, and saving the copy of this process \
+             in {} failed",
+            state.display()
+        )
+    })?;
+    Ok((path, items))
+}
+
+fn write_file(copy: &mut QueueStore, path: &Path, still_alive: &dyn Fn()) -> Result<u64> {
+    let part = path.with_file_name(PART_FILE);
+    let mut output = BufWriter::new(File::create(&part)?);
+    let items = export::write(copy, &mut output, still_alive)?;
+    output.into_inner()?.sync_all()?;
+    fs::rename(&part, path)?;
+    Ok(items)
+}
+
+/// The files with kept copies in a state folder. They stay until the user removes them.
+pub(crate) fn files(state: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(state).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(NAME_START) && name.ends_with(NAME_END) {
+            files.push(entry.path());
+        }
+    }
+    files.sort();
+    files
+}
+
+/// Tells the user what a kept copy is, and what to do with it.
+pub(crate) fn advice(file: &Path) -> String {
+    format!(
+        "the Redis server has lost items or changes, and another process has gone on without them; the copy of this \
+         process is kept in {}. Read it into an empty queue with `workqueue-worker import`, or submit the files \
+         again; then remove the file",
+        file.display()
+    )
+}

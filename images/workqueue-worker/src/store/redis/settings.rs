@@ -1,0 +1,261 @@
+//! Compares the settings of a process with those of the process that has served the queue last.
+
+use queue::pipeline::Pipeline;
+use serde::{Deserialize, Serialize};
+
+use super::Durability;
+
+/// Name of a pipeline whose file has no key `pipeline`.
+const DEFAULT_NAME: &str = "main";
+
+/// The settings that all processes of a queue must share. The owner stores them beside its lease.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(super) struct Settings {
+    pub(super) pipeline: LoadedPipeline,
+    pub(super) blobs: BlobPlace,
+    keep_ms: u64,
+    durability: String,
+}
+
+/// Tells a pipeline from others.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(super) struct LoadedPipeline {
+    name: String,
+    pub(super) version: String,
+    stages: Vec<String>,
+    /// When a process has read the pipeline from its file, by the clock of the Redis server.
+    pub(super) loaded_ms: u64,
+}
+
+/// Where a process stores blobs.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct BlobPlace {
+    /// URL of the bucket or folder, without secrets.
+    pub(crate) url: String,
+    /// Random name that is stored in a folder. Two machines may have different folders at one path, or one folder at
+    /// different paths.
+    pub(crate) folder_id: Option<String>,
+    /// Whether the file of the pipeline has the key `blobs`.
+    pub(crate) is_configured: bool,
+}
+
+/// How the settings of this process differ from those with which the queue is served.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Differences {
+    /// Set if the pipeline of this process is not the one in use. Says why, as the other fields do.
+    pub(crate) pipeline: Option<String>,
+    /// Set if the owner could not read the blobs that this process would store.
+    pub(crate) blobs: Option<String>,
+    /// Settings that would change if this process took over.
+    pub(crate) others: Vec<String>,
+}
+
+// === impl Settings ===
+
+impl Settings {
+    pub(super) fn new(
+        pipeline: LoadedPipeline,
+        blobs: BlobPlace,
+        keep_ms: u64,
+        durability: Durability,
+    ) -> Self {
+        Self {
+            pipeline,
+            blobs,
+            keep_ms,
+            durability: durability.to_string(),
+        }
+    }
+
+    /// Why a process with these settings must not start beside the running `owner`.
+    pub(super) fn objection_to_joining(&self, owner: &Self) -> Option<String> {
+        let own_stages = &self.pipeline.stages;
+        let owner_stages = &owner.pipeline.stages;
+        let has_common_stage = own_stages.iter().any(|stage| owner_stages.contains(stage));
+        if self.pipeline.name == DEFAULT_NAME && !has_common_stage {
+            return Some(format!(
+                "another process serves a pipeline with the stages {}, and this process has none of them; \
+                 give each queue its own --redis-prefix. To replace all stages of a queue, reload its \
+                 processes, or stop them first",
+                owner_stages.join(", ")
+            ));
+        }
+
+        // Two processes without `blobs` can still share a queue of small files.
+        if self.blobs.is_configured || owner.blobs.is_configured {
+            return self.blobs.difference(&owner.blobs);
+        }
+        None
+    }
+
+    pub(super) fn differences(&self, queue: &Self) -> Differences {
+        let mut others = Vec::new();
+        if self.keep_ms != queue.keep_ms {
+            others.push(format!(
+                "`retention.done` is {} seconds for this process, and {} seconds for the one that serves the queue",
+                self.keep_ms / 1000,
+                queue.keep_ms / 1000
+            ));
+        }
+        if self.durability != queue.durability {
+            others.push(format!(
+                "--redis-durability is {} for this process, and {} for the one that serves the queue",
+                self.durability, queue.durability
+            ));
+        }
+        Differences {
+            pipeline: self.pipeline.difference(&queue.pipeline),
+            blobs: self.blobs.difference(&queue.blobs),
+            others,
+        }
+    }
+}
+
+// === impl LoadedPipeline ===
+
+impl LoadedPipeline {
+    pub(super) fn new(pipeline: &Pipeline, loaded_ms: u64) -> Self {
+        let stages = pipeline.stages.iter().map(|stage| stage.name.clone());
+        Self {
+            name: pipeline.name.clone(),
+            version: pipeline.version.clone(),
+            stages: stages.collect(),
+            loaded_ms,
+        }
+    }
+
+    /// Why this pipeline belongs to another queue.
+    pub(super) fn objection(&self, queue: &Self) -> Option<String> {
+        (self.name != queue.name).then(|| other_pipeline(&self.name, &queue.name))
+    }
+
+    /// Whether the queue has got another version since this one was loaded.
+    pub(super) fn is_replaced_by(&self, queue: &Self) -> bool {
+        self.version != queue.version && self.loaded_ms < queue.loaded_ms
+    }
+
+    fn difference(&self, queue: &Self) -> Option<String> {
+        if self.version == queue.version {
+            return None;
+        }
+        let consequence = if self.is_replaced_by(queue) {
+            "which was loaded later and stays in use; update the file of this process and reload it"
+        } else {
+            "until this process takes over or the one that serves the queue is reloaded"
+        };
+        Some(format!(
+            "this process has version {} of the pipeline, but the queue runs version {}, {consequence}",
+            self.version, queue.version
+        ))
+    }
+}
+
+/// Why a process with the pipeline `own_name` must not use a queue.
+pub(crate) fn other_pipeline(own_name: &str, queue_name: &str) -> String {
+    format!(
+        "the queue on Redis belongs to the pipeline `{queue_name}`, and this process has the pipeline `{own_name}`; \
+         give each queue its own --redis-prefix. To rename a pipeline, reload the process that serves it first"
+    )
+}
+
+// === impl BlobPlace ===
+
+impl BlobPlace {
+    pub(super) fn difference(&self, queue: &Self) -> Option<String> {
+        let is_same = match (&self.folder_id, &queue.folder_id) {
+            (Some(own_id), Some(queue_id)) => own_id == queue_id,
+            _ => self.url == queue.url,
+        };
+        if is_same {
+            return None;
+        }
+        let own_place = if self.url == queue.url {
+            "another folder with the same path"
+        } else {
+            &self.url
+        };
+        Some(format!(
+            "the queue stores files above 32 KiB (blobs) in {}, but this process has {own_place}; set `blobs` to the \
+             same store for all processes, and stop all of them to change it",
+            queue.url
+        ))
+    }
+}
+
+// === impl Differences ===
+
+impl Differences {
+    /// All differences as sentences.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &str> {
+        let all = self.pipeline.iter().chain(&self.blobs).chain(&self.others);
+        all.map(String::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(name: &str, stages: &[&str]) -> Settings {
+        let pipeline = LoadedPipeline {
+            name: name.to_owned(),
+            version: stages.concat(),
+            stages: stages.iter().map(ToString::to_string).collect(),
+            loaded_ms: 0,
+        };
+        let blobs = place("file:///blobs", Some("id"));
+        Settings::new(pipeline, blobs, 1000, Durability::Async)
+    }
+
+    fn place(url: &str, folder_id: Option<&str>) -> BlobPlace {
+        BlobPlace {
+            url: url.to_owned(),
+            folder_id: folder_id.map(str::to_owned),
+            is_configured: true,
+        }
+    }
+
+    #[test]
+    fn pipelines_without_a_name_need_a_common_stage() {
+        let may_join = |name, stages| {
+            let owner = settings(name, &["resize", "pack"]);
+            let objection = settings(name, stages).objection_to_joining(&owner);
+            objection.is_none()
+        };
+        assert!(may_join("main", &["resize", "zip"]));
+        assert!(!may_join("main", &["invoices"]));
+        assert!(may_join("photos", &["renamed"]));
+    }
+
+    #[test]
+    fn folders_are_compared_by_their_ids_and_buckets_by_their_urls() {
+        let folder = place("file:///blobs", Some("id"));
+        let bucket = place("s3://bucket/a", None);
+        for (own, queue, is_same) in [
+            (place("file:///mounted", Some("id")), &folder, true),
+            (place("file:///blobs", Some("other")), &folder, false),
+            (place("s3://bucket/a", None), &folder, false),
+            (place("s3://bucket/a", None), &bucket, true),
+            (place("s3://bucket/b", None), &bucket, false),
+        ] {
+            assert_eq!(own.difference(queue).is_none(), is_same, "{own:?}");
+        }
+    }
+
+    #[test]
+    fn each_setting_that_differs_is_named() {
+        let queue = settings("photos", &["resize"]);
+        assert_eq!(queue.differences(&queue), Differences::default());
+
+        let pipeline = settings("photos", &["resize", "pack"]).pipeline;
+        let blobs = place("s3://bucket", None);
+        let own = Settings::new(pipeline, blobs, 2000, Durability::Replicas(1));
+        let differences = own.differences(&queue);
+        let sentences: Vec<&str> = differences.all().collect();
+        let expected = ["version resizepack", "s3://bucket", "retention", "wait:1"];
+        assert_eq!(sentences.len(), expected.len());
+        for (sentence, word) in sentences.iter().zip(expected) {
+            assert!(sentence.contains(word), "{sentence}");
+        }
+    }
+}

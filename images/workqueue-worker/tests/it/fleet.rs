@@ -1,0 +1,162 @@
+//! Workers for some stages, the numbers of slots, and several addresses of a queue.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use testing::server::{Request, Server, respond};
+use testing::{Child, free_address, wait};
+
+use crate::harness::{Folder, Served, program, told};
+use crate::mixed_versions::old_queue;
+
+/// Writes a file, and submits it with the name `files`.
+fn submit(served: &Served, url: &str, text: &str) {
+    served.folder.write("in/a", text);
+    let input = served.folder.path("in");
+    let output = program(&[
+        "submit",
+        "--run",
+        "files",
+        "--url",
+        url,
+        input.to_str().unwrap(),
+    ])
+    .output()
+    .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn start_worker(served: &Served, state: &str, flags: &[&str], env: &[(&str, &str)]) -> Child {
+    let state = served.folder.path(state);
+    let mut command = program(&[&["work", "--state", state.to_str().unwrap()], flags].concat());
+    command
+        .env("PATH", "/usr/bin:/bin")
+        .envs(env.iter().copied());
+    Child::start(command)
+}
+
+#[test]
+fn a_worker_runs_only_its_stages() {
+    let served = Served::new(
+        r#"stages:
+  a: {run: &own [sh, -c, 'echo "$OWN" | grep -q $WQ_STAGE && cp {in} {out}'], retry: {max: 1}}
+  b: {needs: [a], run: *own, retry: {max: 1}}
+  c: {needs: [b], run: *own, retry: {max: 1}}"#,
+    );
+    let _queue = served.start("serve", "queue", &[]);
+    let url = served.url();
+    let flags = ["--url", &url, "--stage", "a", "--stage", "c"];
+    let _first = start_worker(&served, "first", &flags, &[("OWN", "a c")]);
+    submit(&served, &url, "text");
+    wait::until("the first stage is done", || {
+        served.get("status")["stages"][1]["items"]["ready"] == 1
+    });
+
+    let old_url = format!("http://{}", old_queue(served.at).address);
+    let env = [("OWN", "b"), ("WORKQUEUE_WORKER_STAGE", "b")];
+    let _second = start_worker(&served, "second", &["--url", &old_url], &env);
+    assert_eq!(
+        told(&served.ask(&["wait", "files"])).0,
+        "done=3 dead=0 cancelled=0 left=0"
+    );
+
+    let state = served.folder.path("third");
+    let mut unknown = program(&["work", "--url", &url, "--state", state.to_str().unwrap()]);
+    let output = unknown
+        .env("WORKQUEUE_WORKER_STAGE", "a,x")
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("choose from a, b, c"),
+        "{output:?}"
+    );
+    let misplaced = served.ask(&["--stage", "a", "cancel", "--run", "files"]);
+    assert_eq!(misplaced.status.code(), Some(2), "{misplaced:?}");
+}
+
+#[test]
+fn commands_that_run_at_the_same_time_have_different_slots() {
+    let folder = Folder::new();
+    for number in 0..40 {
+        folder.write(&format!("in/{number}"), "");
+    }
+    // `mkdir` fails if another command has the same slot.
+    let script = r#"mkdir "$0$WQ_SLOT" && echo $WQ_SLOT $PPID > {out} && rmdir "$0$WQ_SLOT""#;
+    let lock = folder.path("slot");
+    let command = ["sh", "-c", script, lock.to_str().unwrap()];
+    let output = folder
+        .each(&["-j", "2", "--max-attempts", "1"], &command)
+        .output()
+        .unwrap();
+    assert_eq!(
+        told(&output).0,
+        "done=40 dead=0 cancelled=0 left=0",
+        "{output:?}"
+    );
+
+    let mut supervisors = BTreeSet::new();
+    for line in folder.files("out").into_values() {
+        let (slot, supervisor) = line.rsplit_once(' ').unwrap();
+        assert!(["0", "1"].contains(&slot), "{line}");
+        supervisors.insert(supervisor.to_owned());
+    }
+    assert!(supervisors.len() <= 2, "{supervisors:?}");
+}
+
+#[test]
+fn workers_and_commands_pass_over_addresses_that_refuse_hang_or_fail() {
+    let served = Served::new("stages: {a: {run: [cp, '{in}', '{out}']}}");
+    let _queue = served.start("serve", "queue", &[]);
+    let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
+    let failing =
+        Server::streaming(|_: &Request, client: &mut TcpStream| respond(client, 503, "", ""));
+    let addresses = [
+        free_address(),
+        hanging.local_addr().unwrap(),
+        failing.address,
+        served.at,
+    ];
+    let urls = addresses
+        .map(|address| format!("http://{address}"))
+        .join(",");
+
+    let _worker = start_worker(&served, "worker", &[], &[("WORKQUEUE_WORKER_URL", &urls)]);
+    // A file of this size is a blob.
+    submit(&served, &urls, &"x".repeat(100_000));
+    assert_eq!(
+        told(&served.ask(&["wait", "files"])).0,
+        "done=1 dead=0 cancelled=0 left=0"
+    );
+}
+
+#[test]
+fn a_change_whose_answer_is_lost_is_not_sent_to_another_address() {
+    let served = Served::new("stages: {a: {run: ['true']}}");
+    let _queue = served.start("serve", "queue", &[]);
+    let queue = served.at;
+    let changes = Arc::new(AtomicU64::new(0));
+    let proxies = [(); 2].map(|()| {
+        let changes = Arc::clone(&changes);
+        Server::streaming(
+            move |request: &Request, client: &mut TcpStream| -> io::Result<()> {
+                if request.path != "/v1/requeue" {
+                    return request.forward(queue, client);
+                }
+                changes.fetch_add(1, SeqCst);
+                respond(client, 503, "", "")
+            },
+        )
+    });
+    let [first, second] = proxies
+        .each_ref()
+        .map(|proxy| format!("http://{}", proxy.address));
+    let output = program(&["requeue", "--url", &format!("{first},{second}")])
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(69), "{output:?}");
+    assert_eq!(changes.load(SeqCst), 1);
+}

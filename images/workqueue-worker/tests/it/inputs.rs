@@ -1,0 +1,221 @@
+//! Items from lists, tables and buckets, and results in buckets.
+
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+use testing::readme::examples_of_page;
+use testing::{http, seaweed, wait};
+
+use crate::harness::{CREDENTIALS, PROGRAM, Served, program, told};
+
+#[test]
+fn commands_of_the_manual_page_print_what_it_shows() {
+    let folder = tempfile::tempdir().unwrap();
+    for example in examples_of_page("docs/queue-inputs.md") {
+        example
+            .run(PROGRAM, folder.path())
+            .unwrap_or_else(|error| panic!("{error}"));
+    }
+}
+
+#[test]
+fn rows_are_submitted_with_their_flags_or_not_at_all() {
+    let served = Served::new("stages: {greet: {run: [echo, '{meta.who}', '{meta.tone}']}}");
+    let _queue = served.start("serve", "queue", &[]);
+    served.folder.write("good.csv", "who\nAda\nAda\n");
+    served.folder.write("bad.csv", "who\nAlan\n\"Grace\n");
+    let [good, bad] = ["good.csv", "bad.csv"].map(|name| served.folder.path(name));
+    let [good, bad] = [&good, &bad].map(|path| path.to_str().unwrap());
+
+    for (arguments, expected) in [
+        (&[good, bad][..], "bad.csv: line 3"),
+        (&[good], "{meta.tone}"),
+    ] {
+        let output = served.ask(&[&["submit", "--csv"], arguments].concat());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && stderr.contains(expected),
+            "{stderr}"
+        );
+    }
+    assert!(served.items().is_empty());
+
+    let submit = [
+        "submit",
+        "--csv",
+        good,
+        "--meta=tone=a=b",
+        "--priority=7",
+        "--delay=1h",
+    ];
+    assert!(told(&served.ask(&submit)).0.ends_with("new=2 known=0"));
+    assert!(told(&served.ask(&submit)).0.ends_with("new=0 known=2"));
+    for item in served.items().values() {
+        assert_eq!(item["meta"], json!({"who": "Ada", "tone": "a=b"}));
+        assert_eq!(item["priority"], 7);
+        assert_eq!(item["state"], "delayed");
+    }
+}
+
+#[test]
+fn workers_that_know_no_buckets_get_only_the_other_stages() {
+    let served =
+        Served::new("stages: {upload: {run: [cat], publish: 's3://b/p'}, plain: {run: [cat]}}");
+    let _queue = served.start("serve", "queue", &[]);
+    let submission = r#"{"items": [{"id": "a", "files": [{"name": "a", "text": "a"}]}]}"#;
+    http::post(served.at, "/v1/items", submission).unwrap();
+
+    let claim = r#"{"worker": "w", "max": 9}"#;
+    for (headers, stage) in [(&[][..], "plain"), (&[("WQ-Include", "buckets")], "upload")] {
+        let answer = http::call(served.at, "POST", "/v1/claim", headers, claim)
+            .unwrap()
+            .json();
+        assert_eq!(answer["items"].as_array().unwrap().len(), 1, "{answer}");
+        assert_eq!(answer["items"][0]["stage"], stage);
+    }
+    let claim = r#"{"worker": "w", "max": 9, "stages": ["upload"]}"#;
+    let answer = http::post(served.at, "/v1/claim", claim).unwrap();
+    assert!(
+        answer.text().contains("upgrade the worker"),
+        "{}",
+        answer.text()
+    );
+}
+
+/// The first attempt of `make` uploads its result, and then fails because of its metadata. Each attempt has another
+/// result, as programs have that write the time into their files.
+const BUCKET_PIPELINE: &str = r#"
+stages:
+  make:
+    run: [sh, -c, 'cat {in} > {out}; echo $WQ_ATTEMPT >> {out}; [ $WQ_ATTEMPT = 2 ] || echo broken > {out}.meta.json']
+    retry: {max: 2, base: 10ms}
+    publish: s3://bucket/made
+  count: {needs: [make], run: [wc, -c], stdin: in, stdout: out, publish: "s3://bucket/sizes"}
+"#;
+
+#[test]
+fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(folder.path()) else {
+        return;
+    };
+    let store = SocketAddr::from(([127, 0, 0, 1], port));
+    let mut served = Served::new(BUCKET_PIPELINE);
+    served.env = CREDENTIALS.into();
+    served
+        .env
+        .push(("AWS_ENDPOINT_URL", format!("http://{store}").leak()));
+    let _queue = served.start("run", "queue", &[]);
+    let submit = |arguments: &[&str]| {
+        let mut submit =
+            program(&[&["submit", "--wait", "--url", &served.url()], arguments].concat());
+        submit.envs(served.env.iter().copied()).output().unwrap()
+    };
+    let sizes = |arguments: &[&str]| {
+        let output = submit(arguments);
+        assert!(output.status.success(), "{output:?}\n{:?}", served.items());
+        let items = served
+            .items()
+            .into_values()
+            .filter(|item| item["stage"] == "count");
+        items
+            .map(|item| item["outputs"][0]["path"].clone())
+            .collect::<Vec<Value>>()
+    };
+
+    served.folder.write("in/sub/Zoë [1] 100%.txt", "small\n");
+    served.folder.write("in/large.txt", &"x".repeat(9_000_000));
+    let paths = sizes(&[served.folder.path("in").to_str().unwrap()]);
+    assert_eq!(
+        paths,
+        [
+            "s3://bucket/sizes/large.txt",
+            "s3://bucket/sizes/sub/Zoë [1] 100%25.txt"
+        ]
+    );
+
+    // Another queue keeps the objects as they are, so that they can be compared.
+    let reader = Served::new("stages: {keep: {run: [cat]}}");
+    let _reader = reader.start("serve", "queue", &[]);
+    for expected in ["new=4 known=0", "new=0 known=4"] {
+        let mut read = program(&[
+            "submit",
+            "--url",
+            &reader.url(),
+            "s3://bucket/made",
+            "s3://bucket/sizes/",
+        ]);
+        let output = read.envs(served.env.iter().copied()).output().unwrap();
+        assert!(told(&output).0.ends_with(expected), "{output:?}");
+    }
+    let files: Vec<Value> = reader
+        .items()
+        .into_values()
+        .map(|item| item["files"][0].clone())
+        .collect();
+    let mut texts: Vec<&str> = files
+        .iter()
+        .filter_map(|file| file["text"].as_str())
+        .collect();
+    texts.sort_unstable();
+    assert_eq!(texts, ["8\n", "9000002\n", "small\n2\n"]);
+    let blob = files.iter().find_map(|file| file["blob"].as_str()).unwrap();
+    let large = http::get(reader.at, &format!("/v1/blobs/{blob}")).unwrap();
+    assert!(large.body.len() == 9_000_002 && large.body.ends_with(b"x2\n"));
+
+    // Another item must not replace a result.
+    assert_eq!(
+        submit(&["s3://bucket/sizes/large.txt"]).status.code(),
+        Some(1)
+    );
+    wait::until("the cause is known", || {
+        served
+            .get("causes")
+            .to_string()
+            .contains("exists already with other content")
+    });
+    let output = submit(&["s3://bucket/nothing"]);
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("has no objects"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn the_openapi_document_has_what_generators_of_clients_need() {
+    let served = Served::new("stages: {copy: {run: [cat]}}");
+    let _queue = served.start("serve", "queue", &[]);
+    let document = http::get(served.at, "/openapi.json").unwrap().json();
+
+    let mut names = std::collections::BTreeSet::new();
+    for methods in document["paths"].as_object().unwrap().values() {
+        for operation in methods.as_object().unwrap().values() {
+            assert!(
+                names.insert(operation["operationId"].as_str().unwrap()),
+                "{operation}"
+            );
+        }
+    }
+    for variant in document["components"]["schemas"]["File"]["oneOf"]
+        .as_array()
+        .unwrap()
+    {
+        assert_eq!(variant["properties"]["name"]["type"], "string", "{variant}");
+    }
+    let text_variant = &document["components"]["schemas"]["File"]["oneOf"][0];
+    assert!(text_variant["properties"]["meta"]["$ref"].is_string());
+    assert_eq!(
+        document["components"]["schemas"]["State"]["enum"][4],
+        "done"
+    );
+    let blobs = &document["paths"]["/v1/blobs/{key}"];
+    for body in [
+        &blobs["put"]["requestBody"],
+        &blobs["get"]["responses"]["200"],
+    ] {
+        assert_eq!(
+            body["content"]["application/octet-stream"]["schema"]["format"],
+            "binary"
+        );
+    }
+}
