@@ -4,8 +4,11 @@ mod dump;
 mod health;
 mod install;
 mod interface;
+mod panics;
 mod prepare;
+mod start;
 mod state;
+mod status;
 mod work;
 
 use std::ffi::OsString;
@@ -16,16 +19,15 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use management::{ConfigError, Loaded, Location, Subcommand, docs};
+use management::{ConfigError, Loaded, Location, Subcommand, docs, published};
 use rustix::process::{Pid, getpid};
 
 use crate::config::replaced::{self, Message};
-use crate::config::{self, Args, Config, Logs, Switch, Target};
+use crate::config::{self, Args, Config, Switch, Target, combinations};
 use crate::output::Tee;
 use crate::signal::Signals;
 use crate::supervisor::{OWN_FAILURE, Supervisor};
 use crate::{IMAGE, metrics, spawn, step, warn};
-use interface::Interface;
 
 /// How long the last output of the program may take to be copied during a stop, or while another process keeps a pipe
 /// open. Otherwise the output is copied completely, however slowly it is read.
@@ -33,10 +35,13 @@ const LAST_OUTPUT_TIME: Duration = Duration::from_secs(5);
 
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
-    match replaced::load().or_else(|| config::without_interface().map(Ok)) {
+    match replaced::load() {
         Some(Ok(config)) => return exit_code(run_plain(config)),
         Some(Err(message)) => return print(&message),
         None => {}
+    }
+    if let Some(config) = config::without_interface() {
+        return exit_code(run_plain(config));
     }
     if let Some(error) = step::main() {
         warn(&error.to_string());
@@ -45,12 +50,16 @@ pub fn main() -> ExitCode {
     management::main(&IMAGE, config::load, dispatch)
 }
 
-fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
+fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     let target = match &loaded.subcommand {
+        Subcommand::Run if loaded.args.idle => return idle(&loaded),
         Subcommand::Run => Target::Command(loaded.args.program.clone()),
         Subcommand::Check(_) => return check(&loaded),
         Subcommand::Other(name, matches) => match name.as_str() {
-            "sidecar" => foreign_target(matches.get_one("pid").copied())?,
+            "sidecar" => match matches.get_one("pid") {
+                Some(pid) => foreign_target(*pid)?,
+                None => followed_target(&loaded)?,
+            },
             "install" => {
                 let folder: &PathBuf = matches.get_one("folder").context("missing argument DIR")?;
                 return Ok(exit_code(install::run(folder).map(|()| 0)));
@@ -60,11 +69,45 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     };
     let config = Config::load(&loaded, target)?;
     loaded.shared.check_tokens(&loaded.effective)?;
+
+    // The interface logs the warnings when it starts.
+    let warnings = combinations::warnings(&loaded, &config.target);
+    loaded.shared.warnings.extend(warnings);
+    let mut _announcement = None;
+    if loaded.args.interface == Switch::Off {
+        loaded.shared.warnings.iter().for_each(|it| warn(it));
+        _announcement = published::without_interface(&IMAGE);
+    }
     Ok(exit_code(run(loaded, config)))
 }
 
-fn foreign_target(pid: Option<i32>) -> Result<Target, ConfigError> {
-    let pid = pid.and_then(Pid::from_raw).filter(|pid| *pid != getpid());
+/// Waits for a request to stop, and reaps orphans meanwhile.
+fn idle(loaded: &Loaded<Args>) -> Result<ExitCode> {
+    if !loaded.args.program.is_empty() {
+        let message = "this flag runs no program; remove it, or remove the program";
+        return Err(ConfigError::message(loaded.effective.location("idle"), message).into());
+    }
+    Ok(exit_code(run_plain(Config::plain(Target::Nothing))))
+}
+
+fn followed_target(loaded: &Loaded<Args>) -> Result<Target, ConfigError> {
+    if getpid().is_init() {
+        let message = "the sidecar sees no process of another container; set shareProcessNamespace: true in the pod, or \
+                       use `docker run --pid container:NAME`";
+        return Err(ConfigError::message(Location::Start, message));
+    }
+    // A manifest passes an empty name if the annotation that it reads is missing.
+    let name = loaded.args.process.clone().filter(|name| !name.is_empty());
+    if name.as_ref().is_some_and(|name| name.contains('/')) {
+        let message = "expected the name of the program without its folder, such as nginx";
+        let location = loaded.effective.location("process");
+        return Err(ConfigError::message(location, message));
+    }
+    Ok(Target::Followed(name))
+}
+
+fn foreign_target(pid: i32) -> Result<Target, ConfigError> {
+    let pid = Pid::from_raw(pid).filter(|pid| *pid != getpid());
     pid.map(Target::Foreign).ok_or_else(|| {
         let message = "this is the id of the sidecar itself; let it share the PID namespace of the program, as with \
                        `docker run --pid container:NAME`";
@@ -74,48 +117,28 @@ fn foreign_target(pid: Option<i32>) -> Result<Target, ConfigError> {
 
 /// Runs a program with nothing but the supervisor.
 fn run_plain(config: Config) -> Result<u8> {
+    let is_idle = config.target == Target::Nothing;
     let mut supervisor = Supervisor::new(config, Signals::block()?)?;
     supervisor.start();
+    supervisor.release_inherited();
+
+    let _announcement = if is_idle {
+        published::idle(&IMAGE)
+    } else {
+        published::without_interface(&IMAGE)
+    };
     Ok(supervisor.run())
 }
 
 fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
-    let args = loaded.args.clone();
-    let grace = loaded.shared.grace;
     let mut supervisor = Supervisor::new(config, Signals::block()?)?;
-    let mut tee = None;
-    if args.logs == Logs::Tee || args.dump_signal.is_some() {
-        let (started, pipes) = Tee::start().context("creating the pipes for --logs tee failed")?;
-        supervisor.set_output(pipes);
-        tee = Some(started);
-    }
+    let tee = start::tee(&loaded.args, &mut supervisor);
+    let interface = start::interface_and_program(loaded, &mut supervisor, tee.as_ref())?;
 
-    // The program starts before the interface if it can, so that the interface does not delay it.
-    let must_prepare = prepare::is_needed(&args, &loaded.shared);
-    if !must_prepare {
-        supervisor.start();
-    }
-    if let Some(exit_code) = supervisor.early_exit_code() {
-        return Ok(exit_code);
-    }
-    let mut interface = None;
-    if args.interface == Switch::On {
-        let started = Interface::start(loaded, &mut supervisor, tee.as_ref());
-        interface = Some(started.inspect_err(|_| supervisor.abandon(OWN_FAILURE))?);
-    }
-    if must_prepare {
-        let state = interface
-            .as_ref()
-            .and_then(Interface::state_to_restore_first);
-        let handle = interface.as_ref().map(Interface::handle).cloned();
-        prepare::start(&args, &supervisor, state, handle)?;
-    }
-
-    let exit_code = supervisor.run();
+    let mut exit_code = supervisor.run();
+    let interface = interface.filter(|_| supervisor.has_interface());
     if let Some(interface) = &interface {
-        interface.handle().set_exit_code(exit_code);
-        // The hook --save may still be uploading, or may itself have ended the program.
-        supervisor.wait_while(grace, || interface.is_saving());
+        exit_code = interface.finish_saving(&mut supervisor, exit_code);
     }
     supervisor.program().commands.kill_all();
     if let Some(tee) = tee {
@@ -148,6 +171,9 @@ fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
         _ => None,
     };
     Config::load(loaded, Target::Nothing)?;
+    for warning in combinations::warnings(loaded, &Target::Nothing) {
+        warn(&format!("warning: {warning}"));
+    }
 
     let mut found = Vec::new();
     if let Some(name) = words.and_then(|mut words| words.next()) {
@@ -194,7 +220,7 @@ fn tables(text: &str) -> Result<String, docs::MarkerError> {
 /// A failure of this process has a code of its own, so that it is not taken for a failure of the program.
 fn exit_code(result: Result<u8>) -> ExitCode {
     let exit_code = result.unwrap_or_else(|error| {
-        warn(&format!("{error:#}"));
+        crate::error(&format!("{error:#}"));
         OWN_FAILURE
     });
     exit_code.into()

@@ -9,20 +9,36 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use management::lock;
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::oneshot;
 
+use crate::limits::{self, Reserve};
+use crate::scratch;
 use crate::spawn::{self, Child, Isolation, SHELL};
 
 /// How many bytes from the end of a failed command's output are shown.
 const OUTPUT_TAIL_BYTES: u64 = 300;
+/// How many processes are reserved for a hook: a shell, and the two commands of a pipe.
+const HOOK_PROCESSES: usize = 3;
+/// Below this limit of processes, the program needs all that the interface leaves.
+const LIMIT_FOR_RESERVE: u64 = 16;
 
-/// The commands that are running, with the channel for the exit code of each.
+/// The commands of health checks and hooks.
 #[derive(Default)]
-pub(crate) struct Commands(Mutex<HashMap<Pid, oneshot::Sender<u8>>>);
+pub(crate) struct Commands {
+    /// The commands that are running, with the channel for the exit code of each.
+    running: Mutex<HashMap<Pid, oneshot::Sender<u8>>>,
+    /// Room for the processes of a hook, which the program cannot use up. `None` while a hook has it.
+    reserve: Mutex<Option<Reserve>>,
+    /// Whether a hook has the reserve and hardly any other process is free. A check must not take that room.
+    is_room_for_hook_only: AtomicBool,
+}
+
+/// Fills the reserve again when the hook that has used it ends.
+struct RefillGuard<'c>(&'c Commands);
 
 /// Kills a command with its children if its result is not awaited any more, as after a timeout.
 struct KillGuard<'c> {
@@ -31,12 +47,50 @@ struct KillGuard<'c> {
 }
 
 impl Commands {
+    /// Keeps room for the processes of one hook, so that the hook can run when the program has reached the limit.
+    pub(crate) fn reserve_for_hooks(&self, runtime: &tokio::runtime::Handle) {
+        if limits::processes_max() >= LIMIT_FOR_RESERVE {
+            self.fill_reserve();
+            limits::start_blocking_threads(runtime);
+        }
+    }
+
+    fn fill_reserve(&self) {
+        *lock(&self.reserve) = Some(Reserve::new(HOOK_PROCESSES, 0));
+    }
+
+    /// Runs the command of a health check, as [`Commands::run`] does.
+    pub(crate) async fn run_check(&self, line: &str) -> Result<(), String> {
+        if self.is_room_for_hook_only.load(Ordering::SeqCst) {
+            return Err(
+                "the limit of processes is reached; raise it, as with --pids-limit".to_owned(),
+            );
+        }
+        self.run(line, None, None).await
+    }
+
+    /// Runs the command of a hook, as [`Commands::run`] does, with the room that is reserved for hooks.
+    pub(crate) async fn run_hook(
+        &self,
+        line: &str,
+        input: Option<BorrowedFd<'_>>,
+        output: Option<BorrowedFd<'_>>,
+    ) -> Result<(), String> {
+        let reserve = lock(&self.reserve).take();
+        let _refill = reserve.is_some().then(|| RefillGuard(self));
+        if reserve.is_some() && !limits::has_room_for(HOOK_PROCESSES) {
+            self.is_room_for_hook_only.store(true, Ordering::SeqCst);
+        }
+        drop(reserve);
+        self.run(line, input, output).await
+    }
+
     /// Runs a command line with the shell. Without a shell, the line is split at its spaces. `input` and `output` are
     /// the standard input and output; the default input is empty.
     ///
     /// # Errors
     /// The command cannot be started, or its exit code is not 0. The message has the end of what it has printed.
-    pub(crate) async fn run(
+    async fn run(
         &self,
         line: &str,
         input: Option<BorrowedFd<'_>>,
@@ -49,8 +103,8 @@ impl Commands {
         };
         let name = arguments.first().ok_or("the command is empty")?;
         let path = spawn::find(name).map_err(|error| error.to_string())?;
-        let empty = memory_file()?;
-        let printed = memory_file()?;
+        let empty = stream_file()?;
+        let printed = stream_file()?;
         let child = Child {
             path: &path,
             arguments: &arguments,
@@ -65,7 +119,7 @@ impl Commands {
         let (sender, exit_code) = oneshot::channel();
         let _guard = {
             // The lock keeps the supervisor from reporting the end of the command before its id is known here.
-            let mut running = lock(&self.0);
+            let mut running = lock(&self.running);
             let pid = child.start().map_err(|error| error.to_string())?;
             running.insert(pid, sender);
             KillGuard {
@@ -85,13 +139,13 @@ impl Commands {
 
     /// Runs `reap` while no command is being started. The standard library itself waits for a child that fails to start.
     pub(crate) fn while_none_starts<T>(&self, reap: impl FnOnce() -> T) -> T {
-        let _running = lock(&self.0);
+        let _running = lock(&self.running);
         reap()
     }
 
     /// Reports the end of a child. Returns whether the child was a command.
     pub(crate) fn ended(&self, pid: Pid, exit_code: u8) -> bool {
-        let Some(sender) = lock(&self.0).remove(&pid) else {
+        let Some(sender) = lock(&self.running).remove(&pid) else {
             return false;
         };
         // The receiver is gone after a timeout.
@@ -101,7 +155,7 @@ impl Commands {
 
     /// Kills all running commands with their children, because this process is about to end.
     pub(crate) fn kill_all(&self) {
-        for group in lock(&self.0).keys() {
+        for group in lock(&self.running).keys() {
             // The command may have ended at this moment.
             let _ = kill_process_group(*group, Signal::KILL);
         }
@@ -109,7 +163,7 @@ impl Commands {
 
     /// Whether this is the process group of a running command.
     pub(crate) fn has_group(&self, group: Pid) -> bool {
-        lock(&self.0).contains_key(&group)
+        lock(&self.running).contains_key(&group)
     }
 }
 
@@ -122,11 +176,19 @@ impl Drop for KillGuard<'_> {
     }
 }
 
-/// An empty file in memory. Unlike a pipe, it never makes a command wait for its reader.
-fn memory_file() -> Result<File, String> {
-    let file = memfd_create("command", MemfdFlags::CLOEXEC);
-    file.map(File::from)
-        .map_err(|error| format!("creating a file for the output of the command failed: {error}"))
+impl Drop for RefillGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fill_reserve();
+        self.0.is_room_for_hook_only.store(false, Ordering::SeqCst);
+    }
+}
+
+/// An empty file. Unlike a pipe, it never makes a command wait for its reader.
+fn stream_file() -> Result<File, String> {
+    // Without a file, the command can still run, and only its messages are lost.
+    let null_device = |_| File::options().read(true).write(true).open("/dev/null");
+    let file = scratch::file(None).or_else(null_device);
+    file.map_err(|error| format!("creating a file for the output of the command failed: {error}"))
 }
 
 /// The end of a command's output, as a part of a message.

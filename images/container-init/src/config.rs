@@ -1,6 +1,9 @@
 //! The command line, the variables and the configuration file. No other module reads the environment.
 
 mod args;
+pub(crate) mod combinations;
+#[cfg(test)]
+mod generated;
 pub(crate) mod replaced;
 pub(crate) mod values;
 
@@ -9,16 +12,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Command, value_parser};
-use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
-use management::{
-    ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs, docs, duration,
-};
+use management::settings::{ProcessEnvironment, yaml_settings_file};
+use management::{ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs, docs};
 use rustix::process::{Pid, getppid};
 
 use crate::IMAGE;
-use crate::signal::{self, Signal};
+use crate::signal::Signal;
 use crate::spawn::Isolation;
 pub(crate) use args::{Args, Logs, Switch};
+use replaced::Tool;
 use values::{Restart, StopStep};
 
 /// Programs that take SIGWINCH as a request to stop, and so must not learn of a new size of the terminal.
@@ -34,25 +36,12 @@ const STOPPED_BY_RESIZE: [&str; 6] = [
 /// The variable that names the process for which the sockets of systemd's socket activation are meant.
 const SOCKET_OWNER: &str = "LISTEN_PID";
 
-/// Flags that have no effect without the management interface.
-const NEED_INTERFACE: [&str; 11] = [
-    "live",
-    "ready",
-    "startup",
-    "drain",
-    "undrain",
-    "save",
-    "restore",
-    "save-dir",
-    "metrics-from",
-    "dump-signal",
-    "replicate",
-];
-
 /// How the supervisor runs the program.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) target: Target,
+    /// The tool under whose name this process was started.
+    pub(crate) tool: Option<Tool>,
     pub(crate) isolation: Isolation,
     /// Whether signals go to the whole process group of the program.
     pub(crate) signals_group: bool,
@@ -68,6 +57,8 @@ pub(crate) struct Config {
     pub(crate) resets_ignored_signals: bool,
     /// The time for a stop. `None` means that SIGTERM and SIGINT are only passed on, as other init programs do.
     pub(crate) grace: Option<Duration>,
+    /// How long a stop waits before its first signal, if there is no management interface to do that.
+    pub(crate) pre_drain: Duration,
     /// The signals of a stop. If it is empty, the signal that has asked for the stop is sent.
     pub(crate) stop: Vec<StopStep>,
     pub(crate) exit_map: Vec<(u8, u8)>,
@@ -88,6 +79,8 @@ pub(crate) enum Target {
     Command(Vec<OsString>),
     /// A process that runs already.
     Foreign(Pid),
+    /// A program that another container starts and restarts, with the value of `--process`.
+    Followed(Option<String>),
     /// No program: orphans are reaped until SIGTERM or SIGINT arrives.
     Nothing,
 }
@@ -123,15 +116,15 @@ pub(crate) fn command() -> Command {
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
                 .help("The folder"),
-        );
+        )
+        .defer(|install| management::help::show_only(install, &[]));
     let pid = Arg::new("pid")
         .long("pid")
         .value_name("N")
-        .required(true)
         .value_parser(value_parser!(i32).range(1..));
     let sidecar = Command::new("sidecar")
-        .about("Give the management interface to a program that runs already, in the same PID namespace")
-        .arg(pid.help("Process ID of the program"));
+        .about("Give the management interface to the program of another container, in the same PID namespace")
+        .arg(pid.help("Process ID of a program that runs already, in place of --process. The sidecar ends with this process"));
     management::command::<Args>(&IMAGE)
         .override_usage("container-init [OPTIONS] -- PROGRAM [ARGUMENT]...\n       container-init [OPTIONS] <COMMAND>")
         .mut_subcommand("check", |check| {
@@ -170,12 +163,20 @@ pub(crate) fn without_interface() -> Option<Config> {
     })
 }
 
+impl Target {
+    /// Whether another process starts the program, as with `sidecar`.
+    pub(crate) fn is_foreign(&self) -> bool {
+        matches!(self, Self::Foreign(_) | Self::Followed(_))
+    }
+}
+
 impl Config {
     /// The settings of an init program that only passes on signals and reaps orphans.
     pub(crate) fn plain(target: Target) -> Self {
         Self {
             ignores_resize: is_stopped_by_resize(&target),
             target,
+            tool: None,
             isolation: Isolation::Group,
             signals_group: false,
             rewrites: Vec::new(),
@@ -183,6 +184,7 @@ impl Config {
             job_control: JobControl::None,
             resets_ignored_signals: false,
             grace: None,
+            pre_drain: Duration::ZERO,
             stop: Vec::new(),
             exit_map: Vec::new(),
             not_started_code: None,
@@ -196,66 +198,7 @@ impl Config {
     /// Checks the flags against each other.
     pub(crate) fn load(loaded: &Loaded<Args>, target: Target) -> Result<Self, ConfigError> {
         let args = &loaded.args;
-        let is_set = |flag: &&str| {
-            loaded
-                .effective
-                .get(flag)
-                .is_some_and(|it| it.source != Source::Default)
-        };
-        let refuse = |flag: &str, message: &str| {
-            Err(ConfigError::message(
-                loaded.effective.location(flag),
-                message,
-            ))
-        };
-        let is_tee = (args.logs == Logs::Tee).then_some("logs");
-
-        if args.interface == Switch::Off
-            && let Some(flag) = NEED_INTERFACE.into_iter().find(is_set).or(is_tee)
-        {
-            return refuse(
-                flag,
-                "this setting needs the management interface; remove it, or remove --interface off",
-            );
-        }
-        if let Target::Foreign(_) = target {
-            let need_child = [
-                "restart",
-                "wait-for",
-                "dump-signal",
-                "exit-map",
-                "rewrite",
-                "interface",
-            ];
-            if let Some(flag) = need_child.into_iter().find(is_set).or(is_tee) {
-                return refuse(
-                    flag,
-                    "sidecar does not start the program, so this setting has no effect; remove it",
-                );
-            }
-        }
-        if loaded.shared.save_dir.is_some() && args.save.is_none() != args.restore.is_none() {
-            return refuse(
-                "save-dir",
-                "this folder needs both --save and --restore; add the missing hook",
-            );
-        }
-        let waits: Duration = args
-            .stop
-            .iter()
-            .flat_map(|it| &it.0)
-            .filter_map(|step| step.wait)
-            .sum();
-        if waits >= loaded.shared.grace {
-            let waits = duration::format(waits);
-            return refuse(
-                "stop",
-                &format!(
-                    "these steps wait for {waits}, which leaves no time within --grace; set a longer --grace"
-                ),
-            );
-        }
-        warn_of_late_step(args, &loaded.shared);
+        combinations::check(loaded, &target)?;
         if target == Target::Command(Vec::new()) {
             let message = "missing argument PROGRAM: what to run, as in `container-init -- redis-server --port 6379`";
             return Err(ConfigError::message(Location::Start, message));
@@ -265,13 +208,14 @@ impl Config {
         Ok(Self {
             signals_group: args.group,
             job_control: JobControl::FollowsProgram,
-            handles_interrupt: args.save.is_some()
+            handles_interrupt: args.saves()
                 || args.drain.is_some()
                 || args.stop.is_some()
                 || args.restart != Restart::Never,
             rewrites: args.rewrite.clone(),
             ignores_resize: plain.ignores_resize || args.ignore_resize,
             grace: Some(loaded.shared.grace),
+            pre_drain: named_pre_drain(&loaded.shared),
             stop: args.stop.clone().map(|it| it.0).unwrap_or_default(),
             exit_map: args.exit_map.clone(),
             restart: args.restart,
@@ -299,6 +243,10 @@ impl Config {
 
     /// Whether the signals of the terminal must come to this process first, because some are changed or dropped.
     pub(crate) fn keeps_terminal(&self) -> bool {
+        // dumb-init gives the terminal away even if it rewrites such a signal.
+        if self.tool.is_some() {
+            return false;
+        }
         let is_rewritten = |signal| self.rewritten(signal) != Some(signal);
         self.ignores_resize
             || self.handles_interrupt
@@ -308,26 +256,11 @@ impl Config {
     }
 }
 
-/// Warns if a signal of `--stop` would be due only after all processes were killed. The time depends on where the
-/// container runs, so this is not an error.
-fn warn_of_late_step(args: &Args, shared: &SharedArgs) {
-    let time_for_steps = match args.interface {
-        Switch::On => Duration::from_secs_f64(shared.plan().drain_s),
-        Switch::Off => shared.grace,
-    };
-    let mut due = Duration::ZERO;
-    for step in args.stop.iter().flat_map(|steps| &steps.0) {
-        if due > time_for_steps && step.signal != Signal::KILL {
-            crate::warn(&format!(
-                "--stop never sends {}: it is due after {}, and --grace and --pre-drain leave {} for all steps; set a \
-                 longer --grace",
-                signal::name(step.signal),
-                duration::format(due),
-                duration::format(time_for_steps)
-            ));
-            return;
-        }
-        due += step.wait.unwrap_or_default();
+/// The value of `--pre-drain`, without the default for Kubernetes.
+fn named_pre_drain(shared: &SharedArgs) -> Duration {
+    match shared.pre_drain {
+        Some(_) => Duration::from_secs_f64(shared.plan().pre_drain_s),
+        None => Duration::ZERO,
     }
 }
 

@@ -98,7 +98,7 @@ impl Caller {
                 Hook::Command(line) => {
                     let commands = &self.program.commands;
                     Ok(commands
-                        .run(line, input.map(File::as_fd), output.map(File::as_fd))
+                        .run_hook(line, input.map(File::as_fd), output.map(File::as_fd))
                         .await?)
                 }
             }

@@ -7,11 +7,14 @@ pub mod app;
 mod commands;
 mod config;
 mod hook;
+mod limits;
 mod metrics;
 mod output;
 mod probe;
 mod processes;
 mod program;
+mod scratch;
+mod search;
 mod signal;
 mod spawn;
 mod step;
@@ -32,12 +35,25 @@ pub const IMAGE: Image = Image {
 
 /// Reports a problem in the log, or on standard error if there is no log because the interface is off.
 fn warn(message: &str) {
-    use std::io::Write;
-
     if tracing::dispatcher::has_been_set() {
         tracing::warn!("{message}");
     } else {
-        // A closed stream must not stop the program.
-        let _ = writeln!(std::io::stderr(), "container-init: {message}");
+        print_message(message);
     }
+}
+
+/// Does the same as [`warn`] for a failure that the quietest level of the log must show too.
+fn error(message: &str) {
+    if tracing::dispatcher::has_been_set() {
+        tracing::error!("{message}");
+    } else {
+        print_message(message);
+    }
+}
+
+fn print_message(message: &str) {
+    use std::io::Write;
+
+    // A closed stream must not stop the program.
+    let _ = std::io::stderr().write_all(format!("container-init: {message}\n").as_bytes());
 }

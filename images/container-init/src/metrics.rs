@@ -1,14 +1,14 @@
 //! The metrics of the program's processes, of its container, and of the program itself.
 
-mod container;
+pub(crate) mod container;
 mod merge;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
-use rustix::process::getpid;
+use rustix::process::{Pid, getpid};
 
 use crate::probe;
 use crate::processes::Process;
@@ -39,6 +39,8 @@ pub(crate) struct Metrics {
     runtime: tokio::runtime::Handle,
     /// The highest CPU time so far, in clock ticks. A sum over processes that end meanwhile can be too low.
     cpu_ticks: AtomicU64,
+    /// The program of a sidecar to which `cpu_ticks` belongs.
+    counted_pid: AtomicI32,
     fetch_errors: NamedMutex<LoggedReasons>,
 }
 
@@ -131,6 +133,7 @@ impl Metrics {
             url,
             runtime,
             cpu_ticks: AtomicU64::new(0),
+            counted_pid: AtomicI32::new(0),
             fetch_errors: NamedMutex::new("metrics-from", LoggedReasons::default()),
         }
     }
@@ -141,8 +144,12 @@ impl Metrics {
             orphans_reaped: self.program.orphans_reaped.load(Ordering::Relaxed),
             ..Totals::default()
         };
+        let pid = Pid::as_raw(self.program.pid());
         if !self.program.is_foreign() {
             totals.cpu_ticks = Process::read(getpid()).map_or(0, |own| own.reaped_ticks);
+        } else if self.counted_pid.swap(pid, Ordering::Relaxed) != pid {
+            // The counter of a restarted container begins again.
+            self.cpu_ticks.store(0, Ordering::Relaxed);
         }
         for process in self.program.processes() {
             totals.cpu_ticks += process.own_ticks + process.reaped_ticks;

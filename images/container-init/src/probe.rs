@@ -146,7 +146,7 @@ impl Caller {
                 let connection = tokio::net::TcpStream::connect(address).await;
                 connection.map(drop).map_err(|error| error.to_string())
             }
-            Probe::Command(line) => self.program.commands.run(line, None, None).await,
+            Probe::Command(line) => self.program.commands.run_check(line).await,
             Probe::File(path, age_max) => {
                 let metadata = tokio::fs::metadata(path).await;
                 let changed = metadata

@@ -6,6 +6,8 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 
 const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "zsh", "busybox"];
+/// `PF_FORKNOEXEC` among the flags of proc_pid_stat(5).
+const FORKED_WITHOUT_EXEC: u64 = 0x40;
 
 /// A process at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +18,10 @@ pub(crate) struct Process {
     pub(crate) group: Option<Pid>,
     /// The letter of proc_pid_stat(5), such as `R` for running.
     state: char,
+    /// Whether the process has a controlling terminal.
+    pub(crate) has_terminal: bool,
+    /// Whether the process has not called `exec` since it was forked.
+    pub(crate) is_only_forked: bool,
     /// CPU time of the process itself, in clock ticks.
     pub(crate) own_ticks: u64,
     /// CPU time of the children that the process has reaped, in clock ticks.
@@ -44,6 +50,8 @@ impl Process {
             parent: process(4),
             group: process(5),
             state: rest.chars().next()?,
+            has_terminal: number(7) != Some(0),
+            is_only_forked: number(9)? & FORKED_WITHOUT_EXEC != 0,
             own_ticks: number(14)? + number(15)?,
             reaped_ticks: number(16)? + number(17)?,
             threads: number(20)?,
@@ -61,6 +69,21 @@ impl Process {
     /// Whether a signal has stopped the process.
     pub(crate) fn is_stopped(&self) -> bool {
         self.state == 'T'
+    }
+
+    /// Whether no thread of the process can run after a SIGSTOP. A thread that waits in the kernel without interruption
+    /// stops when it returns. The parent of a `vfork` waits in that way for its stopped child.
+    pub(crate) fn is_halted(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid));
+        let mut states = threads
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|thread| {
+                let stat = fs::read(thread.path().join("stat")).ok()?;
+                Some(Self::parse(self.pid, &String::from_utf8_lossy(&stat))?.state)
+            });
+        states.all(|state| matches!(state, 'T' | 't' | 'D' | 'Z' | 'X'))
     }
 
     /// Whether the process ignores a signal.
@@ -95,9 +118,20 @@ impl Process {
 }
 
 /// Whether `/proc` shows the PID namespace of this process. If it shows another one, its numbers mean other processes.
+/// Nothing is visible either while this process lacks the two descriptors that a search needs.
 pub(crate) fn are_visible() -> bool {
     let own = fs::read_link("/proc/self").unwrap_or_default();
-    own.to_str() == Some(&std::process::id().to_string())
+    let can_search = || fs::File::open("/proc").is_ok_and(|_open| fs::File::open("/proc").is_ok());
+    own.to_str() == Some(&std::process::id().to_string()) && can_search()
+}
+
+/// All processes that `/proc` shows.
+pub(crate) fn all() -> impl Iterator<Item = Process> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| {
+        let number = entry.file_name().to_str()?.parse().ok()?;
+        Process::read(Pid::from_raw(number)?)
+    })
 }
 
 /// All descendants of a process, each parent before its children. A process for which `is_wanted` is false is left
@@ -107,14 +141,8 @@ pub(crate) fn descendants(root: Pid, is_wanted: impl Fn(&Process) -> bool) -> Ve
         return Vec::new();
     }
     let mut children: HashMap<Option<Pid>, Vec<Process>> = HashMap::new();
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let pid = entry
-            .file_name()
-            .to_str()
-            .and_then(|name| Pid::from_raw(name.parse().ok()?));
-        if let Some(process) = pid.and_then(Process::read).filter(&is_wanted) {
-            children.entry(process.parent).or_default().push(process);
-        }
+    for process in all().filter(is_wanted) {
+        children.entry(process.parent).or_default().push(process);
     }
 
     let mut found = children.remove(&Some(root)).unwrap_or_default();

@@ -1,14 +1,17 @@
 //! The program as all threads see it: its processes, its counters, and the way to pause it.
 
+mod pause;
+
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use management::{HELPER_ARGUMENT, NamedMutex};
 use rustix::param::clock_ticks_per_second;
-use rustix::process::{Pid, Signal, getpid, kill_process};
+use rustix::process::{Pid, Signal, getpid};
 
 use crate::commands::Commands;
 use crate::processes::{self, Process};
+use pause::Pause;
 
 /// How often a pause or a kill looks for processes that were started in the meantime.
 const SEARCHES_MAX: usize = 100;
@@ -27,21 +30,11 @@ pub(crate) struct Program {
     pause: NamedMutex<Pause>,
 }
 
-#[derive(Default)]
-struct Pause {
-    is_wanted: bool,
-    /// How many hooks need the program to run at this moment, although it is paused.
-    exceptions: usize,
-    /// The processes that this pause has stopped, each parent before its children.
-    stopped: Vec<Pid>,
-}
-
 impl Program {
-    /// `foreign` is the process to watch, if this process does not start the program.
-    pub(crate) fn new(foreign: Option<Pid>) -> Self {
+    pub(crate) fn new(is_foreign: bool) -> Self {
         Self {
-            pid: AtomicI32::new(Pid::as_raw(foreign)),
-            is_foreign: foreign.is_some(),
+            pid: AtomicI32::new(0),
+            is_foreign,
             is_unfinished: AtomicBool::new(true),
             commands: Commands::default(),
             restarts: AtomicU64::new(0),
@@ -57,7 +50,7 @@ impl Program {
     pub(crate) fn set_pid(&self, pid: Option<Pid>) {
         self.pid.store(Pid::as_raw(pid), Ordering::Relaxed);
         // A program that is restarted during a pause is paused too.
-        self.change_pause(|_| {});
+        self.apply_pause();
     }
 
     pub(crate) fn is_foreign(&self) -> bool {
@@ -106,52 +99,6 @@ impl Program {
             for process in found {
                 process.signal(Signal::KILL);
                 killed.push(process.pid);
-            }
-        }
-    }
-
-    pub(crate) fn is_paused(&self) -> bool {
-        self.pause.lock().is_wanted
-    }
-
-    /// Stops or continues all processes.
-    pub(crate) fn set_paused(&self, is_paused: bool) {
-        self.change_pause(|pause| pause.is_wanted = is_paused);
-    }
-
-    /// Lets a paused program run during `hook`, which needs its answer.
-    pub(crate) fn while_running<T>(&self, hook: impl FnOnce() -> T) -> T {
-        self.change_pause(|pause| pause.exceptions += 1);
-        let result = hook();
-        self.change_pause(|pause| pause.exceptions -= 1);
-        result
-    }
-
-    fn change_pause(&self, change: impl FnOnce(&mut Pause)) {
-        let mut pause = self.pause.lock();
-        change(&mut pause);
-        if pause.is_wanted && pause.exceptions == 0 {
-            self.stop_all(&mut pause.stopped);
-            return;
-        }
-        // Children go on first, so that a shell never sees a stopped child.
-        for pid in pause.stopped.drain(..).rev() {
-            // The process may have been killed during the pause.
-            let _ = kill_process(pid, Signal::CONT);
-        }
-    }
-
-    /// Stops processes until no new one appears. A process that was stopped before stays so after the pause.
-    fn stop_all(&self, stopped: &mut Vec<Pid>) {
-        for _ in 0..SEARCHES_MAX {
-            let mut running = self.processes();
-            running.retain(|it| !it.is_stopped() && !it.is_zombie() && !stopped.contains(&it.pid));
-            if running.is_empty() {
-                return;
-            }
-            for process in running {
-                process.signal(Signal::STOP);
-                stopped.push(process.pid);
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::libc;
 use nix::sys::signal::{self, SigSet, SigmaskHow};
@@ -11,7 +12,24 @@ pub(crate) use rustix::process::Signal;
 use rustix_libc_wrappers::process::SignalExt;
 
 /// The signals of this process, which are blocked and read one by one.
-pub(crate) struct Signals(SignalFd);
+pub(crate) enum Signals {
+    Descriptor(SignalFd),
+    /// The kernel has refused the descriptor, so handlers set a flag for each signal.
+    Flags(Vec<(Signal, Arc<AtomicBool>)>),
+}
+
+/// Signals that stay blocked with [`Signals::Flags`]. A handler cannot tell whether this process has caused them.
+const WITHOUT_FLAG: [signal::Signal; 9] = [
+    signal::Signal::SIGBUS,
+    signal::Signal::SIGFPE,
+    signal::Signal::SIGILL,
+    signal::Signal::SIGSEGV,
+    signal::Signal::SIGPIPE,
+    signal::Signal::SIGXFSZ,
+    signal::Signal::SIGTSTP,
+    signal::Signal::SIGTTIN,
+    signal::Signal::SIGTTOU,
+];
 
 /// A signal that has arrived.
 #[derive(Clone, Copy, Debug)]
@@ -80,33 +98,75 @@ impl Signals {
         // If the parent has left SIGCHLD ignored, the kernel would discard the exit codes of all children. A handler
         // undoes that. It never runs, because the signal is blocked.
         signal_hook::flag::register(libc::SIGCHLD, Arc::default())?;
-        let descriptor =
-            SignalFd::with_flags(&all, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-        Ok(Self(descriptor))
+        match SignalFd::with_flags(&all, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC) {
+            Ok(descriptor) => Ok(Self::Descriptor(descriptor)),
+            Err(_) => Ok(Self::Flags(register_flags())),
+        }
     }
 
-    /// The next signal that waits. Signals that this process has caused itself, by writing to a closed pipe or to a
-    /// file that is too large, are not meant for the program and are skipped.
+    /// The descriptor that is readable while signals wait. Without one, the caller must ask again and again.
+    pub(crate) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        match self {
+            Self::Descriptor(descriptor) => Some(descriptor.as_fd()),
+            Self::Flags(_) => None,
+        }
+    }
+
+    /// The next signal that waits.
     pub(crate) fn next(&self) -> Option<Received> {
-        loop {
-            let info = self.0.read_signal().ok()??;
-            let Some(signal) = from_number(info.ssi_signo.cast_signed()) else {
-                continue;
-            };
-            if info.ssi_pid != std::process::id() || signal == Signal::CHILD {
-                return Some(Received {
-                    signal,
-                    is_from_kernel: info.ssi_code == libc::SI_KERNEL,
-                });
-            }
+        match self {
+            Self::Descriptor(descriptor) => next_from_descriptor(descriptor),
+            Self::Flags(flags) => next_from_flags(flags),
         }
     }
 }
 
-impl AsFd for Signals {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+/// Signals that this process has caused itself, by writing to a closed pipe or to a file that is too large, are not
+/// meant for the program and are skipped.
+fn next_from_descriptor(descriptor: &SignalFd) -> Option<Received> {
+    loop {
+        let info = descriptor.read_signal().ok()??;
+        let Some(signal) = from_number(info.ssi_signo.cast_signed()) else {
+            continue;
+        };
+        if info.ssi_pid != std::process::id() || signal == Signal::CHILD {
+            return Some(Received {
+                signal,
+                is_from_kernel: info.ssi_code == libc::SI_KERNEL,
+            });
+        }
     }
+}
+
+fn register_flags() -> Vec<(Signal, Arc<AtomicBool>)> {
+    let mut flags = Vec::new();
+    for signal in (1..=Signal::rt_max().as_raw()).filter_map(from_number) {
+        let number = signal.as_raw();
+        let is_left_out = signal_hook::consts::FORBIDDEN.contains(&number)
+            || WITHOUT_FLAG.iter().any(|it| *it as i32 == number);
+        let flag = Arc::default();
+        if !is_left_out && signal_hook::flag::register(number, Arc::clone(&flag)).is_ok() {
+            flags.push((signal, flag));
+        }
+    }
+    flags
+}
+
+fn next_from_flags(flags: &[(Signal, Arc<AtomicBool>)]) -> Option<Received> {
+    let mut handled = SigSet::all();
+    for signal in WITHOUT_FLAG {
+        handled.remove(signal);
+    }
+    // The handlers of waiting signals run between these two calls, which cannot fail with valid signals.
+    let _ = handled.thread_unblock();
+    let _ = handled.thread_block();
+
+    let mut flags = flags.iter();
+    let (signal, _) = flags.find(|(_, flag)| flag.swap(false, Ordering::SeqCst))?;
+    Some(Received {
+        signal: *signal,
+        is_from_kernel: *signal == Signal::WINCH,
+    })
 }
 
 #[cfg(test)]

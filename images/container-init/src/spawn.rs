@@ -7,16 +7,23 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 use nix::errno::Errno;
 use process_wrap::std::{CommandWrap, ProcessSession, PropagateThreadDeath, ResetSigmask};
 use rustix::fs::Access;
-use rustix::process::Pid;
+use rustix::process::{Pid, parent_process_death_signal, set_parent_process_death_signal};
 
-use crate::config;
+use crate::{config, limits};
 
 /// The shell that runs the commands of checks and hooks.
 pub(crate) const SHELL: &str = "/bin/sh";
+
+/// Whether a process may ask for a signal at the end of its parent. Some sandboxes refuse that.
+static HAS_DEATH_SIGNAL: LazyLock<bool> = LazyLock::new(|| {
+    let unchanged = parent_process_death_signal().and_then(set_parent_process_death_signal);
+    unchanged.is_ok()
+});
 
 /// How a child is set apart from this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +55,8 @@ pub(crate) struct NotStarted {
     reason: String,
     /// 127 if something was not found, otherwise 126, as in shells.
     pub(crate) code: u8,
+    /// Whether a limit of processes, open files or memory is the cause, so that a later try may succeed.
+    pub(crate) is_at_limit: bool,
 }
 
 /// Finds the file of a program. A name without a slash is searched in the folders of `PATH`.
@@ -85,6 +94,7 @@ pub(crate) fn find(name: &OsStr) -> Result<PathBuf, NotStarted> {
             path: name.into(),
             reason,
             code: 127,
+            is_at_limit: false,
         }
     })
 }
@@ -102,7 +112,8 @@ pub(crate) fn ensure_runnable(path: PathBuf) -> Result<PathBuf, NotStarted> {
 }
 
 impl Child<'_> {
-    /// Starts the child, with no signal blocked. The kernel sends it SIGTERM if the calling thread ends first.
+    /// Starts the child, with no signal blocked. If the kernel allows it, the child gets SIGTERM when the calling thread
+    /// ends first.
     pub(crate) fn start(&self) -> Result<Pid, NotStarted> {
         self.spawn().map_err(|error| {
             let number = error.raw_os_error().map_or(Errno::EINVAL, Errno::from_raw);
@@ -129,9 +140,10 @@ impl Child<'_> {
         if self.isolation == Isolation::Session {
             command.wrap(ProcessSession);
         }
-        command
-            .wrap(PropagateThreadDeath::default())
-            .wrap(ResetSigmask);
+        if *HAS_DEATH_SIGNAL {
+            command.wrap(PropagateThreadDeath::default());
+        }
+        command.wrap(ResetSigmask);
         let pid = command.spawn()?.id();
         Pid::from_raw(pid.cast_signed()).ok_or_else(|| Errno::ESRCH.into())
     }
@@ -163,6 +175,7 @@ impl NotStarted {
                               system is not mounted with noexec".to_owned(),
             Errno::ENOEXEC if is_text(path) => "the script has no first line such as #!/bin/sh".to_owned(),
             Errno::ENOEXEC => "it is not a program for this processor; the image may be built for another platform".to_owned(),
+            Errno::EAGAIN => "the limit of processes is reached; raise it, as with --pids-limit".to_owned(),
             error => error.desc().to_lowercase(),
         };
         let is_missing = matches!(error, Errno::ENOENT | Errno::ENOTDIR);
@@ -170,6 +183,7 @@ impl NotStarted {
             path: path.to_owned(),
             reason,
             code: if is_missing { 127 } else { 126 },
+            is_at_limit: limits::is_reached(error),
         }
     }
 }

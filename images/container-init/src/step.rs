@@ -18,16 +18,19 @@ use crate::config;
 use crate::spawn::{self, NotStarted};
 use crate::terminal::Terminal;
 
-/// The first argument of a step that takes the terminal. The path of the program and all its arguments follow.
+/// The first argument of a step that takes the terminal. The exit code for a failure, the path of the program
+/// and all its arguments follow.
 const IN_TERMINAL: &str = "--start-in-terminal";
 /// The first argument of a step that does not.
 const DIRECTLY: &str = "--start-directly";
 
 /// The file and the arguments that start a program through the step; `None` if this binary cannot be found.
+/// `not_started_code` replaces the exit codes 126 and 127.
 pub(crate) fn command(
     path: &Path,
     arguments: &[OsString],
     takes_terminal: bool,
+    not_started_code: Option<u8>,
 ) -> Option<(PathBuf, Vec<OsString>)> {
     let own_binary = PathBuf::from("/proc/self/exe");
     let kind = if takes_terminal {
@@ -35,7 +38,13 @@ pub(crate) fn command(
     } else {
         DIRECTLY
     };
-    let step = [crate::IMAGE.name.into(), kind.into(), path.into()];
+    let code = not_started_code.map(|code| code.to_string());
+    let step = [
+        crate::IMAGE.name.into(),
+        kind.into(),
+        code.unwrap_or_default().into(),
+        path.into(),
+    ];
     own_binary
         .exists()
         .then(|| (own_binary, [&step[..], arguments].concat()))
@@ -47,6 +56,7 @@ pub(crate) fn main() -> Option<NotStarted> {
     let kind = words
         .next()
         .filter(|kind| kind == IN_TERMINAL || kind == DIRECTLY)?;
+    let not_started_code = words.next()?.to_str().and_then(|code| code.parse().ok());
     let path = PathBuf::from(words.next()?);
     let arguments: Vec<CString> = words
         .filter_map(|word| CString::new(word.as_bytes()).ok())
@@ -77,5 +87,7 @@ pub(crate) fn main() -> Option<NotStarted> {
     } else {
         unistd::execvpe(&file, &arguments, &environment)
     };
-    Some(NotStarted::new(&path, error))
+    let mut failure = NotStarted::new(&path, error);
+    failure.code = not_started_code.unwrap_or(failure.code);
+    Some(failure)
 }

@@ -1,18 +1,22 @@
 //! The loop of the main thread: starts the program, passes on signals, reaps children, restarts and stops.
 
+mod end;
 mod events;
+mod follow;
+mod foreign;
 mod job_control;
+mod originals;
 mod start;
 mod stop;
 
 use std::io::{self, PipeWriter};
-use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use retry_policy::{Backoff, RetryPolicy};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{self, Pid, PidfdFlags, WaitOptions};
+use rustix::process::{self, Pid, WaitOptions};
 
 use crate::config::values::Restart;
 use crate::config::{Config, Target, Verbosity};
@@ -20,26 +24,35 @@ use crate::program::Program;
 use crate::signal::{self, Received, Signal, Signals};
 use crate::terminal::Terminal;
 use crate::warn;
+use end::End;
 pub(crate) use events::{Event, Events, Sender};
+use follow::Follow;
+use foreign::Foreign;
 use stop::Stop;
 
 /// The exit code after a failure of this process itself.
 pub(crate) const OWN_FAILURE: u8 = 125;
-/// How long processes that the program has left behind get to end, if no stop sets a time.
-const LEFTOVER_TIME: Duration = Duration::from_secs(2);
 /// How long killed processes are waited for. One that waits for a broken disk never ends.
 const KILL_TIME: Duration = Duration::from_secs(1);
-/// The pause before the first restart. It doubles with each further one.
-const RESTART_PAUSE: Duration = Duration::from_millis(100);
-/// The longest pause. A program that has run for this time gets the shortest pause again.
-const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The longest pause between two checks in [`Supervisor::wait_while`].
-const WAIT_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// Pauses before restarts. A program that has run for as long as the longest pause gets the first one again.
+const RESTARTS: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_millis(100),
+    pause_max: Duration::from_secs(10),
+};
+/// Pauses between the checks of something that cannot wake the loop.
+const POLLING: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_micros(200),
+    pause_max: Duration::from_millis(50),
+};
 
 /// The management interface, as the supervisor sees it.
 pub(crate) trait Observer {
     /// The program has started or ended.
     fn set_running(&self, is_running: bool);
+    /// The first process of the program has ended with this exit code.
+    fn exited(&self, exit_code: u8);
+    /// A sidecar has searched its program in vain.
+    fn explain_missing_program(&self, reason: &str);
     /// The program is about to be restarted. Returns true if that must wait for [`Event::Start`].
     fn prepare_restart(&self) -> bool;
     /// A signal has asked for a stop. The interface saves and drains, and then sends [`Event::Stop`].
@@ -62,20 +75,23 @@ pub(crate) struct Supervisor {
     is_in_background: bool,
     /// The pipes for the program's standard output and error, with `--logs tee`.
     output: Option<[PipeWriter; 2]>,
-    /// Becomes readable when the process of [`Target::Foreign`] ends.
-    foreign: Option<OwnedFd>,
+    /// The program of a sidecar.
+    foreign: Option<Foreign>,
+    /// The search of [`Target::Followed`].
+    follow: Option<Follow>,
     phase: Phase,
+    last_end: Option<End>,
     /// The first signal that has asked for a stop.
     stop_signal: Option<Signal>,
     stop: Option<Stop>,
     /// The last stop signal that was sent to the whole process group of the program.
     group_stop_signal: Option<Signal>,
-    restart_pause: Duration,
+    restart_backoff: Backoff,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The program waits for [`Event::Start`], or there is no program.
+    /// The program waits for [`Event::Start`], or was not found yet, or there is no program.
     Waiting,
     Running {
         pid: Pid,
@@ -96,46 +112,53 @@ enum Phase {
 }
 
 impl Supervisor {
-    pub(crate) fn new(config: Config, signals: Signals) -> io::Result<Self> {
+    pub(crate) fn new(mut config: Config, signals: Signals) -> io::Result<Self> {
         let mut phase = Phase::Waiting;
         let mut foreign = None;
-        let mut foreign_pid = None;
+        let program = Program::new(config.target.is_foreign());
         if let Target::Foreign(pid) = config.target {
-            foreign = Some(process::pidfd_open(pid, PidfdFlags::empty()).map_err(|error| {
-                io::Error::other(format!(
-                    "cannot watch process {pid}: {error}; check --pid, and that both containers share their PID namespace"
-                ))
-            })?);
-            foreign_pid = Some(pid);
+            foreign = Some(Foreign::watch(pid)?);
+            program.set_pid(Some(pid));
             phase = Phase::Running {
                 pid,
                 since: Instant::now(),
             };
         }
+        let follow = match &config.target {
+            Target::Followed(name) => Some(Follow::new(name.clone())),
+            _ => None,
+        };
         if config.resets_ignored_signals {
             signal::reset_ignored();
         }
-        if config.adopts_orphans {
-            process::set_child_subreaper(Some(process::getpid()))?;
+        // Process 1 gets all orphans anyway.
+        if config.adopts_orphans && !process::getpid().is_init() {
+            config.adopts_orphans = start::adopt_orphans(&config);
         }
-        if config.parent_death_signal.is_some() {
-            process::set_parent_process_death_signal(config.parent_death_signal)?;
+        if config.parent_death_signal.is_some()
+            && let Err(error) = process::set_parent_process_death_signal(config.parent_death_signal)
+        {
+            warn(&format!(
+                "-p has no effect, because the kernel refuses PR_SET_PDEATHSIG: {error}"
+            ));
         }
         Ok(Self {
             config,
             signals,
-            events: Events::new()?,
-            program: Arc::new(Program::new(foreign_pid)),
+            events: Events::new(),
+            program: Arc::new(program),
             observer: None,
             terminal: None,
             is_in_background: false,
             output: None,
             foreign,
+            follow,
             phase,
+            last_end: None,
             stop_signal: None,
             stop: None,
             group_stop_signal: None,
-            restart_pause: RESTART_PAUSE,
+            restart_backoff: RESTARTS.backoff(),
         })
     }
 
@@ -159,6 +182,11 @@ impl Supervisor {
         }
     }
 
+    /// Whether the management interface was started and still works.
+    pub(crate) fn has_interface(&self) -> bool {
+        self.observer.is_some()
+    }
+
     /// The exit code, if the program could not be started.
     pub(crate) fn early_exit_code(&self) -> Option<u8> {
         match self.phase {
@@ -173,6 +201,7 @@ impl Supervisor {
             // Ends come first, so that no signal goes to a program that has ended already.
             let has_children = self.reap();
             self.advance(has_children);
+            self.advance_search(Instant::now());
             if let Phase::Finished(exit_code) = self.phase {
                 self.program.set_paused(false);
                 self.output = None;
@@ -180,7 +209,8 @@ impl Supervisor {
                 return exit_code;
             }
 
-            self.wait(self.phase_end());
+            let next_search = self.follow.as_ref().and_then(|follow| follow.next_search);
+            self.wait(self.phase_end().into_iter().chain(next_search).min());
             while let Some(received) = self.signals.next() {
                 self.on_signal(received);
             }
@@ -198,14 +228,13 @@ impl Supervisor {
         is_busy: impl Fn() -> bool,
     ) -> bool {
         let mut deadline = None;
-        let mut pause = Duration::from_micros(200);
+        let mut backoff = POLLING.backoff();
         while is_busy() {
             let now = Instant::now();
             if self.is_stopping() && now >= *deadline.get_or_insert(now + time_in_stop) {
                 return false;
             }
-            self.wait(Some(now + pause));
-            pause = (pause * 2).min(WAIT_PAUSE_MAX);
+            self.wait(Some(now + backoff.next_pause()));
 
             while let Some(received) = self.signals.next() {
                 self.on_signal(received);
@@ -231,23 +260,24 @@ impl Supervisor {
     fn wait(&mut self, until: Option<Instant>) {
         let now = Instant::now();
         let next_beat = self.observer.as_ref().map(|observer| now + observer.beat());
-        let wake_up = [until, next_beat].into_iter().flatten().min();
+        let mut descriptors = vec![self.signals.descriptor(), self.events.descriptor()];
+        descriptors.extend(self.foreign.as_ref().map(Foreign::descriptor));
+        let lacks_descriptor = descriptors.iter().any(Option::is_none);
+        let next_check = lacks_descriptor.then(|| now + POLLING.pause_max);
+
+        let wake_up = [until, next_beat, next_check].into_iter().flatten().min();
         let timeout =
             wake_up.and_then(|time| Timespec::try_from(time.saturating_duration_since(now)).ok());
-
-        let sources = [self.signals.as_fd(), self.events.as_fd()].into_iter();
-        let sources = sources.chain(self.foreign.as_ref().map(AsFd::as_fd));
-        let mut sources: Vec<PollFd<'_>> = sources
+        let mut sources: Vec<PollFd<'_>> = descriptors
+            .into_iter()
+            .flatten()
             .map(|it| PollFd::from_borrowed_fd(it, PollFlags::IN))
             .collect();
         // After an interruption, the loop just looks at everything once more.
         let _ = poll(&mut sources, timeout.as_ref());
-        if sources
-            .get(2)
-            .is_some_and(|foreign| !foreign.revents().is_empty())
-        {
-            self.report("the process has ended");
-            self.phase = Phase::Finished(0);
+
+        if self.foreign.as_ref().is_some_and(Foreign::has_ended) {
+            self.on_foreign_end();
         }
     }
 
@@ -296,47 +326,6 @@ impl Supervisor {
         }
     }
 
-    /// The first process of the program has ended.
-    fn on_end(&mut self, pid: Pid, exit_code: u8, since: Instant) {
-        self.report(&format!("the program has ended with exit code {exit_code}"));
-        self.set_pid(None);
-        // After `bg`, the terminal belongs to the shell.
-        if let Some(terminal) = self.terminal.take()
-            && !self.is_in_background
-        {
-            terminal.give_to(nix::unistd::getpgrp());
-        }
-        if since.elapsed() > RESTART_PAUSE_MAX {
-            self.restart_pause = RESTART_PAUSE;
-        }
-
-        let exit_code = self.config.mapped(exit_code);
-        if !self.config.adopts_orphans && !process::getpid().is_init() {
-            self.phase = Phase::Finished(exit_code);
-            return;
-        }
-        let has_leftovers = self.ask_leftovers_to_end(pid);
-        let has_own_name = self.config.grace.is_some();
-        if has_leftovers && has_own_name && exit_code == 0 && !self.is_stopping() {
-            warn(
-                "the program has ended and left processes behind, which are stopped now; if it is a server that \
-                 goes to the background, make it stay in the foreground",
-            );
-        }
-        // A shell that dies of a stop signal leaves its children behind, which need their time to finish.
-        let time_of_stop = self.stop.as_ref().map(Stop::deadline);
-        let until = match (time_of_stop, self.stop_signal) {
-            (Some(deadline), _) => deadline,
-            (None, Some(_)) => Instant::now() + self.config.grace.unwrap_or(stop::GRACE_DEFAULT),
-            (None, None) => Instant::now() + LEFTOVER_TIME,
-        };
-        self.phase = Phase::Leftovers {
-            exit_code,
-            until,
-            are_killed: false,
-        };
-    }
-
     /// Sends the next stop signal, kills leftover processes or restarts the program, when the time for that has come.
     fn advance(&mut self, has_children: bool) {
         let now = Instant::now();
@@ -356,6 +345,9 @@ impl Supervisor {
                         "processes that the program has left behind did not end after SIGTERM; killing them",
                     );
                     self.kill_all();
+                    if let Some(end) = &mut self.last_end {
+                        end.has_killed_leftovers = true;
+                    }
                     self.phase = Phase::Leftovers {
                         exit_code,
                         until: now + KILL_TIME,
@@ -382,31 +374,6 @@ impl Supervisor {
         }
     }
 
-    /// Decides between a restart and the end.
-    fn after_end(&mut self, exit_code: u8) -> Phase {
-        let restarts = self.program.restarts.load(Ordering::Relaxed);
-        let may_restart = matches!(self.config.restart, Restart::OnFailure(max) if restarts < max);
-        if exit_code == 0 || self.config.restart == Restart::Never || self.is_stopping() {
-            return Phase::Finished(exit_code);
-        }
-        if !may_restart {
-            warn(&format!(
-                "the program has failed with exit code {exit_code}, and --restart allows no further start"
-            ));
-            return Phase::Finished(exit_code);
-        }
-        let pause = self.restart_pause;
-        self.restart_pause = (pause * 2).min(RESTART_PAUSE_MAX);
-        let time = management::duration::format(pause);
-        warn(&format!(
-            "the program has failed with exit code {exit_code}; starting it again in {time}"
-        ));
-        Phase::Restarting {
-            exit_code,
-            at: Instant::now() + pause,
-        }
-    }
-
     fn on_signal(
         &mut self,
         Received {
@@ -419,6 +386,7 @@ impl Supervisor {
             return;
         }
         let Some(passed_on) = self.config.rewritten(signal) else {
+            self.follow_signal(signal);
             return;
         };
         if self.config.begins_stop(signal) && self.on_stop_signal(signal) {
@@ -436,11 +404,32 @@ impl Supervisor {
             Event::Start if self.phase == Phase::Waiting && !self.is_stopping() => self.start(),
             Event::Start => {}
             Event::Fail(reason) => {
-                warn(&reason);
+                crate::error(&reason);
                 self.abandon(OWN_FAILURE);
             }
             Event::Stop(within) => self.begin_stop(within),
             Event::Kill => self.begin_stop(Duration::ZERO),
+            Event::InterfaceFailed => self.go_on_without_interface(),
+        }
+    }
+
+    /// Without the interface, this loop carries out a stop by itself.
+    fn go_on_without_interface(&mut self) {
+        crate::error(
+            "the management interface has failed; the program goes on without health checks, hooks and restarts",
+        );
+        self.observer = None;
+        self.program.set_paused(false);
+        // A restarted program would not get its saved state.
+        self.config.restart = Restart::Never;
+
+        match self.phase {
+            Phase::Waiting => self.phase = Phase::Finished(OWN_FAILURE),
+            Phase::Restarting { exit_code, .. } => self.phase = Phase::Finished(exit_code),
+            _ if self.stop_signal.is_some() => {
+                self.begin_stop(self.config.grace.unwrap_or_default())
+            }
+            _ => {}
         }
     }
 
@@ -467,9 +456,7 @@ impl Supervisor {
         if self.config.verbosity == Verbosity::Everything {
             warn(&format!("sending {} to the program", signal::name(signal)));
         }
-        // The program may have left its group.
-        let has_reached_group =
-            self.config.signals_group && process::kill_process_group(pid, signal).is_ok();
+        let has_reached_group = self.config.signals_group && self.send_to_group(pid, signal);
         if !has_reached_group && process::kill_process(pid, signal) == Err(rustix::io::Errno::PERM)
         {
             let name = signal::name(signal);
@@ -478,6 +465,22 @@ impl Supervisor {
             ));
         }
         has_reached_group
+    }
+
+    /// Sends a signal to the process group of the program. Returns whether that has included the first process.
+    fn send_to_group(&self, first: Pid, signal: Signal) -> bool {
+        if !self.program.is_foreign() {
+            // The program may have left its group.
+            return process::kill_process_group(first, signal).is_ok();
+        }
+
+        // The program of a sidecar need not lead its group, and the number 1 as a group would mean all processes.
+        let processes = self.program.processes();
+        if let Some((first, others)) = processes.split_first() {
+            let members = others.iter().filter(|other| other.group == first.group);
+            members.for_each(|member| member.signal(signal));
+        }
+        false
     }
 
     /// Reports an ordinary event.

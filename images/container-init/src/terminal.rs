@@ -1,7 +1,7 @@
 //! Hands the terminal to the program, so that keys such as Ctrl-C reach it and shells have job control.
 
 use std::fs::File;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use nix::unistd::{self, Pid};
 
@@ -12,6 +12,25 @@ impl Terminal {
     /// The terminal, if this process is in its foreground. A process in the background must not take it from its shell.
     pub(crate) fn in_foreground() -> Option<Self> {
         Self::open().filter(Self::is_ours)
+    }
+
+    /// The terminal, also if this process is in its background.
+    pub(crate) fn controlling() -> Option<Self> {
+        Self::open().filter(Self::is_controlling)
+    }
+
+    /// The terminal, if it is the standard input.
+    pub(crate) fn of_input() -> Option<Self> {
+        let input = std::io::stdin().as_fd().try_clone_to_owned();
+        input.ok().map(Self).filter(Self::is_controlling)
+    }
+
+    fn is_controlling(&self) -> bool {
+        unistd::tcgetpgrp(&self.0).is_ok()
+    }
+
+    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
     }
 
     /// Whether the process group of this process is in the foreground.

@@ -1,19 +1,22 @@
 //! Starts the management interface, which reports the health, the metrics and the state of the program.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anyhow::Result;
 use management::settings::EffectiveValue;
-use management::{Builder, Effective, ExitReason, Handle, Heartbeat, Loaded, Signal, Wrapped};
+use management::{
+    Builder, Effective, ExitReason, Handle, Heartbeat, Loaded, Signal, StartError, Wrapped,
+};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 use super::dump::{self, Dumper};
 use super::health::Health;
 use super::state::State;
+use super::status::{KILLED, ProgramStatus};
 use super::work::Work;
+use super::{panics, prepare};
 use crate::IMAGE;
 use crate::config::Args;
 use crate::hook::Hook;
@@ -22,10 +25,8 @@ use crate::output::Tee;
 use crate::probe::{Caller, Probe};
 use crate::program::Program;
 use crate::signal;
-use crate::supervisor::{Event, Observer, Sender, Supervisor};
+use crate::supervisor::{Event, OWN_FAILURE, Observer, Sender, Supervisor};
 
-/// The exit code of a program that was killed with SIGKILL.
-const KILLED: u8 = 137;
 const NO_STATE: &str =
     "container-init does not know the state of the program; set --save and --restore";
 
@@ -36,6 +37,7 @@ pub(super) struct Interface {
     state: Option<Arc<State>>,
     /// Whether a command restores the state before the program starts.
     is_restored_first: bool,
+    grace: Duration,
 }
 
 /// Passes on what the supervisor sees.
@@ -43,6 +45,7 @@ struct Link {
     handle: Handle,
     heartbeat: Heartbeat,
     running: watch::Sender<bool>,
+    status: Arc<ProgramStatus>,
     stop_requests: mpsc::UnboundedSender<Signal>,
     state: Option<Arc<State>>,
     /// Whether a command restores the state before the program starts.
@@ -55,7 +58,7 @@ impl Interface {
         loaded: Loaded<Args>,
         supervisor: &mut Supervisor,
         tee: Option<&Arc<Tee>>,
-    ) -> Result<Self> {
+    ) -> Result<Self, StartError> {
         let Loaded {
             args,
             shared,
@@ -64,15 +67,22 @@ impl Interface {
         } = loaded;
         hide_secrets(&mut effective, &args);
         let (stop_requests, signals) = mpsc::unbounded_channel();
-        let handle = Builder::wrapper(IMAGE, &shared, signals)?
-            .effective(effective)
-            .start()?;
+        let builder = Builder::wrapper(IMAGE, &shared, signals)?;
+        outlive_panics(supervisor.sender());
+        let handle = builder.effective(effective).start()?;
 
         let program = Arc::clone(supervisor.program());
         let caller = Caller {
             program: Arc::clone(&program),
         };
-        if args.save.is_none() {
+        let hooks_of_stop = [&args.save, &args.drain];
+        if hooks_of_stop
+            .iter()
+            .any(|hook| matches!(hook, Some(Hook::Command(_))))
+        {
+            program.commands.reserve_for_hooks(handle.runtime());
+        }
+        if !args.saves() {
             handle.without_saved_state(NO_STATE);
         }
         let state = State::new(&handle, &caller, &args, &shared, supervisor.sender());
@@ -82,12 +92,17 @@ impl Interface {
             caller.clone(),
             &args,
             supervisor.sender(),
-            state.clone().filter(|_| has_drain),
+            state.clone(),
+            has_drain,
         ));
         handle.set_drain(Arc::<Work>::clone(&work));
         if !program.is_foreign() {
             // If the time for a shutdown is over before the real code is known, the program is killed.
             handle.set_exit_code(KILLED);
+        }
+        if supervisor.follows_program() {
+            // Kubernetes starts the application only after the startup probe of this sidecar has passed.
+            handle.set_started();
         }
         kill_on_abort(&handle, supervisor.sender(), Arc::clone(&program));
 
@@ -99,8 +114,11 @@ impl Interface {
         handle.set_wrapped(Arc::<Metrics>::clone(&metrics) as Arc<dyn Wrapped>);
         handle.set_metrics(move |families| metrics::read(&metrics, families));
         handle.set_charts(metrics::CHARTS);
-        if let Some(tee) = tee {
-            tee.publish_to(handle.clone())?;
+        let status = Arc::new(ProgramStatus::new(Arc::clone(&program), &args.program));
+        let shown_status = Arc::clone(&status);
+        handle.add_facts(move |facts| shown_status.describe(facts));
+        if let Some(Err(error)) = tee.map(|tee| tee.publish_to(handle.clone())) {
+            tracing::warn!(%error, "starting a thread failed; `ctl logs` lacks the lines of the program");
         }
         let way = args.dump_signal.zip(tee.cloned());
         handle.add_admin_calls(dump::CALLS, Dumper { program, way });
@@ -123,6 +141,7 @@ impl Interface {
             handle: handle.clone(),
             heartbeat,
             running,
+            status,
             stop_requests,
             state: state.clone(),
             is_restored_first,
@@ -133,6 +152,7 @@ impl Interface {
             work,
             state,
             is_restored_first,
+            grace: shared.grace,
         })
     }
 
@@ -144,8 +164,51 @@ impl Interface {
         self.state.clone().filter(|_| self.is_restored_first)
     }
 
-    /// Whether the hook `--save` is running, and a shutdown has not given it up.
-    pub(super) fn is_saving(&self) -> bool {
+    /// Saves the state after the program has ended with `exit_code`. Returns the exit code of this process.
+    pub(super) fn finish_saving(&self, supervisor: &mut Supervisor, mut exit_code: u8) -> u8 {
+        let is_due = |state: &Arc<State>| {
+            let has_ended_orderly = supervisor.has_ended_orderly();
+            has_ended_orderly.is_some_and(|it| state.prepare_save_after_exit(it))
+        };
+        if self.state.as_ref().is_some_and(is_due) {
+            // Code 0 must not hide that the last state is lost.
+            let code_if_lost = if exit_code == 0 {
+                OWN_FAILURE
+            } else {
+                exit_code
+            };
+            self.handle.set_exit_code(code_if_lost);
+            if !self.save_and_wait(supervisor) {
+                exit_code = code_if_lost;
+            }
+        }
+
+        self.handle.set_exit_code(exit_code);
+        // The hook --save may still be uploading, or may itself have ended the program.
+        supervisor.wait_while(self.grace, || self.is_saving());
+        exit_code
+    }
+
+    /// Returns whether the state was saved in time.
+    fn save_and_wait(&self, supervisor: &mut Supervisor) -> bool {
+        let is_saved = Arc::new(OnceLock::new());
+        let result = Arc::clone(&is_saved);
+        let handle = self.handle.clone();
+        let save = async move { result.set(handle.save_state().await) };
+        self.handle.runtime().spawn(save);
+
+        let is_running = || is_saved.get().is_none() && !has_ended(self.handle.state());
+        supervisor.wait_while(self.grace, is_running);
+        if is_saved.get().is_none() {
+            tracing::error!(
+                "the hook --save-after-exit has not finished in time; the previous state stays; set a longer --grace"
+            );
+        }
+        is_saved.get() == Some(&true)
+    }
+
+    /// Whether a hook is saving the state, and a shutdown has not given it up.
+    fn is_saving(&self) -> bool {
         let is_running = |state: &Arc<State>| state.is_saving.load(Ordering::SeqCst);
         self.state.as_ref().is_some_and(is_running) && !has_ended(self.handle.state())
     }
@@ -167,6 +230,18 @@ fn has_ended(state: management::State) -> bool {
         state,
         management::State::Stopped | management::State::Failed
     )
+}
+
+/// Lets the program go on after a panic in another thread.
+fn outlive_panics(events: Sender) {
+    panics::contain(move |thread| match thread {
+        "management" => events.send(Event::InterfaceFailed),
+        prepare::THREAD => events.send(Event::Fail(
+            "preparing the start of the program has failed".to_owned(),
+        )),
+        // Only one request or one check stays without an answer.
+        _ => {}
+    });
 }
 
 /// A forced shutdown ends this process at once, and must not leave the program behind.
@@ -204,6 +279,7 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
         "drain",
         "undrain",
         "save",
+        "save-after-exit",
         "restore",
         "metrics-from",
     ] {
@@ -231,10 +307,20 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
 
 impl Observer for Link {
     fn set_running(&self, is_running: bool) {
-        if !is_running && let Some(state) = &self.state {
-            state.is_restored.store(false, Ordering::Relaxed);
+        if is_running {
+            self.status.started();
+        } else if let Some(state) = &self.state {
+            state.program_has_ended();
         }
         self.running.send_replace(is_running);
+    }
+
+    fn exited(&self, exit_code: u8) {
+        self.status.exited(exit_code);
+    }
+
+    fn explain_missing_program(&self, reason: &str) {
+        self.handle.explain_not_ready(reason.to_owned());
     }
 
     fn prepare_restart(&self) -> bool {

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use management::{Handle, LoggedReasons, SharedArgs, duration};
+use management::{Handle, LoggedReasons, blocking, duration};
 
 use super::state::State;
 use crate::config::Args;
@@ -12,14 +12,14 @@ use crate::hook::Hook;
 use crate::probe::{Caller, Probe};
 use crate::supervisor::{Event, Supervisor};
 
+/// The name of the thread that prepares the start.
+pub(super) const THREAD: &str = "prepare";
 /// Time between two tries of `--wait-for`.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Whether the program must wait. A socket that cannot be created must be noticed before the program runs.
-pub(super) fn is_needed(args: &Args, shared: &SharedArgs) -> bool {
-    shared.admin_socket.is_some()
-        || !args.wait_for.is_empty()
-        || matches!(args.restore, Some(Hook::Command(_)))
+/// Whether the program must wait.
+pub(super) fn is_needed(args: &Args) -> bool {
+    !args.wait_for.is_empty() || matches!(args.restore, Some(Hook::Command(_)))
 }
 
 /// Prepares on a thread of its own, so that the supervisor can act on signals meanwhile.
@@ -34,18 +34,18 @@ pub(super) fn start(
     let caller = Caller {
         program: Arc::clone(supervisor.program()),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let thread = std::thread::Builder::new().name("prepare".to_owned());
-    thread.spawn(move || {
-        let deadline = Instant::now() + args.wait_timeout;
-        let mut waits = args.wait_for.iter().flatten();
-        let result = waits.try_for_each(|probe| {
-            runtime.block_on(wait_for(&caller, probe, &args, deadline, handle.as_ref()))
-        });
-        // A name server that does not answer must not hold up the start.
-        runtime.shutdown_background();
+    let runtime = if args.wait_for.is_empty() {
+        None
+    } else {
+        Some(blocking::runtime(blocking::THREADS_MAX)?)
+    };
+    blocking::spawn_thread(THREAD, move || {
+        let mut result = Ok(());
+        if let Some(runtime) = runtime {
+            result = runtime.block_on(wait_for_all(&caller, &args, handle.as_ref()));
+            // A name server that does not answer must not hold up the start.
+            runtime.shutdown_background();
+        }
         match result {
             Ok(()) => {
                 state.iter().for_each(State::restore_at_start);
@@ -54,6 +54,14 @@ pub(super) fn start(
             Err(reason) => events.send(Event::Fail(reason)),
         }
     })?;
+    Ok(())
+}
+
+async fn wait_for_all(caller: &Caller, args: &Args, handle: Option<&Handle>) -> Result<(), String> {
+    let deadline = Instant::now() + args.wait_timeout;
+    for probe in args.wait_for.iter().flatten() {
+        wait_for(caller, probe, args, deadline, handle).await?;
+    }
     Ok(())
 }
 

@@ -2,8 +2,10 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use management::lifecycle::Request;
 use management::{Critical, Drain, Handle, Load, lock};
 use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
@@ -24,8 +26,20 @@ pub(super) struct Work {
     events: Sender,
     hooks: mpsc::UnboundedSender<Task>,
     runtime: tokio::runtime::Handle,
-    /// The state, if a stop must save it again after the drain.
     state: Option<Arc<State>>,
+    /// Whether the program takes work after a stop request, so that the state must be saved again.
+    has_drain: bool,
+    args: Args,
+    status: Arc<Mutex<Status>>,
+}
+
+/// How far the hooks have followed the requests to drain and undrain.
+struct Status {
+    /// Whether the last request was a drain.
+    is_drain_requested: bool,
+    /// How many requests have not been carried out yet.
+    unfinished: usize,
+    last_result: Result<(), String>,
 }
 
 /// A request to the task that runs the drain hooks in order.
@@ -49,7 +63,7 @@ struct Hooks {
     is_drain_wanted: bool,
     /// Process ID of the program for which `--drain` need not run again.
     drained: Option<Pid>,
-    last_result: Arc<Mutex<Result<(), String>>>,
+    status: Arc<Mutex<Status>>,
 }
 
 impl Work {
@@ -59,14 +73,19 @@ impl Work {
         args: &Args,
         events: Sender,
         state: Option<Arc<State>>,
+        has_drain: bool,
     ) -> Self {
         let (hooks, tasks) = mpsc::unbounded_channel();
         let program = Arc::clone(&caller.program);
-        let last_result = Arc::new(Mutex::new(Ok(())));
+        let status = Arc::new(Mutex::new(Status {
+            is_drain_requested: false,
+            unfinished: 0,
+            last_result: Ok(()),
+        }));
         if args.drain.is_some() || args.undrain.is_some() {
             // After a failed undrain, the program takes no work, and so is not ready.
-            let result = Arc::clone(&last_result);
-            let ask = move || std::future::ready(lock(&result).clone());
+            let status = Arc::clone(&status);
+            let ask = move || std::future::ready(lock(&status).last_result.clone());
             handle.check(
                 "hooks",
                 Critical::Yes,
@@ -85,7 +104,7 @@ impl Work {
             timeout: args.hook_timeout,
             is_drain_wanted: false,
             drained: None,
-            last_result,
+            status: Arc::clone(&status),
         };
         handle.spawn("hooks", runner.run(tasks));
         Self {
@@ -94,12 +113,37 @@ impl Work {
             hooks,
             runtime: handle.runtime().clone(),
             state,
+            has_drain,
+            args: args.clone(),
+            status,
         }
     }
 
     /// Drains a program that has started or restarted during a drain.
     pub(super) fn program_has_started(&self) {
         self.queue(Task::Started);
+    }
+
+    fn request_drained(&self, is_drained: bool) {
+        let mut status = lock(&self.status);
+        status.is_drain_requested = is_drained;
+        status.unfinished += 1;
+        self.queue(Task::SetDrained(is_drained));
+    }
+
+    /// The result of `--drain` or `--undrain`, once the hook has ended.
+    fn hook_outcome(&self, is_drain: bool) -> Poll<Result<(), String>> {
+        let status = lock(&self.status);
+        if status.is_drain_requested != is_drain || status.unfinished > 0 {
+            return Poll::Pending;
+        }
+        let remedy = if is_drain {
+            "the program may still take work, and is not ready until `ctl undrain`"
+        } else {
+            "to run the hook again, run `ctl drain` and then `ctl undrain`"
+        };
+        let result = status.last_result.clone();
+        Poll::Ready(result.map_err(|error| format!("{error}; {remedy}")))
     }
 
     fn queue(&self, task: Task) {
@@ -112,15 +156,9 @@ impl Hooks {
     async fn run(mut self, mut tasks: mpsc::UnboundedReceiver<Task>) {
         while let Some(task) = tasks.recv().await {
             match task {
-                Task::SetDrained(wanted) if wanted == self.is_drain_wanted => {}
                 Task::SetDrained(wanted) => {
-                    self.is_drain_wanted = wanted;
-                    *lock(&self.last_result) = Ok(());
-                    if wanted {
-                        self.drain().await;
-                    } else {
-                        self.undrain().await;
-                    }
+                    self.set_drained(wanted).await;
+                    lock(&self.status).unfinished -= 1;
                 }
                 Task::Started => self.drain_after_start(&tasks).await,
                 Task::PrepareStop(done) => {
@@ -129,6 +167,19 @@ impl Hooks {
                     let _ = done.send(());
                 }
             }
+        }
+    }
+
+    async fn set_drained(&mut self, wanted: bool) {
+        if wanted == self.is_drain_wanted {
+            return;
+        }
+        self.is_drain_wanted = wanted;
+        lock(&self.status).last_result = Ok(());
+        if wanted {
+            self.drain().await;
+        } else {
+            self.undrain().await;
         }
     }
 
@@ -164,7 +215,12 @@ impl Hooks {
     }
 
     async fn undrain(&mut self) {
-        self.drained = None;
+        let was_drained = self.drained.take().is_some();
+        if was_drained && self.undrain.is_none() {
+            tracing::warn!(
+                "no hook undoes --drain, so the program may still refuse work; set --undrain"
+            );
+        }
         let is_running = self.caller.program.pid().is_some();
         if let Some(hook) = self.undrain.as_ref().filter(|_| is_running) {
             let result = self.caller.call(hook, None, None, self.timeout).await;
@@ -177,7 +233,7 @@ impl Hooks {
             Ok(()) => tracing::info!("the hook {flag} has succeeded"),
             Err(error) => tracing::error!(%error, "the hook {flag} has failed"),
         }
-        *lock(&self.last_result) =
+        lock(&self.status).last_result =
             result.map_err(|error| format!("the hook {flag} has failed: {error}"));
     }
 }
@@ -191,11 +247,11 @@ impl Drain for Work {
     }
 
     fn stop_accepting(&self) {
-        self.queue(Task::SetDrained(true));
+        self.request_drained(true);
     }
 
     fn undrain(&self) -> Result<(), String> {
-        self.queue(Task::SetDrained(false));
+        self.request_drained(false);
         Ok(())
     }
 
@@ -207,12 +263,38 @@ impl Drain for Work {
         self.program.set_paused(false);
     }
 
+    fn pause_effect(&self) -> Option<&'static str> {
+        Some(
+            "a pause freezes the program with SIGSTOP, so the program answers no request until the pause ends",
+        )
+    }
+
+    fn drain_effect(&self) -> Option<&'static str> {
+        let effect = "the process only reports that it is not ready; the program still accepts new work, because \
+                      --drain is not set";
+        self.args.drain.is_none().then_some(effect)
+    }
+
+    fn ensure_pausable(&self) -> Result<(), String> {
+        self.program.ensure_pausable()
+    }
+
+    fn outcome(&self, request: &Request) -> Poll<Result<(), String>> {
+        match request {
+            Request::Pause(_) => self.program.pause_outcome(),
+            Request::Drain if self.args.drain.is_some() => self.hook_outcome(true),
+            Request::Undrain if self.args.undrain.is_some() => self.hook_outcome(false),
+            _ => Poll::Ready(Ok(())),
+        }
+    }
+
     fn begin_stop(&self, within: Duration) {
+        let within = self.args.time_for_program(within);
         let deadline = Instant::now() + within;
         let (done, drained) = oneshot::channel();
         self.queue(Task::PrepareStop(done));
         let events = self.events.clone();
-        let state = self.state.clone();
+        let state = self.state.clone().filter(|_| self.has_drain);
         let time_left = move || deadline.saturating_duration_since(Instant::now());
         self.runtime.spawn(async move {
             // A hook that hangs must leave the program time to stop.
@@ -224,6 +306,10 @@ impl Drain for Work {
             }
             events.send(Event::Stop(time_left()));
         });
+    }
+
+    fn loss(&self) -> Option<String> {
+        self.state.as_ref()?.loss().map(str::to_owned)
     }
 
     fn close(&self) {

@@ -17,6 +17,14 @@ type Checks = Vec<Probe>;
 /// Flags that only this image has.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
+    /// Run no program and open no port: only wait for SIGTERM or SIGINT. Such a container holds a network that others
+    /// join, as a pod does
+    #[arg(long)]
+    pub(crate) idle: bool,
+    /// For `sidecar`: name of the program's process, such as nginx. The sidecar waits for it, also after a restart.
+    /// Default: the first process of the pod's only application container
+    #[arg(long, value_name = "NAME")]
+    pub(crate) process: Option<String>,
     /// Signals that stop the program, each with the time until the next one, such as TERM:10s,INT:5s,KILL. Default: the
     /// signal that was received. At the end of --grace, all processes are killed
     #[arg(long, value_name = "STEPS", value_parser = values::stop_steps)]
@@ -69,6 +77,10 @@ pub(crate) struct Args {
     /// Hook that saves the state of the program before a stop. With --save-dir, its output is kept as the state
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) save: Option<Hook>,
+    /// Hook that saves the files of the program after a stop, or after the program has ended with code 0. With
+    /// --save-dir, its output is kept as the state
+    #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
+    pub(crate) save_after_exit: Option<Hook>,
     /// Hook that gets the saved state as its input. A command runs before the program starts, and a URL is called
     /// as soon as the program answers
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
@@ -97,6 +109,21 @@ pub(crate) struct Args {
     /// The program to run, and its arguments
     #[arg(value_name = "PROGRAM", trailing_var_arg = true)]
     pub(crate) program: Vec<OsString>,
+}
+
+impl Args {
+    /// Whether a hook saves the state of the program.
+    pub(crate) fn saves(&self) -> bool {
+        self.save.is_some() || self.save_after_exit.is_some()
+    }
+
+    /// How much of the last `time` of a stop the program gets. The rest is for `--save-after-exit`.
+    pub(crate) fn time_for_program(&self, time: Duration) -> Duration {
+        match self.save_after_exit {
+            Some(_) => time - time / 5,
+            None => time,
+        }
+    }
 }
 
 /// Where the output of the program goes.

@@ -52,6 +52,14 @@ This is container-init with the command line of catatonit.
   -h             Show this text
   -V, --version  Show the version of catatonit that is imitated";
 
+/// A replaced tool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tool {
+    Tini,
+    DumbInit,
+    Catatonit,
+}
+
 /// A text to print instead of running a program.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Message {
@@ -94,6 +102,7 @@ pub(crate) fn load() -> Option<Result<Config, Message>> {
 fn tini(mut options: Options) -> Result<Config, Message> {
     let wrong = |problem: String| Message::wrong(&problem, TINI_HELP);
     let mut config = Config::plain(Target::Nothing);
+    config.tool = Some(Tool::Tini);
     config.adopts_orphans = variable("TINI_SUBREAPER").is_some();
     config.signals_group = variable("TINI_KILL_PROCESS_GROUP").is_some();
     if variable("TINI_VERBOSITY")
@@ -139,6 +148,7 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
         ..Message::answer(text)
     };
     let mut config = Config::plain(Target::Nothing);
+    config.tool = Some(Tool::DumbInit);
     config.not_started_code = Some(2);
     config.job_control = JobControl::FollowsSignals;
     config.resets_ignored_signals = true;
@@ -199,7 +209,12 @@ fn unabbreviated(option: &str) -> &str {
 fn catatonit(mut options: Options) -> Result<Config, Message> {
     let wrong = |problem: String| Message::wrong(&problem, CATATONIT_HELP);
     let mut config = Config::plain(Target::Nothing);
+    config.tool = Some(Tool::Catatonit);
     config.not_started_code = Some(1);
+    if variable("CATATONIT_DEBUG").is_some() {
+        config.verbosity = Verbosity::Everything;
+    }
+
     let mut has_program = true;
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -305,10 +320,6 @@ impl Options {
             return Err("missing argument PROGRAM: what to run".to_owned());
         }
         let target = Target::Command(self.words.into());
-        Ok(Config {
-            ignores_resize: super::is_stopped_by_resize(&target),
-            target,
-            ..config
-        })
+        Ok(Config { target, ..config })
     }
 }

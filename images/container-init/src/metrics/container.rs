@@ -15,10 +15,14 @@ struct Group {
     cpu: PathBuf,
 }
 
+/// How many processes of the container the kernel has killed for lack of memory, if the system tells that.
+pub(crate) fn oom_kills() -> Option<u64> {
+    Group::own().oom_kills()
+}
+
 /// Adds the metrics. Those that this system does not have get no sample.
 pub(super) fn read(families: &mut Families) {
-    let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = Group::find(Path::new(ROOT), &membership);
+    let group = Group::own();
     let sample = |value: Option<u64>| value.map(|value| ([""; 0], value));
 
     families.gauges(
@@ -85,6 +89,11 @@ fn read_network(families: &mut Families) {
 }
 
 impl Group {
+    fn own() -> Self {
+        let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        Self::find(Path::new(ROOT), &membership)
+    }
+
     /// `membership` is the content of `/proc/self/cgroup`.
     fn find(root: &Path, membership: &str) -> Self {
         let folder = |controller: &str| {

@@ -1,6 +1,5 @@
 //! Messages from other threads to the supervisor.
 
-use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -18,9 +17,11 @@ pub(crate) enum Event {
     Stop(Duration),
     /// Kill the program now.
     Kill,
+    /// The thread of the management interface has stopped for good.
+    InterfaceFailed,
 }
 
-/// The supervisor's end. Its descriptor is readable while events wait.
+/// The supervisor's end.
 pub(crate) struct Events {
     receiver: mpsc::Receiver<Event>,
     sender: Sender,
@@ -30,17 +31,19 @@ pub(crate) struct Events {
 #[derive(Clone)]
 pub(crate) struct Sender {
     channel: mpsc::Sender<Event>,
-    wake_up: Arc<OwnedFd>,
+    /// `None` if the kernel has refused the descriptor.
+    wake_up: Option<Arc<OwnedFd>>,
 }
 
 impl Events {
-    pub(super) fn new() -> io::Result<Self> {
+    pub(super) fn new() -> Self {
         let (channel, receiver) = mpsc::channel();
-        let wake_up = Arc::new(eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?);
-        Ok(Self {
+        let wake_up = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC);
+        let wake_up = wake_up.ok().map(Arc::new);
+        Self {
             receiver,
             sender: Sender { channel, wake_up },
-        })
+        }
     }
 
     pub(super) fn sender(&self) -> Sender {
@@ -49,23 +52,26 @@ impl Events {
 
     pub(super) fn next(&self) -> Option<Event> {
         // The counter is reset first, so that an event that comes in between wakes the loop again.
-        let _ = rustix::io::read(self, &mut [0; 8]);
+        if let Some(wake_up) = self.descriptor() {
+            let _ = rustix::io::read(wake_up, &mut [0; 8]);
+        }
         self.receiver.try_recv().ok()
     }
-}
 
-impl AsFd for Events {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.sender.wake_up.as_fd()
+    /// The descriptor that is readable while events wait. Without one, the caller must ask again and again.
+    pub(super) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        self.sender.wake_up.as_deref().map(AsFd::as_fd)
     }
 }
 
 impl Sender {
     /// Sends an event. After the end of the program, it has no effect.
     pub(crate) fn send(&self, event: Event) {
-        if self.channel.send(event).is_ok() {
+        if self.channel.send(event).is_ok()
+            && let Some(wake_up) = &self.wake_up
+        {
             // The write fails only if the counter is full, in which case the loop wakes up anyway.
-            let _ = rustix::io::write(&self.wake_up, &1_u64.to_ne_bytes());
+            let _ = rustix::io::write(wake_up, &1_u64.to_ne_bytes());
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::config::JobControl;
 impl Supervisor {
     /// Whether [`Supervisor::on_suspension`] must be called.
     pub(super) fn follows_suspension(&self) -> bool {
-        self.config.job_control == JobControl::FollowsProgram && self.terminal.is_some()
+        self.config.job_control != JobControl::None && self.terminal.is_some()
     }
 
     /// A child was stopped by the signal with this number. After Ctrl-Z, the shell gets its terminal back. Without a
@@ -28,8 +28,10 @@ impl Supervisor {
     /// Does for job control what a signal asks of this process itself.
     pub(super) fn follow_signal(&mut self, signal: Signal) {
         let suspends = [Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal);
-        if suspends && self.config.job_control == JobControl::FollowsSignals {
-            // The shell that has started this process must see it stop. For process 1, this has no effect.
+        // SIGSTOP cannot stop process 1, but it would discard a SIGCONT that has just arrived.
+        let can_stop = !getpid().is_init();
+        if suspends && can_stop && self.config.job_control == JobControl::FollowsSignals {
+            // The shell that has started this process must see it stop.
             let _ = process::kill_process(getpid(), Signal::STOP);
         }
         if signal == Signal::CONT && self.follows_suspension() {

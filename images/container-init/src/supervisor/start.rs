@@ -4,16 +4,18 @@ use std::ffi::OsString;
 use std::os::fd::AsFd;
 use std::time::Instant;
 
-use rustix::process::{Pid, Signal, getpid, kill_process_group};
+use rustix::process::{Pid, Signal, getpid, kill_process_group, set_child_subreaper};
 
-use super::{Phase, Supervisor};
-use crate::config::{self, Target};
+use super::{Phase, Supervisor, originals};
+use crate::config::replaced::Tool;
+use crate::config::{self, Config, Target};
 use crate::spawn::{self, Child, Isolation, NotStarted};
 use crate::step;
 use crate::terminal::Terminal;
 
 impl Supervisor {
-    /// Starts the program, if there is one to start. If that fails, this process is finished.
+    /// Starts the program, if there is one to start. If that fails, this process is finished, except that a restart
+    /// is tried again while a limit is reached.
     pub(crate) fn start(&mut self) {
         let Target::Command(words) = self.config.target.clone() else {
             return;
@@ -28,7 +30,11 @@ impl Supervisor {
                 self.set_pid(Some(pid));
             }
             Err(error) => {
-                crate::warn(&error.to_string());
+                crate::error(&error.to_string());
+                if let Some(end) = self.last_end.filter(|_| error.is_at_limit) {
+                    self.phase = self.after_end(self.config.mapped(end.exit_code));
+                    return;
+                }
                 let exit_code = self.config.not_started_code.unwrap_or(error.code);
                 self.phase = Phase::Finished(self.config.mapped(exit_code));
             }
@@ -38,7 +44,11 @@ impl Supervisor {
     fn spawn(&mut self, words: &[OsString]) -> Result<Pid, NotStarted> {
         let path = spawn::find(&words[0]).and_then(spawn::ensure_runnable)?;
         let mut isolation = self.config.isolation;
-        let mut terminal = Terminal::in_foreground();
+        let mut terminal = match self.config.tool {
+            Some(tool) => originals::terminal_of(tool),
+            None => Terminal::in_foreground(),
+        };
+        self.is_in_background = terminal.as_ref().is_some_and(|it| !it.is_ours());
         // If this process is a shell's job, it must get Ctrl-Z itself, or the shell would not see it stop.
         let is_job = isolation == Isolation::Session && !leads_session();
         if terminal.is_some() && (is_job || self.config.keeps_terminal()) {
@@ -53,8 +63,9 @@ impl Supervisor {
 
         let needs_step =
             terminal.is_some() || config::has_sockets(getpid()) || spawn::is_foreign_binary(&path);
+        let not_started_code = self.config.not_started_code;
         let step = needs_step
-            .then(|| step::command(&path, words, terminal.is_some()))
+            .then(|| step::command(&path, words, terminal.is_some(), not_started_code))
             .flatten();
         let (file, arguments) = step
             .as_ref()
@@ -76,6 +87,20 @@ impl Supervisor {
         self.terminal = terminal;
         Ok(pid)
     }
+}
+
+/// Asks the kernel for the orphans of the program, and returns whether it has agreed. Some sandboxes refuse that.
+pub(super) fn adopt_orphans(config: &Config) -> bool {
+    let Err(error) = set_child_subreaper(Some(getpid())) else {
+        return true;
+    };
+    // The original dumb-init never asks for orphans, so its users miss nothing.
+    if config.tool != Some(Tool::DumbInit) {
+        crate::warn(&format!(
+            "orphans of the program go to process 1, because the kernel refuses PR_SET_CHILD_SUBREAPER: {error}"
+        ));
+    }
+    false
 }
 
 fn leads_session() -> bool {

@@ -12,9 +12,6 @@ use crate::config::values::StopStep;
 use crate::signal::{self, Signal};
 use crate::{processes, warn};
 
-/// How long leftovers may take after a stop signal, under the name of a tool that has no `--grace`.
-pub(super) const GRACE_DEFAULT: Duration = Duration::from_secs(25);
-
 /// A stop that is under way.
 pub(super) struct Stop {
     steps: VecDeque<StopStep>,
@@ -30,6 +27,10 @@ pub(super) struct Stop {
 impl Stop {
     pub(super) fn deadline(&self) -> Instant {
         self.deadline
+    }
+
+    pub(super) fn has_asked(&self) -> bool {
+        self.has_asked
     }
 
     /// When something must be done next.
@@ -55,17 +56,28 @@ impl Supervisor {
             return false;
         };
         // Some programs stop faster after a second signal.
-        if self.stop.is_some() {
+        if self.stop.as_ref().is_some_and(Stop::has_asked) {
             return false;
         }
-        match &self.observer {
-            Some(observer) => observer.request_stop(signal),
-            None => {
-                self.begin_stop(grace);
-                // The first signal of the stop is sent at once, so that later signals do not overtake it.
-                self.advance_stop(Instant::now());
+        if let Some(observer) = &self.observer {
+            if self.stop.is_some() {
+                return false;
             }
+            observer.request_stop(signal);
+            return true;
         }
+
+        // A second signal skips the rest of the pre-drain.
+        let pre_drain = match self.stop {
+            Some(_) => Duration::ZERO,
+            None => self.config.pre_drain,
+        };
+        self.begin_stop(grace);
+        if let Some(stop) = self.stop.as_mut().filter(|stop| !stop.has_killed) {
+            stop.next_step = Some(Instant::now() + pre_drain);
+        }
+        // A signal that is due is sent at once, so that later signals do not overtake it.
+        self.advance_stop(Instant::now());
         true
     }
 
@@ -74,6 +86,7 @@ impl Supervisor {
         let now = Instant::now();
         let requested = self.stop_signal.unwrap_or(Signal::TERM);
         match &mut self.phase {
+            Phase::Waiting if self.program.is_foreign() => self.phase = Phase::Finished(0),
             Phase::Waiting => {
                 let as_if_signalled = u8::try_from(128 + requested.as_raw()).unwrap_or(OWN_FAILURE);
                 self.phase = Phase::Finished(self.config.mapped(as_if_signalled));

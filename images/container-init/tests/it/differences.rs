@@ -15,9 +15,9 @@ macro_rules! differences {
 }
 
 differences! {
-    LEFTOVERS = "Processes are left when the program ends";
     NOT_STARTED = "The program cannot be started";
-    APACHE_RESIZE = "The terminal gets a new size, and the program is Apache";
+    NO_PATH = "`PATH` is not set";
+    TERMINAL_RETURNED = "A script has started the init process on a terminal, and the program ends";
     INIT_KILLED = "The init process is killed with SIGKILL, and is not process 1";
     FAULT_SIGNALS = "Another process sends SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGSYS, SIGTTIN or SIGTTOU";
     BLOCKED_SIGNALS = "The program's blocked signals";

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use testing::child;
 
-use crate::differences::NOT_STARTED;
+use crate::differences::{NO_PATH, NOT_STARTED};
 use crate::inits::{
     self, ALL, CATATONIT, DUMB_INIT, Init, ORIGINALS, OWN, TINI, WITHOUT_INTERFACE,
 };
@@ -133,6 +133,13 @@ fn a_name_is_searched_in_the_path() {
     }
     same(&ALL, "exit 0", |init| {
         as_process_1(init.command(&[], &["true"]).env_remove("PATH"))
+    });
+    let differences = [(NO_PATH, &[Init::Tini][..], "exit 127")];
+    compare(&TINI, "exit 0", &differences, |init| {
+        as_process_1(
+            init.command(&[], &["chroot", "/", "true"])
+                .env_remove("PATH"),
+        )
     });
 }
 

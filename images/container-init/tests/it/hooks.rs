@@ -126,11 +126,15 @@ fn a_preemption_kills_a_program_that_ignores_sigterm() {
 
     assert_eq!(wrapped.child.end().code(), Some(137));
     assert_eq!(read(folder.path(), "events"), "save\nstop\n");
-    assert_eq!(state_of(pid_in(folder.path(), "pid")), None);
+    // At the deadline, container-init exits without waiting for the program that it has killed.
+    let program = pid_in(folder.path(), "pid");
+    wait::until("the program has ended", || {
+        matches!(state_of(program), None | Some('Z'))
+    });
 }
 
 #[test]
-fn redis_keeps_its_data_with_the_hooks_of_the_readme() {
+fn redis_keeps_its_data_although_it_writes_no_file() {
     if !is_installed("redis-server") {
         return;
     }
@@ -251,6 +255,19 @@ fn a_restore_by_url_is_repeated_after_a_restart() {
     wait::until("the state is restored twice", || {
         *requests.lock().unwrap() == ["POST /restore"; 2]
     });
+
+    let status = wrapped.ctl("status");
+    for line in [
+        "command    sh -c",
+        "restarts   1",
+        "last exit  WARNING: code 1,",
+    ] {
+        assert!(status.contains(line), "{status}");
+    }
+    wrapped.ctl("drain");
+    wrapped.child.logged(
+        "the process only reports that it is not ready; the program still accepts new work, because --drain is not set",
+    );
 }
 
 #[test]
@@ -258,15 +275,14 @@ fn a_program_whose_undrain_has_failed_is_not_ready() {
     let folder = tempdir().unwrap();
     let flags = ["--undrain=exec:test -e mended", "--check-every=30ms"];
     let wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
-    let drain_and_undrain = || {
-        wrapped.ctl("drain");
-        wrapped.ctl("undrain");
-    };
 
-    drain_and_undrain();
+    wrapped.ctl("drain");
+    let message = wrapped.ctl_refused("undrain");
+    assert!(message.contains("--undrain has failed"), "{message}");
     wrapped.until_failure("/readyz", "the hook --undrain has failed");
     fs::write(folder.path().join("mended"), "").unwrap();
-    drain_and_undrain();
+    wrapped.ctl("drain");
+    wrapped.ctl("undrain");
     wrapped.until_status("/readyz", 200);
 }
 
@@ -441,11 +457,24 @@ fn a_drain_that_has_failed_is_tried_once_more_before_the_stop() {
     let folder = folder.path();
     let flags = ["--drain=exec:echo drain >> events; false"];
     let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
-    wrapped.ctl("drain");
-    wrapped.child.logged("the hook --drain has failed");
+    let message = wrapped.ctl_refused("drain");
+    assert!(message.contains("--drain has failed"), "{message}");
 
     assert_eq!(wrapped.stop(), Some(0));
     assert_eq!(read(folder, "events"), "drain\ndrain\nstop\n");
+}
+
+#[test]
+fn a_save_that_has_failed_is_tried_again_after_the_drain() {
+    let folder = tempdir().unwrap();
+    let flags = [
+        "--save=exec:test -e drained && echo save >> events",
+        "--drain=exec:touch drained",
+    ];
+    let mut wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+
+    assert_eq!(wrapped.stop(), Some(0));
+    assert_eq!(read(folder.path(), "events"), "save\nstop\n");
 }
 
 #[test]

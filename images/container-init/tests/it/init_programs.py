@@ -100,7 +100,30 @@ def suspended() -> None:
     while state(program) != "T":
         time.sleep(0.003)
     say("stopped")
-    os.kill(INIT, signal.SIGCONT)
+    # dumb-init sends SIGSTOP to itself, which discards a SIGCONT that has arrived just before.
+    while state(program) == "T":
+        os.kill(INIT, signal.SIGCONT)
+        time.sleep(0.003)
+
+
+def suspended_often() -> None:
+    """Like `suspended`, 300 times. The child sends a single SIGCONT, at the moment when the program stops."""
+    program = os.getpid()
+    if fork_and_wait_until_ready(has_own_session=True) != 0:
+        os.wait()
+        say("continued")
+        return
+    # On one processor, this process often wakes up and runs before the init process has finished with the signal.
+    processor = {min(os.sched_getaffinity(0))}
+    for pid in (INIT, program, 0):
+        os.sched_setaffinity(pid, processor)
+    for _ in range(300):
+        os.kill(INIT, signal.SIGTSTP)
+        while state(program) != "T":
+            time.sleep(0)
+        os.kill(INIT, signal.SIGCONT)
+        while state(program) == "T":
+            time.sleep(0)
 
 
 def short_children() -> None:
@@ -185,6 +208,16 @@ def kill_parent_of_init() -> None:
 def foreground() -> None:
     say("=foreground" if os.tcgetpgrp(0) == os.getpgrp() else "=background")
     say("=session" if os.getsid(0) == os.getpid() else "=group")
+
+
+def place_on_terminal() -> None:
+    """Like `foreground`, but the terminal need not be the standard input."""
+    try:
+        terminal = os.open("/dev/tty", os.O_RDONLY)
+    except OSError:
+        say("=no terminal")
+        return
+    say("=foreground" if os.tcgetpgrp(terminal) == os.getpgrp() else "=background")
 
 
 def sleep() -> None:

@@ -191,7 +191,6 @@ pub(crate) fn under_shell(script: &str, command: &Command) -> Outcome {
 }
 
 /// Whether this machine can run the scenarios. If not, the test is skipped.
-#[expect(clippy::print_stdout, reason = "a skipped test says why")]
 pub(crate) fn can_run() -> bool {
     static CAN_RUN: LazyLock<bool> = LazyLock::new(|| {
         let mut python = child::command("python3", &["-c", ""]);
@@ -200,10 +199,9 @@ pub(crate) fn can_run() -> bool {
             && as_process_1(&python).exit_code == Some(0)
     });
     if !*CAN_RUN {
-        let reason =
-            "this test needs root, python3, tini, dumb-init and catatonit; run `cargo xtask setup`";
-        assert!(!testing::strict(), "{reason}");
-        println!("skipped: {reason}");
+        testing::skip::because(
+            "it needs root, python3, tini, dumb-init and catatonit; run `cargo xtask setup`",
+        );
     }
     *CAN_RUN
 }

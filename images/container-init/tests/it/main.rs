@@ -4,16 +4,23 @@
     clippy::unwrap_used,
     reason = "a test that cannot go on should stop there"
 )]
+mod after_exit;
+mod behaviour;
 mod differences;
 mod exit_codes;
+mod flags;
 mod health;
 mod hooks;
 mod inits;
+mod limits;
 mod logs;
 mod management;
 mod metrics;
+mod offered;
 mod orphans;
 mod pause;
+mod pod;
+mod released;
 mod replaced;
 mod restart;
 mod sidecar;

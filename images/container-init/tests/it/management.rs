@@ -1,4 +1,5 @@
-//! The tests that all images must pass, with five real programs under container-init.
+//! The tests that all images must pass, with a shell under container-init. The tests about signals, stops and secrets
+//! also run with four real servers.
 
 use std::fs;
 use std::path::Path;
@@ -8,8 +9,8 @@ use testing::free_port;
 
 use crate::wrapped::{self, BINARY, PYTHON_SERVICE};
 
-/// The threads of `--logs tee`.
-const TEE_THREADS: &[(&str, &str)] = &[
+/// The threads of `--logs tee`, and those that keep room for hooks.
+const RESTING_THREADS: &[(&str, &str)] = &[
     (
         "stdout",
         "it waits for the reader of the container's output, as the program itself would",
@@ -19,33 +20,53 @@ const TEE_THREADS: &[(&str, &str)] = &[
         "it waits for the reader of the container's output, as the program itself would",
     ),
     ("output-lines", "only lines of `ctl logs` are lost"),
+    ("spare", "it only counts towards the limit of processes"),
 ];
 
-/// Makes a module with the shared tests. They are skipped if `$tool` is not installed.
+/// Makes a module with the shared tests whose result depends on the program, and with further `$case`s. They are
+/// skipped if `$tool` is not installed.
 macro_rules! conformance_of {
-    ($module:ident, $tool:literal, $setup:ident) => {
+    ($module:ident, $tool:literal, $setup:ident $(, $case:ident)*) => {
         mod $module {
-            testing::conformance!(match super::subject($tool, super::$setup) {
-                Some(subject) => subject,
-                None => return,
-            });
+            testing::conformance!(
+                match crate::wrapped::is_installed($tool) {
+                    true => super::subject(super::$setup),
+                    false => return,
+                };
+                forced_shutdown
+                pause_that_ends_by_itself
+                preemption_shortens_the_grace
+                secrets_in_force_are_not_shown
+                signal_at_any_stage_of_the_start
+                signal_to_process_1
+                state_that_is_saved_and_restored
+                $($case)*
+            );
         }
     };
 }
 
+mod shell {
+    testing::conformance!(super::subject(super::shell_setup));
+}
+
 conformance_of!(redis, "redis-server", redis_setup);
-conformance_of!(nginx, "nginx", nginx_setup);
-conformance_of!(python, "python3", python_setup);
-conformance_of!(shell, "sh", shell_setup);
+conformance_of!(nginx, "nginx", nginx_setup, drains_in_a_row);
+conformance_of!(
+    python,
+    "python3",
+    python_setup,
+    metrics_as_prometheus_wants_them
+);
 conformance_of!(jvm, "javac", jvm_setup);
 
-fn subject(tool: &str, setup: fn(&Path, &str) -> Setup) -> Option<Subject> {
-    wrapped::is_installed(tool).then(|| Subject {
+fn subject(setup: fn(&Path, &str) -> Setup) -> Subject {
+    Subject {
         program: BINARY.into(),
         setup,
-        resting: TEE_THREADS,
+        resting: RESTING_THREADS,
         misnamed: &[],
-    })
+    }
 }
 
 /// Adds what all five programs share. Flags whose values have spaces are given as `variables`.

@@ -2,11 +2,11 @@
 
 use testing::child;
 
-use crate::differences::{DUMB_INIT_ORPHANS, INIT_KILLED, LEFTOVERS};
+use crate::differences::{DUMB_INIT_ORPHANS, INIT_KILLED};
 use crate::inits::Init::{
-    AsCatatonit, AsDumbInit, AsTini, Catatonit, DumbInit, Own, OwnWithInterface, Tini,
+    self, AsCatatonit, AsDumbInit, Catatonit, DumbInit, Own, OwnWithInterface,
 };
-use crate::inits::{ALL, CONTAINER, ORIGINALS, OWN, PROGRAMS, TINI};
+use crate::inits::{ALL, CATATONIT, CONTAINER, DUMB_INIT, ORIGINALS, OWN, PROGRAMS, TINI};
 use crate::inits::{as_ordinary_process, compare, run, same, under_shell};
 
 #[test]
@@ -53,8 +53,7 @@ fn an_ordinary_process_adopts_orphans_too() {
 /// The case of krallin/tini#236.
 #[test]
 fn the_worker_of_a_killed_supervisor_gets_sigterm() {
-    let differences = [(LEFTOVERS, &ORIGINALS[..], "exit 137")];
-    compare(&ALL, "worker got SIGTERM, exit 137", &differences, |init| {
+    same(&OWN, "worker got SIGTERM, exit 137", |init| {
         init.program(&[], "leftover")
     });
 }
@@ -62,30 +61,44 @@ fn the_worker_of_a_killed_supervisor_gets_sigterm() {
 #[test]
 fn a_worker_that_ignores_sigterm_is_killed() {
     let script = r#""$@"; echo "code $?"; grep -qs '[s]tubborn_leftover' /proc/[1-9]*/cmdline --exclude=/proc/1/cmdline && echo lives; true"#;
-    let differences = [(LEFTOVERS, &ORIGINALS[..], "code 137, lives, exit 0")];
-    compare(
-        &ALL,
-        "worker got SIGTERM, code 137, exit 0",
-        &differences,
-        |init| {
-            let flags: &[&str] = if [Tini, AsTini].contains(&init) {
-                &["-s"]
-            } else {
-                &[]
-            };
-            under_shell(
-                script,
-                &init.command(flags, &[PROGRAMS, "stubborn_leftover"]),
-            )
-        },
+    let scenario = |init: Init| {
+        let flags: &[&str] = if TINI.contains(&init) { &["-s"] } else { &[] };
+        under_shell(
+            script,
+            &init.command(flags, &[PROGRAMS, "stubborn_leftover"]),
+        )
+    };
+    same(&OWN, "worker got SIGTERM, code 137, exit 0", scenario);
+    same(
+        &[TINI, DUMB_INIT, CATATONIT].concat(),
+        "code 137, lives, exit 0",
+        scenario,
     );
+}
+
+#[test]
+fn under_another_name_a_stop_does_not_wait_for_leftovers() {
+    // A leftover that was waited for would get SIGTERM first.
+    let script = r#"trap 'exit 0' TERM
+                    setsid sh -c "trap 'echo leftover got SIGTERM' TERM; kill $PPID; while :; do sleep 0.01; done" &
+                    wait"#;
+    same(&[TINI, DUMB_INIT, CATATONIT].concat(), "exit 0", |init| {
+        init.script(&[], script)
+    });
+}
+
+#[test]
+fn dumb_init_sends_its_stop_signal_to_the_group_that_is_left() {
+    let program = [PROGRAMS, "leftover_in_group"];
+    same(&DUMB_INIT, "worker got SIGTERM, exit 0", |init| {
+        under_shell(r#""$@" | cat"#, &init.command(&[], &program))
+    });
 }
 
 #[test]
 fn leftovers_end_in_a_namespace_that_shows_the_proc_of_its_parent() {
     let inner = ["unshare", "--pid", "--fork", "--kill-child"];
-    let differences = [(LEFTOVERS, &ORIGINALS[..], "exit 137")];
-    compare(&ALL, "worker got SIGTERM, exit 137", &differences, |init| {
+    same(&OWN, "worker got SIGTERM, exit 137", |init| {
         let command = init.command(&[], &[PROGRAMS, "leftover"]);
         run(child::through(&[&CONTAINER[..], &inner].concat(), &command))
     });

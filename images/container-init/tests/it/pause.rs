@@ -57,3 +57,72 @@ fn a_pause_does_not_stop_what_docker_exec_has_started() {
     let output = wrapped.child.beside(&check).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
+
+/// Checks that a pause is refused for this reason, and changes nothing.
+fn assert_refused(wrapped: &Wrapped, reason: &str) {
+    wrapped.until_status("/readyz", 200);
+    let message = wrapped.ctl_refused("pause");
+    assert!(message.contains(reason), "{message}");
+    assert_eq!(wrapped.status("/readyz"), 200);
+}
+
+#[test]
+fn a_pause_of_process_1_is_refused() {
+    let Some(program) = Child::start_contained(&child::command("sleep", &["600"])) else {
+        return;
+    };
+    // Only then has the namespace its own `/proc`.
+    let name = format!("/proc/{}/comm", program.pid());
+    wait::until("the program runs", || {
+        std::fs::read_to_string(&name).is_ok_and(|name| name == "sleep\n")
+    });
+    let start = |command| Some(Child::start(program.beside(&command)));
+    let sidecar = Wrapped::start_by(&std::env::temp_dir(), &["sidecar", "--pid=1"], start);
+
+    assert_refused(&sidecar.unwrap(), "the program is process 1");
+}
+
+#[test]
+fn a_pause_is_refused_if_one_process_belongs_to_another_user() {
+    let folder = tempdir().unwrap();
+    let script = "setpriv --reuid=65534 sh -c 'echo changed; exec sleep 600' & wait";
+    let start = |command| {
+        let without_kill = ["setpriv", "--bounding-set=-kill", "--inh-caps=-kill"];
+        Child::start_contained(&child::through(&without_kill, &command))
+    };
+    let Some(wrapped) = Wrapped::start_by(folder.path(), &["--", "sh", "-c", script], start) else {
+        return;
+    };
+    wait::until("the child has changed its user", || {
+        wrapped.child.log().iter().any(|line| line == "changed")
+    });
+
+    assert_refused(&wrapped, "add the capability KILL");
+    assert_ne!(wrapped.program_threads("")[0]["state"], "stopped");
+}
+
+#[test]
+fn a_pause_is_refused_without_proc() {
+    let script = r#"mount -t tmpfs none /proc && exec "$@""#;
+    let start =
+        |command| Child::start_contained(&child::through(&["sh", "-c", script, "sh"], &command));
+    if let Some(wrapped) = Wrapped::start_by(&std::env::temp_dir(), &["--", "sleep", "600"], start)
+    {
+        assert_refused(&wrapped, "check that /proc is mounted");
+    }
+}
+
+#[test]
+fn a_second_pause_stops_a_program_that_was_continued() {
+    let folder = tempdir().unwrap();
+    let script = "echo $$ > pid; read line";
+    let wrapped = Wrapped::ready(folder.path(), &["--", "sh", "-c", script]);
+    let pid = pid_in(folder.path(), "pid");
+    wrapped.ctl("pause --for 10m");
+    assert_eq!(state_of(pid), Some('T'));
+
+    wrapped.child.signal(testing::Signal::SIGCONT);
+    wait::until("the program goes on", || state_of(pid) == Some('S'));
+    wrapped.ctl("pause --for 10m");
+    assert_eq!(state_of(pid), Some('T'));
+}

@@ -180,6 +180,35 @@ fn dumb_init_suspends_the_program() {
 }
 
 #[test]
+fn a_continuation_right_after_a_suspension_is_passed_on() {
+    same(&[AsDumbInit], "continued, exit 0", |init| {
+        init.program(&[], "suspended_often")
+    });
+}
+
+#[test]
+fn dumb_init_leaves_the_working_folder_to_the_program() {
+    let script = r#"until [ "$(readlink /proc/1/cwd)" = / ]; do sleep 0.01; done; pwd -P"#;
+    same(&DUMB_INIT, "/usr, exit 0", |init| {
+        under_shell(
+            r#"cd /usr; exec "$@""#,
+            &init.command(&[], &["sh", "-c", script]),
+        )
+    });
+}
+
+#[test]
+fn catatonit_leaves_inherited_files_to_the_program() {
+    let script = "while [ -e /proc/1/fd/7 ]; do sleep 0.01; done; echo open >&7";
+    same(&CATATONIT, "open, exit 0", |init| {
+        under_shell(
+            r#"exec "$@" 7>&1"#,
+            &init.command(&[], &["sh", "-c", script]),
+        )
+    });
+}
+
+#[test]
 fn tini_turns_the_listed_exit_codes_into_0() {
     for (script, expected) in [
         ("exit 3", "exit 0"),

@@ -34,6 +34,35 @@ fn a_sidecar_shows_and_pauses_the_program_and_ends_with_it() {
 }
 
 #[test]
+fn a_sidecar_waits_for_a_named_program_and_finds_it_again_after_a_restart() {
+    let folder = tempdir().unwrap();
+    let name = format!("a-long-program-name-{}", std::process::id());
+    let path = folder.path().join(&name);
+    std::os::unix::fs::symlink("/bin/sh", &path).unwrap();
+    let restore = "--restore=exec:echo restore >> events";
+    let mut sidecar = Wrapped::start(folder.path(), &["sidecar", "--process", &name, restore]);
+    sidecar.until_status("/startupz", 200);
+
+    for _ in 0..2 {
+        sidecar.until_failure("/readyz", "no other container runs a process called");
+        assert_eq!(sidecar.status("/livez"), 200);
+
+        // The shell forks a worker that has the same name.
+        let script = "(sleep 600; true) & wait";
+        let program = Child::start(child::command(path.to_str().unwrap(), &["-c", script]));
+        sidecar.until_status("/readyz", 200);
+        wait::until("all processes are counted", || {
+            sidecar.metric("container_init_processes") == Some(3.0)
+        });
+        drop(program);
+    }
+
+    assert_eq!(read(folder.path(), "events"), "restore\nrestore\n");
+    sidecar.until_status("/readyz", 503);
+    assert_eq!(sidecar.stop(), Some(0));
+}
+
+#[test]
 fn a_sidecar_that_ends_leaves_the_program_running() {
     for (is_forced, exit_code) in [(false, 0), (true, 1)] {
         let (program, mut sidecar) = program_with_sidecar(&[]);
@@ -109,6 +138,8 @@ fn check_judges_the_flags_and_the_program_and_starts_nothing() {
             2,
             "needs both --save and --restore",
         ),
+        ("--stop=TERM sidecar", 2, "name the program with --process"),
+        ("sidecar --process=/bin/sh", 2, "without its folder"),
         ("--stop=TERM:30s,KILL check", 2, "set a longer --grace"),
         (
             "--stop=TERM:20s,INT --pre-drain=5s check",

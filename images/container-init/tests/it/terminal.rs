@@ -4,9 +4,9 @@ use std::process::Command;
 
 use testing::child;
 
-use crate::differences::{APACHE_RESIZE, DUMB_INIT_TERMINAL};
-use crate::inits::Init::{Catatonit, DumbInit, OwnWithInterface};
-use crate::inits::{ALL, CONTAINER, DUMB_INIT, ORIGINALS, OWN, Outcome, PROGRAMS};
+use crate::differences::{DUMB_INIT_TERMINAL, TERMINAL_RETURNED};
+use crate::inits::Init::{self, Catatonit, DumbInit, OwnWithInterface, Tini};
+use crate::inits::{ALL, CATATONIT, CONTAINER, DUMB_INIT, OWN, Outcome, PROGRAMS, TINI};
 use crate::inits::{compare, link_to, run, same};
 
 const DRIVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/terminal.py");
@@ -169,11 +169,59 @@ fn a_new_size_reaches_the_program_unless_a_flag_forbids_it() {
 
 /// The case of docker-library/httpd#280.
 #[test]
-fn a_new_size_does_not_reach_apache() {
+fn a_new_size_reaches_apache_only_under_another_name() {
     let httpd = link_to(PROGRAMS, "httpd");
     let program = [httpd.to_str().unwrap(), "resize"];
-    let differences = [(APACHE_RESIZE, &ORIGINALS[..], "resized, exit 0")];
-    compare(&ALL, "not resized, exit 0", &differences, |init| {
-        on_terminal(&RESIZE, &init.command(&[], &program))
+    let scenario = |init: Init| on_terminal(&RESIZE, &init.command(&[], &program));
+    same(&OWN, "not resized, exit 0", scenario);
+    same(
+        &[TINI, DUMB_INIT, CATATONIT].concat(),
+        "resized, exit 0",
+        scenario,
+    );
+}
+
+#[test]
+fn dumb_init_gives_the_terminal_away_although_it_rewrites_its_signals() {
+    let program = ["sh", "-c", "echo =has terminal > /dev/tty"];
+    for rule in ["-r28:0", "-r2:15", "-r3:15"] {
+        same(&DUMB_INIT, "has terminal, exit 0", |init| {
+            on_terminal(&[], &init.command(&[rule], &program))
+        });
+    }
+}
+
+#[test]
+fn ctrl_z_does_not_stop_the_program_of_dumb_init_for_ever() {
+    let steps = ["wait:ready", CTRL_Z, "wait:^Z", "type:hello\n"];
+    let program = ["sh", "-c", "echo ready; read line; echo =$line"];
+    same(&DUMB_INIT, "hello, exit 0", |init| {
+        on_terminal(&steps, &init.command(&[], &program))
+    });
+}
+
+#[test]
+fn only_catatonit_gives_away_a_terminal_that_is_not_its_input() {
+    let scenario = |init: Init| {
+        let command = init.command(&[], &[PROGRAMS, "place_on_terminal"]);
+        let script = ["sh", "-c", r#"exec "$@" < /dev/null"#, "sh"];
+        on_terminal(&[], &child::through(&script, &command))
+    };
+    same(&TINI, "background, exit 0", scenario);
+    same(&DUMB_INIT, "no terminal, exit 0", scenario);
+    same(&CATATONIT, "foreground, exit 0", scenario);
+}
+
+#[test]
+fn a_script_is_in_the_foreground_again_under_another_name_too() {
+    let script = format!(r#""$@"; '{PROGRAMS}' place_on_terminal; exit $?"#);
+    let differences = [(
+        TERMINAL_RETURNED,
+        &[Tini, Catatonit][..],
+        "background, exit 0",
+    )];
+    compare(&ALL, "foreground, exit 0", &differences, |init| {
+        let command = init.command(&[], &["true"]);
+        on_terminal(&[], &child::through(&["sh", "-c", &script, "sh"], &command))
     });
 }

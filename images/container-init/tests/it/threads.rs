@@ -188,7 +188,7 @@ fn secrets_in_arguments_and_hooks_are_hidden() {
     ];
     let wrapped = Wrapped::start(folder.path(), &[&flags[..], &program].concat());
     wrapped.until_failure("/readyz", "exit code 1");
-    wrapped.ctl("drain");
+    wrapped.ctl_refused("drain");
     wrapped.child.logged("the hook --drain has failed");
 
     assert!(wrapped.ctl("config").contains("--port=7"));

@@ -1,18 +1,21 @@
 //! Runs a program under container-init with the management interface, and has the real programs for such tests.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use testing::{Child, child, free_address, http, python, wait};
+use testing::{Child, child, free_address, http, java, wait};
 
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_container-init");
 /// A Python program that serves HTTP on the port in its first argument, and prints its stacks after SIGUSR1.
 pub(crate) const PYTHON_SERVICE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/programs/service.py");
-const JAVA_SOURCE: &str = include_str!("programs/Service.java");
+const JAVA_SOURCE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/it/programs/Service.java"
+);
 
 /// A running container-init. When this value is dropped, the process is shut down with all processes of its program.
 pub(crate) struct Wrapped {
@@ -152,29 +155,19 @@ impl Drop for Wrapped {
 }
 
 /// Whether a program is installed. If not, the test is skipped.
-#[expect(clippy::print_stdout, reason = "a skipped test says why")]
 pub(crate) fn is_installed(program: &str) -> bool {
     let search = child::command("/bin/sh", &["-c", "command -v \"$0\"", program]).output();
     let is_found = search.unwrap().status.success();
     if !is_found {
-        assert!(!testing::strict(), "{program} is not installed");
-        println!("skipped: {program} is not installed");
+        testing::skip::because(format!("{program} is not installed"));
     }
     is_found
 }
 
 /// The command line of a JVM that accepts connections on a port. The class is compiled once for all tests.
 pub(crate) fn java_service(port: u16) -> Vec<String> {
-    let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("container-init-java");
-    fs::create_dir_all(&folder).unwrap();
-    // Tests in other processes may need the class at the same moment.
-    let lock = File::create(folder.join("lock")).unwrap();
-    lock.lock().unwrap();
-    if read(&folder, "compiled") != JAVA_SOURCE {
-        fs::write(folder.join("Service.java"), JAVA_SOURCE).unwrap();
-        python::checked(child::command("javac", &["Service.java"]).current_dir(&folder)).unwrap();
-        fs::write(folder.join("compiled"), JAVA_SOURCE).unwrap();
-    }
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let folder = java::classes(Command::new("javac"), &[JAVA_SOURCE.into()], cache);
 
     let mut words = [
         "java",

@@ -1,0 +1,135 @@
+//! Starts the management interface and the program, in the order that the settings need.
+//!
+//! A program that runs is never ended because of the interface. So everything that must fail the start, such as a port
+//! that the user has named, is tried before the program.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use management::{Loaded, StartError};
+use nix::errno::Errno;
+
+use super::interface::Interface;
+use super::prepare;
+use crate::config::{Args, Logs, Switch, combinations};
+use crate::limits::{self, Reserve};
+use crate::output::Tee;
+use crate::supervisor::Supervisor;
+
+/// Below this limit of processes, a program could use them all up before the interface has its threads.
+const LOW_PROCESS_LIMIT: u64 = 1000;
+/// Most descriptors that the start of the program needs.
+const DESCRIPTORS_OF_START: usize = 5;
+
+/// Starts to copy the program's output, if the settings ask for that.
+pub(super) fn tee(args: &Args, supervisor: &mut Supervisor) -> Option<Arc<Tee>> {
+    if args.logs == Logs::Inherit && args.dump_signal.is_none() {
+        return None;
+    }
+    let _room_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
+    match Tee::start() {
+        Ok((tee, pipes)) => {
+            supervisor.set_output(pipes);
+            Some(tee)
+        }
+        Err(error) => {
+            crate::warn(&format!(
+                "starting --logs tee failed: {error}; the program writes directly to the output of the container"
+            ));
+            None
+        }
+    }
+}
+
+/// Starts both. Returns `None` if the program runs without the interface, or cannot be started.
+pub(super) fn interface_and_program(
+    loaded: Loaded<Args>,
+    supervisor: &mut Supervisor,
+    tee: Option<&Arc<Tee>>,
+) -> Result<Option<Interface>> {
+    let args = loaded.args.clone();
+    if args.interface == Switch::Off {
+        start_program(&args, supervisor, None)?;
+        return Ok(None);
+    }
+
+    if !is_interface_first(&loaded) {
+        supervisor.start();
+        if supervisor.early_exit_code().is_some() {
+            return Ok(None);
+        }
+        let started = Interface::start(loaded, supervisor, tee);
+        return Ok(started.map_err(report_missing_interface).ok());
+    }
+
+    let room_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
+    let started = Interface::start(loaded, supervisor, tee);
+    drop(room_for_program);
+
+    // Without the interface, the state would be neither restored nor saved. A sidecar would have nothing to do.
+    let is_optional = !args.saves() && args.restore.is_none() && !supervisor.program().is_foreign();
+    let interface = match started {
+        Ok(interface) => Some(interface),
+        Err(error) if is_optional && is_refused_by_kernel(&error) => {
+            report_missing_interface(error);
+            None
+        }
+        Err(error) => return Err(error.into()),
+    };
+    start_program(&args, supervisor, interface.as_ref())?;
+    Ok(interface)
+}
+
+/// Usually the program starts first, so that the interface does not delay it.
+fn is_interface_first(loaded: &Loaded<Args>) -> bool {
+    let Loaded { args, shared, .. } = loaded;
+    let ports = [
+        ("probe-addr", shared.probe_addr.port()),
+        ("admin-addr", shared.admin_addr.port()),
+    ];
+    let has_named_port = ports
+        .iter()
+        .any(|(flag, port)| *port != 0 && combinations::is_set(loaded, flag));
+    let has_hooks = args.saves() || args.restore.is_some() || args.drain.is_some();
+    let is_sidecar = args.program.is_empty();
+
+    has_named_port
+        || shared.admin_socket.is_some()
+        || has_hooks
+        || is_sidecar
+        || prepare::is_needed(args)
+        || limits::processes_max() < LOW_PROCESS_LIMIT
+}
+
+fn start_program(
+    args: &Args,
+    supervisor: &mut Supervisor,
+    interface: Option<&Interface>,
+) -> Result<()> {
+    if !prepare::is_needed(args) {
+        supervisor.start();
+        return Ok(());
+    }
+    let state = interface.and_then(Interface::state_to_restore_first);
+    let handle = interface.map(Interface::handle).cloned();
+    Ok(prepare::start(args, supervisor, state, handle)?)
+}
+
+/// Whether a thread or a descriptor was refused. Other errors come from settings that the user must correct.
+fn is_refused_by_kernel(error: &StartError) -> bool {
+    match error {
+        StartError::Thread(_) => true,
+        StartError::Bind { source, .. } => {
+            let number = source.raw_os_error().map(Errno::from_raw);
+            number.is_some_and(limits::is_reached)
+        }
+        _ => false,
+    }
+}
+
+fn report_missing_interface(error: StartError) {
+    let error = anyhow::Error::from(error);
+    crate::error(&format!(
+        "the program runs without the management interface, so health checks fail: {error:#}"
+    ));
+}

@@ -1,0 +1,183 @@
+//! Describes the program with its restarts and its last exit, for `ctl status` and the page.
+
+use std::ffi::OsString;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use management::facts::{Facts, Level, rough_duration};
+use management::{lock, secret};
+use rustix::process::Pid;
+
+use crate::metrics::container::oom_kills;
+use crate::program::Program;
+
+/// The exit code of a program that was killed with SIGKILL.
+pub(super) const KILLED: u8 = 137;
+/// For this time after a failure, a program that runs again still gets a warning.
+const FAILURE_RECENT: Duration = Duration::from_mins(5);
+
+/// The command of the program, and what has happened to the program so far.
+pub(super) struct ProgramStatus {
+    program: Arc<Program>,
+    /// The command with its secrets. Empty for a sidecar, which reads it from the running process.
+    command: Vec<String>,
+    history: Mutex<History>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct History {
+    /// How often the program was started, or found by a sidecar.
+    starts: u64,
+    last_start: Option<Instant>,
+    last_exit: Option<Exit>,
+    /// The container's count of kills for lack of memory, at the last start.
+    oom_kills: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+struct Exit {
+    code: u8,
+    at: Instant,
+    is_out_of_memory: bool,
+}
+
+impl ProgramStatus {
+    pub(super) fn new(program: Arc<Program>, command: &[OsString]) -> Self {
+        let words = command
+            .iter()
+            .map(|word| word.to_string_lossy().into_owned());
+        Self {
+            program,
+            command: words.collect(),
+            history: Mutex::default(),
+        }
+    }
+
+    /// Notes a start of the program.
+    pub(super) fn started(&self) {
+        let oom_kills = oom_kills();
+        let mut history = lock(&self.history);
+        history.starts += 1;
+        history.last_start = Some(Instant::now());
+        history.oom_kills = oom_kills;
+    }
+
+    /// Notes an exit of the program, and logs if the container was out of memory.
+    pub(super) fn exited(&self, code: u8) {
+        let kills_at_start = lock(&self.history).oom_kills;
+        let is_out_of_memory =
+            code == KILLED && kills_at_start.is_some() && oom_kills() > kills_at_start;
+        if is_out_of_memory {
+            tracing::error!(
+                "the program was killed, and the container has run out of memory (OOM kill); raise its memory limit"
+            );
+        }
+        lock(&self.history).last_exit = Some(Exit {
+            code,
+            at: Instant::now(),
+            is_out_of_memory,
+        });
+    }
+
+    /// Adds the facts of the program.
+    pub(super) fn describe(&self, facts: &mut Facts) {
+        let pid = self.program.pid();
+        let history = *lock(&self.history);
+        let command = match pid {
+            Some(pid) if self.program.is_foreign() => command_of(pid),
+            _ => self.command.clone(),
+        };
+        if let Some(path) = command.first() {
+            // A process can put its whole command line into the first word.
+            let path = path.split(' ').next().unwrap_or_default();
+            facts.set_subject(path.rsplit('/').next().unwrap_or_default());
+            let words = command.iter().map(String::as_str);
+            facts.add(Level::Ok, "command", &secret::hide_in_words(words));
+        }
+
+        let (level, state) = self.state(pid, &history);
+        facts.add(level, "program", &state);
+        let restarts = if self.program.is_foreign() {
+            history.starts.saturating_sub(1)
+        } else {
+            self.program.restarts.load(Ordering::Relaxed)
+        };
+        facts.add(Level::Ok, "restarts", &restarts.to_string());
+        if let Some(exit) = history.last_exit {
+            let is_recent_failure = exit.code != 0 && exit.at.elapsed() < FAILURE_RECENT;
+            facts.add(
+                Level::Warning.when(is_recent_failure),
+                "last exit",
+                &exit.describe(),
+            );
+        }
+    }
+
+    fn state(&self, pid: Option<Pid>, history: &History) -> (Level, String) {
+        let Some(last_start) = history.last_start else {
+            return (Level::Warning, "not running yet".to_owned());
+        };
+        let Some(pid) = pid else {
+            let has_succeeded = history.last_exit.is_some_and(|exit| exit.code == 0);
+            return (
+                Level::Trouble.when(!has_succeeded),
+                "not running".to_owned(),
+            );
+        };
+        if self.program.is_paused() {
+            return (Level::Warning, format!("process {pid}, frozen by a pause"));
+        }
+        let verb = if self.program.is_foreign() {
+            "found"
+        } else {
+            "started"
+        };
+        let age = rough_duration(last_start.elapsed());
+        (Level::Ok, format!("process {pid}, {verb} {age} ago"))
+    }
+}
+
+impl Exit {
+    fn describe(self) -> String {
+        let cause = if self.is_out_of_memory {
+            " (out of memory)"
+        } else {
+            ""
+        };
+        let age = rough_duration(self.at.elapsed());
+        format!("code {}{cause}, {age} ago", self.code)
+    }
+}
+
+/// The command line of a process. Empty if the process has ended.
+fn command_of(pid: Pid) -> Vec<String> {
+    let bytes = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let line = String::from_utf8_lossy(&bytes);
+    let words = line.split('\0').filter(|word| !word.is_empty());
+    words.map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crashed_program_is_trouble_and_its_command_has_no_secret() {
+        let command = ["/usr/bin/shop", "--password", "hunter2"].map(OsString::from);
+        let status = ProgramStatus::new(Arc::new(Program::new(false)), &command);
+        status.started();
+        status.exited(3);
+        let mut facts = Facts::default();
+        status.describe(&mut facts);
+
+        let values: Vec<&str> = facts.facts.iter().map(|fact| &*fact.value).collect();
+        assert_eq!(
+            values[..3],
+            ["/usr/bin/shop --password ***", "not running", "0"]
+        );
+        assert!(values[3].starts_with("code 3, "), "{values:?}");
+        assert_eq!(facts.subject, "shop");
+        assert_eq!(facts.level, Level::Trouble);
+    }
+}

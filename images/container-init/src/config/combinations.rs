@@ -1,0 +1,230 @@
+//! Checks the flags against each other: refuses those that contradict, and warns of those that have no effect.
+
+use std::time::Duration;
+
+use management::settings::Source;
+use management::{ConfigError, Loaded, duration};
+
+use super::{Args, Logs, Switch, Target};
+use crate::signal::{self, Signal};
+
+/// Flags that are refused with `--interface off`, because the user relies on their effect.
+const NEED_INTERFACE: [&str; 12] = [
+    "live",
+    "ready",
+    "startup",
+    "drain",
+    "undrain",
+    "save",
+    "save-after-exit",
+    "restore",
+    "save-dir",
+    "metrics-from",
+    "dump-signal",
+    "replicate",
+];
+
+/// Flags that only adjust the interface, and so have no effect with `--interface off`.
+const ADJUST_INTERFACE: [&str; 12] = [
+    "watch-interval",
+    "probe-addr",
+    "admin-addr",
+    "admin-socket",
+    "admin-token-file",
+    "operate-token-file",
+    "read-token-file",
+    "log",
+    "log-format",
+    "replicate-max",
+    "replicate-api",
+    "replicate-secret-file",
+];
+
+/// Flags that are refused with `sidecar`.
+const NEED_CHILD: [&str; 7] = [
+    "restart",
+    "wait-for",
+    "dump-signal",
+    "exit-map",
+    "rewrite",
+    "interface",
+    "save-after-exit",
+];
+
+/// Flags that could kill a wrong process or lose the state if a sidecar chose its program by itself.
+const NEED_NAMED_PROGRAM: [&str; 3] = ["stop", "save", "restore"];
+
+/// Flags that have an effect only together with one of the flags beside them.
+const ADJUST_OTHERS: [(&str, &[&str]); 4] = [
+    ("wait-timeout", &["wait-for"]),
+    (
+        "check-every",
+        &["startup", "live", "ready", "drain", "undrain"],
+    ),
+    (
+        "check-timeout",
+        &["wait-for", "startup", "live", "ready", "drain", "undrain"],
+    ),
+    (
+        "hook-timeout",
+        &["drain", "undrain", "save", "save-after-exit", "restore"],
+    ),
+];
+
+/// Whether the user has given a value to this flag.
+pub(crate) fn is_set(loaded: &Loaded<Args>, flag: &str) -> bool {
+    let value = loaded.effective.get(flag);
+    value.is_some_and(|it| it.source != Source::Default)
+}
+
+/// Refuses flags that cannot work together.
+pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), ConfigError> {
+    let args = &loaded.args;
+    let refuse = |flag: &str, message: &str| {
+        Err(ConfigError::message(
+            loaded.effective.location(flag),
+            message,
+        ))
+    };
+    let tee = (args.logs == Logs::Tee).then_some("logs");
+    let first_set = |flags: &[&'static str]| {
+        let mut flags = flags.iter().copied();
+        flags.find(|flag| is_set(loaded, flag)).or(tee)
+    };
+
+    if args.interface == Switch::Off
+        && let Some(flag) = first_set(&NEED_INTERFACE)
+    {
+        return refuse(
+            flag,
+            "this setting needs the management interface; remove it, or remove --interface off",
+        );
+    }
+    if target.is_foreign()
+        && let Some(flag) = first_set(&NEED_CHILD)
+    {
+        return refuse(
+            flag,
+            "sidecar does not start the program, so this setting has no effect; remove it",
+        );
+    }
+    if *target == Target::Followed(None)
+        && let Some(flag) = first_set(&NEED_NAMED_PROGRAM)
+    {
+        return refuse(
+            flag,
+            "this setting must not act on a wrong process; name the program with --process",
+        );
+    }
+    if loaded.shared.save_dir.is_some() && args.saves() != args.restore.is_some() {
+        return refuse(
+            "save-dir",
+            "this folder needs both --save and --restore, where --save-after-exit can stand for --save; add the \
+             missing hook",
+        );
+    }
+
+    let steps = args.stop.iter().flat_map(|steps| &steps.0);
+    let waits: Duration = steps.filter_map(|step| step.wait).sum();
+    if waits >= loaded.shared.grace {
+        let waits = duration::format(waits);
+        return refuse(
+            "stop",
+            &format!(
+                "these steps wait for {waits}, which leaves no time within --grace; set a longer --grace"
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// Says which flags have no effect, or less effect than the user may expect.
+pub(crate) fn warnings(loaded: &Loaded<Args>, target: &Target) -> Vec<String> {
+    let args = &loaded.args;
+    let mut warnings = Vec::new();
+    if args.save.is_some() && args.drain.is_none() && args.save_after_exit.is_none() {
+        warnings.push(
+            "--save runs while the program still takes work, so a stop can lose its last writes; add \
+             --save-after-exit, or a hook --drain that stops the writes"
+                .to_owned(),
+        );
+    }
+    for (flag, reason) in flags_without_effect(loaded, target) {
+        warnings.push(format!("--{flag} has no effect {reason}"));
+    }
+    warnings.extend(late_step(loaded));
+    warnings
+}
+
+/// Each flag that is set in vain, with the reason.
+fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static str, String)> {
+    let args = &loaded.args;
+    let mut flags = Vec::new();
+    if args.interface == Switch::Off {
+        flags.extend(ADJUST_INTERFACE.map(|flag| (flag, "with --interface off".to_owned())));
+    }
+    for (flag, others) in ADJUST_OTHERS {
+        if !others.iter().any(|other| is_set(loaded, other)) {
+            flags.push((flag, format!("without --{}", others.join(" or --"))));
+        }
+    }
+
+    match target {
+        Target::Command(_) => flags.push(("process", "without the command sidecar".to_owned())),
+        Target::Foreign(_) => flags.push(("process", "with --pid".to_owned())),
+        Target::Followed(_) | Target::Nothing => {}
+    }
+    if target.is_foreign() {
+        let reason = "in a sidecar, which passes on no signals";
+        if args.ignore_resize {
+            flags.push(("ignore-resize", reason.to_owned()));
+        }
+        if args.group && args.stop.is_none() {
+            flags.push(("group", format!("{reason} without --stop")));
+        }
+    }
+    if args.logs == Logs::Inherit && args.dump_signal.is_some() {
+        let reason = "with --dump-signal, which turns on --logs tee";
+        flags.push(("logs", reason.to_owned()));
+    }
+    if let Some(steps) = &args.stop {
+        let first_step = steps.0.first().map(|step| step.signal);
+        for (from, to) in &args.rewrite {
+            let begins_stop =
+                [Signal::TERM, Signal::INT].contains(from) || first_step == Some(*from);
+            if begins_stop && to.is_some() && *to != first_step {
+                let name = signal::name(*from);
+                let reason = format!("on the first {name}, which begins the steps of --stop");
+                flags.push(("rewrite", reason));
+            }
+        }
+    }
+
+    flags.retain(|(flag, _)| is_set(loaded, flag));
+    flags
+}
+
+/// Warns if a signal of `--stop` would be due only after all processes were killed. The time depends on where the
+/// container runs, so this is not an error.
+fn late_step(loaded: &Loaded<Args>) -> Option<String> {
+    let Loaded { args, shared, .. } = loaded;
+    let time_for_steps = match args.interface {
+        Switch::On => args.time_for_program(Duration::from_secs_f64(shared.plan().drain_s)),
+        Switch::Off => shared.grace.saturating_sub(super::named_pre_drain(shared)),
+    };
+
+    let mut due = Duration::ZERO;
+    for step in args.stop.iter().flat_map(|steps| &steps.0) {
+        if due > time_for_steps && step.signal != Signal::KILL {
+            return Some(format!(
+                "--stop never sends {}: it is due after {}, and --grace and --pre-drain leave {} for all steps; set a \
+                 longer --grace",
+                signal::name(step.signal),
+                duration::format(due),
+                duration::format(time_for_steps)
+            ));
+        }
+        due += step.wait.unwrap_or_default();
+    }
+    None
+}

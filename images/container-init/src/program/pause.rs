@@ -1,0 +1,126 @@
+//! Pauses the program with SIGSTOP, and says whether that has worked.
+
+use std::task::Poll;
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+
+use super::{Program, SEARCHES_MAX};
+use crate::processes::{self, Process};
+
+/// The state of a pause.
+#[derive(Default)]
+pub(super) struct Pause {
+    is_wanted: bool,
+    /// How many hooks need the program to run at this moment, although it is paused.
+    exceptions: usize,
+    /// The processes that this pause has stopped, each parent before its children.
+    stopped: Vec<Pid>,
+}
+
+impl Program {
+    pub(crate) fn is_paused(&self) -> bool {
+        self.pause.lock().is_wanted
+    }
+
+    /// Stops or continues all processes.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.change_pause(|pause| pause.is_wanted = is_paused);
+    }
+
+    /// Lets a paused program run during `hook`, which needs its answer.
+    pub(crate) fn while_running<T>(&self, hook: impl FnOnce() -> T) -> T {
+        self.change_pause(|pause| pause.exceptions += 1);
+        let result = hook();
+        self.change_pause(|pause| pause.exceptions -= 1);
+        result
+    }
+
+    /// Checks that SIGSTOP would reach all processes, without sending it.
+    pub(crate) fn ensure_pausable(&self) -> Result<(), String> {
+        self.pausable_processes().map(drop)
+    }
+
+    /// Whether all processes have stopped after a request to pause.
+    pub(crate) fn pause_outcome(&self) -> Poll<Result<(), String>> {
+        if !self.is_paused() {
+            return Poll::Pending;
+        }
+        // A process may have been continued by another one since an earlier request.
+        self.apply_pause();
+
+        match self.pausable_processes() {
+            Ok(processes) if processes.iter().all(Process::is_halted) => Poll::Ready(Ok(())),
+            Ok(_) => Poll::Pending,
+            Err(reason) => Poll::Ready(Err(reason)),
+        }
+    }
+
+    /// Stops the processes that are running although a pause is in effect.
+    pub(super) fn apply_pause(&self) {
+        self.change_pause(|_| {});
+    }
+
+    fn pausable_processes(&self) -> Result<Vec<Process>, String> {
+        let mut processes = self.processes();
+        let is_listed = |pid| processes.iter().any(|process| process.pid == pid);
+        if !processes::are_visible() || !self.pid().is_none_or(is_listed) {
+            return Err(
+                "the processes of the program cannot be read from /proc; check that /proc is mounted, and the limit of \
+                 open files"
+                    .to_owned(),
+            );
+        }
+
+        processes.retain(|process| !process.is_zombie());
+        for Process { pid, .. } in &processes {
+            if pid.is_init() {
+                return Err(
+                    "the program is process 1, for which the kernel drops SIGSTOP; start the program with an init \
+                     process, as with `docker run --init`, or use `docker pause`"
+                        .to_owned(),
+                );
+            }
+            if test_kill_process(*pid) == Err(Errno::PERM) {
+                return Err(format!(
+                    "process {pid} of the program belongs to another user; add the capability KILL"
+                ));
+            }
+        }
+        Ok(processes)
+    }
+
+    fn change_pause(&self, change: impl FnOnce(&mut Pause)) {
+        let mut pause = self.pause.lock();
+        change(&mut pause);
+        if pause.is_wanted && pause.exceptions == 0 {
+            self.stop_all(&mut pause.stopped);
+            return;
+        }
+        // Children go on first, so that a shell never sees a stopped child.
+        for pid in pause.stopped.drain(..).rev() {
+            // The process may have been killed during the pause.
+            let _ = kill_process(pid, Signal::CONT);
+        }
+    }
+
+    /// Stops processes until no new one appears. A process that was stopped before stays so after the pause.
+    fn stop_all(&self, stopped: &mut Vec<Pid>) {
+        let mut signalled = Vec::new();
+        for _ in 0..SEARCHES_MAX {
+            let mut running = self.processes();
+            running
+                .retain(|it| !it.is_stopped() && !it.is_zombie() && !signalled.contains(&it.pid));
+            if running.is_empty() {
+                return;
+            }
+            for process in running {
+                process.signal(Signal::STOP);
+                signalled.push(process.pid);
+                if !stopped.contains(&process.pid) {
+                    stopped.push(process.pid);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Acts on the end of the program: waits for its other processes, and decides between a restart and the exit.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, getpid, kill_process_group};
+
+use super::stop::Stop;
+use super::{Phase, RESTARTS, Supervisor};
+use crate::config::values::Restart;
+use crate::warn;
+
+/// How long processes that the program has left behind get to end, if no stop sets a time.
+const LEFTOVER_TIME: Duration = Duration::from_secs(2);
+/// Signals that end a program in the middle of its work.
+const CRASH_SIGNALS: [Signal; 7] = [
+    Signal::KILL,
+    Signal::ABORT,
+    Signal::BUS,
+    Signal::FPE,
+    Signal::ILL,
+    Signal::SEGV,
+    Signal::SYS,
+];
+
+/// How the program has ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct End {
+    /// The exit code of the first process, before `--exit-map`.
+    pub(super) exit_code: u8,
+    /// Whether the program has reported success, or has got the signal of a stop.
+    is_expected: bool,
+    pub(super) has_killed_leftovers: bool,
+}
+
+impl End {
+    /// Whether the program had the chance to write its files completely.
+    fn is_orderly(self) -> bool {
+        let signal = i32::from(self.exit_code) - 128;
+        let has_crashed = CRASH_SIGNALS.iter().any(|it| it.as_raw() == signal);
+        // A shell dies of the stop signal at once, and its child is the one that writes the files.
+        let has_killed_writer = self.has_killed_leftovers && signal > 0;
+        self.is_expected && !has_crashed && !has_killed_writer
+    }
+}
+
+impl Supervisor {
+    /// Whether the program has ended with success or in a stop, and was not killed. `None` if it has never ended.
+    pub(crate) fn has_ended_orderly(&self) -> Option<bool> {
+        self.last_end.map(End::is_orderly)
+    }
+
+    /// The first process of the program has ended.
+    pub(super) fn on_end(&mut self, pid: Pid, exit_code: u8, since: Instant) {
+        self.report(&format!("the program has ended with exit code {exit_code}"));
+        if let Some(observer) = &self.observer {
+            observer.exited(exit_code);
+        }
+        self.set_pid(None);
+        // After `bg`, the terminal belongs to the shell.
+        if let Some(terminal) = self.terminal.take()
+            && !self.is_in_background
+        {
+            terminal.give_to(nix::unistd::getpgrp());
+        }
+        if since.elapsed() > RESTARTS.pause_max {
+            self.restart_backoff.reset();
+        }
+
+        let was_asked = self.stop.as_ref().is_some_and(Stop::has_asked);
+        self.last_end = Some(End {
+            exit_code,
+            is_expected: was_asked || self.config.mapped(exit_code) == 0,
+            has_killed_leftovers: false,
+        });
+
+        let exit_code = self.config.mapped(exit_code);
+        if self.config.tool.is_some() {
+            self.leave_leftovers(pid);
+            self.phase = Phase::Finished(exit_code);
+        } else {
+            self.stop_leftovers(pid, exit_code);
+        }
+    }
+
+    fn stop_leftovers(&mut self, group: Pid, exit_code: u8) {
+        if !self.config.adopts_orphans && !getpid().is_init() {
+            // The leftovers have gone to another parent, so only their process group is known, which is usually empty.
+            let _ = kill_process_group(group, Signal::TERM);
+        }
+        let has_leftovers = self.ask_leftovers_to_end(group);
+        if has_leftovers && exit_code == 0 && !self.is_stopping() {
+            warn(
+                "the program has ended and left processes behind, which are stopped now; if it is a server that \
+                 goes to the background, make it stay in the foreground",
+            );
+        }
+
+        // A shell that dies of a stop signal leaves its children behind, which need their time to finish.
+        let grace = self.config.grace.filter(|_| self.stop_signal.is_some());
+        let until = match &self.stop {
+            Some(stop) => stop.deadline(),
+            None => Instant::now() + grace.unwrap_or(LEFTOVER_TIME),
+        };
+        self.phase = Phase::Leftovers {
+            exit_code,
+            until,
+            are_killed: false,
+        };
+    }
+
+    /// Decides between a restart and the end.
+    pub(super) fn after_end(&mut self, exit_code: u8) -> Phase {
+        let restarts = self.program.restarts.load(Ordering::Relaxed);
+        let may_restart = matches!(self.config.restart, Restart::OnFailure(max) if restarts < max);
+        if exit_code == 0 || self.config.restart == Restart::Never || self.is_stopping() {
+            return Phase::Finished(exit_code);
+        }
+        if !may_restart {
+            warn(&format!(
+                "the program has failed with exit code {exit_code}, and --restart allows no further start"
+            ));
+            return Phase::Finished(exit_code);
+        }
+        let pause = self.restart_backoff.next_pause();
+        let time = management::duration::format(pause);
+        warn(&format!(
+            "the program has failed with exit code {exit_code}; starting it again in {time}"
+        ));
+        Phase::Restarting {
+            exit_code,
+            at: Instant::now() + pause,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_end_is_orderly_unless_the_writer_of_the_files_was_cut_off() {
+        for (exit_code, is_expected, has_killed_leftovers, is_orderly) in [
+            (0, true, false, true),
+            (1, true, false, true),
+            (143, true, false, true),
+            (0, true, true, true),
+            (1, false, false, false),
+            (137, true, false, false),
+            (139, true, false, false),
+            (143, true, true, false),
+        ] {
+            let end = End {
+                exit_code,
+                is_expected,
+                has_killed_leftovers,
+            };
+            assert_eq!(end.is_orderly(), is_orderly, "{end:?}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Tests the hook `--save-after-exit`.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::tempdir;
+use testing::{child, free_port};
+
+use crate::inits::{self, Init::OwnWithInterface, Outcome};
+use crate::wrapped::{Wrapped, is_installed, pid_in, read};
+
+const HOOKS: [&str; 3] = [
+    "--save-dir=state",
+    "--save-after-exit=exec:cat data",
+    "--restore=exec:cat > data",
+];
+
+fn run_script(folder: &Path, flags: &[&str], script: &str) -> Outcome {
+    let mut command = OwnWithInterface.command(flags, &["sh", "-c", script]);
+    command.current_dir(folder);
+    inits::run(command)
+}
+
+/// The state that the next start would get.
+fn saved_state(folder: &Path) -> String {
+    let file = read(folder, "state/container-init.state");
+    file.lines().nth(1).unwrap_or_default().to_owned()
+}
+
+#[test]
+fn a_stop_saves_what_the_last_process_writes_at_its_end() {
+    // The outer shell dies of SIGTERM, and its child writes after that.
+    let script =
+        r#"sh -c 'trap "echo last > data; exit" TERM; sleep 600 & echo $$ > pid; wait'; true"#;
+    for save in [&[][..], &["--save=exec:echo first"]] {
+        let folder = tempdir().unwrap();
+        let folder = folder.path();
+        let args = [&HOOKS, save, &["--", "sh", "-c", script]].concat();
+        let mut wrapped = Wrapped::ready(folder, &args);
+        pid_in(folder, "pid");
+
+        assert_eq!(wrapped.stop(), Some(143));
+        assert_eq!(saved_state(folder), "last", "{save:?}");
+        let log = wrapped.child.log().concat();
+        assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
+    }
+}
+
+#[test]
+fn only_a_program_that_has_ended_in_order_replaces_the_state() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let outcome = run_script(folder, &HOOKS, "echo good > data");
+    assert_eq!(outcome.exit_code, Some(0));
+    assert_eq!(saved_state(folder), "good");
+
+    let flags = [&HOOKS[..], &["--stop=TERM:20ms,KILL"]].concat();
+    for (script, exit_code, message) in [
+        ("echo half > data; exit 3", 3, "is not run"),
+        (
+            "echo half > data; trap '' TERM; kill $PPID; sleep 600",
+            137,
+            "is not run",
+        ),
+        ("rm data", 125, "saving the state failed"),
+    ] {
+        let outcome = run_script(folder, &flags, script);
+        assert_eq!(outcome.exit_code, Some(exit_code), "{script}");
+        assert!(outcome.messages.contains(message), "{}", outcome.messages);
+        assert_eq!(saved_state(folder), "good", "{script}");
+    }
+}
+
+#[test]
+fn a_hook_that_does_not_finish_within_the_grace_is_a_failure() {
+    let folder = tempdir().unwrap();
+    let flags = [
+        "--grace=1s",
+        "--exit-map=143=0,137=125",
+        "--save-after-exit=exec:sleep 600",
+    ];
+    let outcome = run_script(folder.path(), &flags, "kill $PPID; exec sleep 600");
+    assert_eq!(outcome.exit_code, Some(125), "{}", outcome.messages);
+}
+
+#[test]
+fn without_a_folder_the_hook_is_just_run() {
+    let folder = tempdir().unwrap();
+    let flags = ["--save-after-exit=exec:cp data copy"];
+    let outcome = run_script(folder.path(), &flags, "echo 42 orders > data");
+
+    assert_eq!(outcome.exit_code, Some(0), "{}", outcome.messages);
+    assert_eq!(read(folder.path(), "copy"), "42 orders\n");
+}
+
+#[test]
+fn redis_keeps_a_write_that_follows_the_save_with_the_hooks_of_the_recipes() {
+    if !is_installed("redis-server") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let port = free_port().to_string();
+    let client = format!("redis-cli -e -p {port}");
+    let args = [
+        &format!("--ready=exec:{client} ping"),
+        "--save-dir=state",
+        &format!("--save=exec:{client} --rdb - && {client} incr orders >&2"),
+        "--save-after-exit=exec:cat dump.rdb",
+        "--restore=exec:cat > dump.rdb",
+        "--",
+        "redis-server",
+        "--bind",
+        "127.0.0.1",
+        "--port",
+        &port,
+        "--save",
+        "86400 1",
+        "--repl-diskless-sync-delay",
+        "0",
+    ];
+    assert_eq!(Wrapped::ready(folder, &args).stop(), Some(0));
+    fs::remove_file(folder.join("dump.rdb")).unwrap();
+
+    let _restarted = Wrapped::ready(folder, &args);
+    let mut get = child::command("redis-cli", &["-p", &port, "get", "orders"]);
+    assert_eq!(get.output().unwrap().stdout, b"1\n");
+}

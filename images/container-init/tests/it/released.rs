@@ -1,0 +1,8 @@
+//! Saved states that released versions have left behind.
+
+testing::released!(
+    env!("CARGO_BIN_EXE_container-init");
+    downloaded_state_in_7fc959d: "7fc959d/downloaded-state",
+    empty_state_in_7fc959d: "7fc959d/empty-state",
+    saved_state_in_7fc959d: "7fc959d/saved-state",
+);
