@@ -16,7 +16,7 @@ HTTP interface:
     GET  /help        these commands with the right address, to be copied
     GET  /leadership  what leader-elector knows about the election
     GET  /cluster     what leader-elector knows about the other leader-electors
-    POST /kill        kills the process that works; another one is started in its place
+    POST /kill        ends the process without resigning; its container is started again
     POST /pause       pauses between reading and writing, as a garbage collector might
     POST /resume      ends the pause
     GET  /healthz     200 while this process runs
@@ -26,7 +26,6 @@ import http.client
 import json
 import os
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -56,7 +55,7 @@ REQUEST_TIMEOUT_S = 2
 OPERATION_S = 1
 # Pause between two operations.
 PACE_S = 0.05
-# Pause before a failed request is sent again, and before a killed process is replaced.
+# Pause before a failed request is sent again.
 RETRY_S = 0.1
 # Longest pause. It ends even if no request ends it.
 PAUSE_S_MAX = 300
@@ -289,7 +288,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         if self.path == "/kill":
             self.answer(200, {"killed": os.getpid()})
-            os.kill(os.getpid(), signal.SIGKILL)
+            os._exit(137)
         elif self.path in ("/pause", "/resume"):
             if self.path == "/pause":
                 APPLICATION.go.clear()
@@ -303,32 +302,12 @@ class Handler(BaseHTTPRequestHandler):
         """Logs nothing, because the health check alone would fill the log."""
 
 
-def supervise():
-    """Starts the process that works, and starts it again whenever it ends.
-
-    The first process of a container cannot be killed from within, so it is not the one that works.
-    """
-    while True:
-        child = subprocess.Popen([sys.executable, __file__, "work"])
-        try:
-            child.wait()
-        finally:
-            # When the container is stopped, the child resigns first.
-            child.terminate()
-            child.wait()
-        time.sleep(RETRY_S)
-
-
-def work():
-    server = ThreadingHTTPServer(("0.0.0.0", PORT), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    APPLICATION.run()
-
-
 def main():
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    work() if sys.argv[1:] == ["work"] else supervise()
+    server = ThreadingHTTPServer(("0.0.0.0", PORT), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    APPLICATION.run()
 
 
 if __name__ == "__main__":

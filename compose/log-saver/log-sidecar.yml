@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/log-sidecar.schema.json
 logs:
   # The patterns also match rotated files. So a file that is rotated while log-sidecar is not
   # running is still found.

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/statsd-mapping.schema.json
 # Turns the statsd lines of the mailer into metrics. The file has the format of statsd_exporter.
 defaults:
   observer_type: histogram

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/jmx-rules.schema.json
 # Turns the JMX beans of the shop into metrics. The file has the format of jmx_exporter.
 hostPort: 127.0.0.1:9010
 includeObjectNames: ["shop:*", "java.lang:*"]

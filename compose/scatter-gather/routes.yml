@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/scatter-gather.schema.json
 # Three routes to the same leaves. They differ in what they need for an answer.
 routes:
 # Needs both shards. A merge container makes one answer of theirs.

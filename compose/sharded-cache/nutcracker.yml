@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/ambassador-proxy.schema.json
 # The servers behind memcached and Redis, in the format of nutcracker (twemproxy).
 
 # A cache may lose keys. So a dead server is no longer used, and the others get its keys.

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/workqueue-worker.schema.json
 # The stages of the queue. The names in braces are explained in images/workqueue-worker/README.md.
 pipeline: words
 # Files above 32 KiB are here and not in Redis. All processes of the queue need them.

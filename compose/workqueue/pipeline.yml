@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/workqueue-worker.schema.json
 # The stages of the queue. The names in braces are explained in images/workqueue-worker/README.md.
 pipeline: words
 stages:

@@ -1,4 +1,4 @@
-# The bank, which runs in a JVM. redis.yaml says how to start the example.
+# The bank, which runs in a JVM.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -50,16 +50,16 @@ spec:
           args: ["java", "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "/app/Bank.java"]
           ports:
             - {name: http, containerPort: 8000}
-            - {name: probe, containerPort: 9671}
+            - {name: init-probe, containerPort: 9671}
           startupProbe:
-            httpGet: {path: /startupz, port: probe}
+            httpGet: {path: /startupz, port: init-probe}
             periodSeconds: 1
             failureThreshold: 60
           readinessProbe:
-            httpGet: {path: /readyz, port: probe}
+            httpGet: {path: /readyz, port: init-probe}
             periodSeconds: 2
           livenessProbe:
-            httpGet: {path: /livez, port: probe}
+            httpGet: {path: /livez, port: init-probe}
             periodSeconds: 10
           resources:
             requests: {cpu: 100m, memory: 128Mi}

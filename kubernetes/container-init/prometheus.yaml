@@ -1,9 +1,12 @@
 # Prometheus, which reads the metrics of the three programs. Its data is lost with its pod.
+# Prometheus starts with its usual command. The label of the Deployment adds container-init as a sidecar.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: prometheus
-  labels: {app: prometheus}
+  labels:
+    app: prometheus
+    container-patterns/container-init: enabled
 spec:
   replicas: 1
   selector:
@@ -27,7 +30,7 @@ spec:
           command: ["prometheus"]
           args:
             - --config.file=/etc/prometheus/prometheus.yml
-            - --storage.tsdb.path=/tsdb
+            - --storage.tsdb.path=/tmp/data
             - --storage.tsdb.retention.time=1h
           ports:
             - {name: http, containerPort: 9090}
@@ -44,7 +47,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: prometheus, mountPath: /etc/prometheus, readOnly: true}
-            - {name: tsdb, mountPath: /tsdb}
+            - {name: tsdb, mountPath: /tmp}
       volumes:
         - name: prometheus
           configMap: {name: prometheus}

@@ -1,54 +1,4 @@
-# CONTAINER-INIT: three unmodified programs get the same management interface
-#
-# compose/container-init.yml explains the example. In each pod, an init container copies
-# container-init into a volume, and the main container starts its program with it. Type the commands
-# below in the root folder of this repository.
-#
-# 1. Start
-#
-# Build the image and load it into the cluster. The second command is for a cluster that kind runs.
-# For any other cluster, push the image to a registry and enter its name there as `image` in the
-# manifests. Leave this step out if this file comes from a release, because it names a published
-# image then.
-#
-#     cargo xtask images container-init
-#     kind load docker-image container-init:0.1.0
-#
-# Create the configuration and start the containers:
-#
-#     kubectl create configmap web --from-file=compose/container-init/web.py
-#     kubectl create configmap bank --from-file=compose/container-init/Bank.java
-#     kubectl create configmap prometheus --from-file=compose/container-init/prometheus.yml
-#     kubectl apply -f kubernetes/container-init/
-#
-# 2. Use
-#
-# `kubectl port-forward` keeps running, so use another terminal for each. Prometheus is then at
-# http://localhost:9090/graph.
-#
-#     kubectl port-forward deployment/prometheus 9090
-#     kubectl port-forward deployment/web 8000 9671
-#     curl -X POST http://localhost:8000/visit
-#     curl http://localhost:9671/metrics
-#     kubectl exec deployment/bank -- /init/container-init ctl threads --dump
-#
-# 3. Break
-#
-# Pause Redis. Its pod and that of the web service are not ready meanwhile:
-#
-#     kubectl exec redis-0 -- /init/container-init ctl pause --for 30s
-#     kubectl get pods
-#
-# Delete the pod of Redis. container-init saves the data first, and restores it in the next pod:
-#
-#     kubectl delete pod redis-0
-#     curl http://localhost:8000/
-#
-# 4. Remove
-#
-#     kubectl delete -f kubernetes/container-init/
-#     kubectl delete configmap web bank prometheus
-#     kubectl delete persistentvolumeclaim state-redis-0
+# Redis, whose data container-init saves and restores.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -96,22 +46,24 @@ spec:
             - --ready=exec:redis-cli -e ping
             - --save-dir=/state
             - --save=exec:redis-cli --rdb -
+            - --save-after-exit=exec:cat /data/dump.rdb
             - --restore=exec:cat > /data/dump.rdb
             - --
+          # With a rule for saving, Redis writes dump.rdb when it ends, with every write that it has confirmed.
           # Without the last setting, Redis waits 5 seconds before it answers `redis-cli --rdb`.
-          args: ["redis-server", "--dir", "/data", "--save", "", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
+          args: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
           ports:
             - {name: redis, containerPort: 6379}
-            - {name: probe, containerPort: 9671}
+            - {name: init-probe, containerPort: 9671}
           startupProbe:
-            httpGet: {path: /startupz, port: probe}
+            httpGet: {path: /startupz, port: init-probe}
             periodSeconds: 1
             failureThreshold: 60
           readinessProbe:
-            httpGet: {path: /readyz, port: probe}
+            httpGet: {path: /readyz, port: init-probe}
             periodSeconds: 2
           livenessProbe:
-            httpGet: {path: /livez, port: probe}
+            httpGet: {path: /livez, port: init-probe}
             periodSeconds: 10
           resources:
             requests: {cpu: 50m, memory: 32Mi}

@@ -1,4 +1,4 @@
-# The web service, which counts its visits in Redis. redis.yaml says how to start the example.
+# The web service, which counts its visits in Redis.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -49,17 +49,17 @@ spec:
           args: ["python3", "/app/web.py"]
           ports:
             - {name: http, containerPort: 8000}
-            - {name: probe, containerPort: 9671}
+            - {name: init-probe, containerPort: 9671}
           startupProbe:
-            httpGet: {path: /startupz, port: probe}
+            httpGet: {path: /startupz, port: init-probe}
             periodSeconds: 1
             # Longer than the 5 minutes that container-init waits for Redis.
             failureThreshold: 330
           readinessProbe:
-            httpGet: {path: /readyz, port: probe}
+            httpGet: {path: /readyz, port: init-probe}
             periodSeconds: 2
           livenessProbe:
-            httpGet: {path: /livez, port: probe}
+            httpGet: {path: /livez, port: init-probe}
             periodSeconds: 10
           resources:
             requests: {cpu: 50m, memory: 32Mi}

@@ -5,10 +5,12 @@
 #
 # 1. Start
 #
-# Build the image, load it into the cluster and create the credentials for the store, as
-# kubernetes/log-saver/web.yaml describes. Then start the store and the agents:
+# Start the recipe in kustomization.yaml, which brings the store and its credentials. The agents run
+# as root and mount folders of the node, which only a privileged namespace allows. With any other
+# Pod Security Standard, Kubernetes creates no pod. For the namespace `default`:
 #
-#     kubectl apply -f kubernetes/log-saver/store.yaml -f kubernetes/log-saver/node.yaml
+#     kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged
+#     kubectl apply -f kubernetes/log-saver/node.yaml
 #
 # 2. Use: see how much of the logs of a node is not saved yet.
 #
@@ -20,8 +22,7 @@
 #
 # 4. Remove
 #
-#     kubectl delete -f kubernetes/log-saver/store.yaml -f kubernetes/log-saver/node.yaml
-#     kubectl delete secret log-store
+#     kubectl delete -f kubernetes/log-saver/node.yaml
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -37,6 +38,8 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
+      # An agent also runs on nodes with a taint, such as those of the control plane.
+      tolerations: [{operator: Exists}]
       securityContext:
         # Only root may read the log files of the kubelet.
         runAsUser: 0
@@ -47,20 +50,21 @@ spec:
           image: log-sidecar:0.1.0
           env:
             - {name: LOG_SIDECAR_CONFIG, value: /etc/log-sidecar/log-sidecar.yml}
+            - {name: LOG_SIDECAR_WATCH_INTERVAL, value: 1s}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
           envFrom:
-            - secretRef: {name: log-store}
+            - secretRef: {name: log-sidecar}
           ports:
-            - {name: probe, containerPort: 9641}
+            - {name: logs-probe, containerPort: 9641}
           readinessProbe:
-            httpGet: {path: /readyz, port: probe}
+            httpGet: {path: /readyz, port: logs-probe}
           livenessProbe:
-            httpGet: {path: /livez, port: probe}
+            httpGet: {path: /livez, port: logs-probe}
             periodSeconds: 10
-          # web.yaml explains why there is no CPU request and no CPU limit.
+          # The lowest weight: when others need the processor too, they get it.
           resources:
-            requests: {memory: 64Mi}
+            requests: {cpu: 1m, memory: 64Mi}
             limits: {memory: 128Mi}
           securityContext:
             allowPrivilegeEscalation: false
@@ -76,7 +80,10 @@ spec:
         - name: state
           hostPath: {path: /var/lib/log-sidecar, type: DirectoryOrCreate}
         - name: log-sidecar
-          configMap: {name: log-node}
+          projected:
+            sources:
+              - configMap: {name: log-node}
+              - secret: {name: log-sidecar}
 ---
 apiVersion: v1
 kind: ConfigMap

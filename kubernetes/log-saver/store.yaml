@@ -31,6 +31,7 @@ spec:
             - -ip.bind=0.0.0.0
             - -dir=/data
             - -volume.max=20
+            - -master.telemetry=false
             - -filer
             - -s3
             - -s3.config=/etc/store/identities.json
@@ -69,7 +70,7 @@ spec:
   ports:
     - {name: s3, port: 8333}
 ---
-# The credentials that the store accepts. The secret log-store has the same.
+# The credentials that the store accepts. The Secret log-sidecar has the same.
 apiVersion: v1
 kind: ConfigMap
 metadata:

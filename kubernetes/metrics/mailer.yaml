@@ -3,7 +3,9 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: mailer
-  labels: {app: mailer}
+  labels:
+    app: mailer
+    container-patterns/metrics-adapter: enabled
 spec:
   replicas: 1
   selector:
@@ -22,42 +24,6 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      initContainers:
-        - name: metrics-adapter
-          image: metrics-adapter:0.1.0
-          restartPolicy: Always
-          args:
-            - statsd_exporter
-            - --statsd.mapping-config=/etc/metrics-adapter/mapping.yml
-            # The kernel may grant less: see the setting net.core.rmem_max of the node.
-            - --statsd.read-buffer=4194304
-          env:
-            # These limits are variables, because the exporters' command lines have no flags for
-            # them.
-            - {name: METRICS_ADAPTER_SERIES_MAX, value: "5000"}
-            - {name: METRICS_ADAPTER_FAMILY_SERIES_MAX, value: "1000"}
-          ports:
-            - {name: metrics, containerPort: 9102}
-            - {name: probe, containerPort: 9631}
-          startupProbe:
-            httpGet: {path: /startupz, port: probe}
-            periodSeconds: 1
-            failureThreshold: 30
-          readinessProbe:
-            httpGet: {path: /readyz, port: probe}
-            periodSeconds: 5
-          livenessProbe:
-            httpGet: {path: /livez, port: probe}
-            periodSeconds: 10
-          resources:
-            requests: {cpu: 50m, memory: 16Mi}
-            limits: {memory: 64Mi}
-          securityContext: &hardened
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: metrics-adapter, mountPath: /etc/metrics-adapter, readOnly: true}
       containers:
         - name: mailer
           image: python:3.12-slim
@@ -75,12 +41,13 @@ spec:
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 96Mi}
-          securityContext: *hardened
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: mailer, mountPath: /app, readOnly: true}
       volumes:
-        - name: metrics-adapter
-          configMap: {name: metrics-adapter}
         - name: mailer
           configMap: {name: mailer}
 ---

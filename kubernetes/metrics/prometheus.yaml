@@ -29,11 +29,11 @@ spec:
           command: ["sh", "-c"]
           args:
             - |
-              set -- --storage.tsdb.path=/tsdb --storage.tsdb.retention.time=1h
+              set -- --storage.tsdb.path=/tmp/data --storage.tsdb.retention.time=1h
               file=/etc/prometheus/prometheus.yml
               if promtool check config $$file 2>&1 | grep -q 'scrape_native_histograms not found'; then
-                grep -v scrape_native_histograms $$file > /tsdb/prometheus.yml
-                file=/tsdb/prometheus.yml
+                grep -v scrape_native_histograms $$file > /tmp/prometheus.yml
+                file=/tmp/prometheus.yml
                 set -- "$$@" --enable-feature=native-histograms
               fi
               exec prometheus --config.file=$$file "$$@"
@@ -52,7 +52,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: prometheus, mountPath: /etc/prometheus, readOnly: true}
-            - {name: tsdb, mountPath: /tsdb}
+            - {name: tsdb, mountPath: /tmp}
       volumes:
         - name: prometheus
           configMap: {name: prometheus}

@@ -1,5 +1,8 @@
-# The servers of the two shards, and the merge container. scatter-gather.yaml says how to start
-# them.
+# The servers of the two shards, and the merge container.
+#
+# Headless Services show each pod to scatter-gather, so it can repeat a failed call at another one.
+# The DNS server of a cluster keeps an answer for 30 seconds. With minReadySeconds, a rolling update
+# stops the last old pod only when DNS names a new one.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -8,6 +11,7 @@ metadata:
 spec:
   serviceName: shard-0
   replicas: 2
+  minReadySeconds: 35
   selector:
     matchLabels: {app: shard-0}
   template:
@@ -64,6 +68,7 @@ metadata:
 spec:
   serviceName: shard-1
   replicas: 2
+  minReadySeconds: 35
   selector:
     matchLabels: {app: shard-1}
   template:
@@ -119,6 +124,7 @@ metadata:
   labels: {app: merge}
 spec:
   replicas: 1
+  minReadySeconds: 35
   selector:
     matchLabels: {app: merge}
   template:
@@ -162,6 +168,7 @@ kind: Service
 metadata:
   name: merge
 spec:
+  clusterIP: None
   selector: {app: merge}
   ports:
     - {name: http, port: 8000}

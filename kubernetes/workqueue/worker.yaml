@@ -44,13 +44,14 @@ spec:
             - {name: WORKQUEUE_WORKER_URL, value: "http://workqueue-worker:8650"}
             - {name: WORKQUEUE_WORKER_TOKEN_FILE, value: /etc/workqueue/tokens}
             - {name: WORKQUEUE_WORKER_STATE, value: /shared/state}
+            - {name: WORKQUEUE_WORKER_PRE_DRAIN, value: 0s}
           ports:
-            - {name: probe, containerPort: 9651}
+            - {name: queue-probe, containerPort: 9651}
           readinessProbe:
-            httpGet: {path: /readyz, port: probe}
+            httpGet: {path: /readyz, port: queue-probe}
             periodSeconds: 5
           livenessProbe:
-            httpGet: {path: /livez, port: probe}
+            httpGet: {path: /livez, port: queue-probe}
             periodSeconds: 10
           securityContext:
             readOnlyRootFilesystem: true

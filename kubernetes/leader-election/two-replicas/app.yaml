@@ -1,32 +1,12 @@
-# LEADER ELECTION with two instances and a witness
-#
-# A leader needs a majority of the group. With two members there is none when one of them fails, so
-# a third member, the witness, votes as well. The witness has no application and never leads. Run it
-# where neither instance runs: in another zone, if there is one.
-#
-# 1. Start
-#
-# Build the image and load it into the cluster, as kubernetes/leader-election/app.yaml describes.
-# Then type these commands in the root folder of this repository:
-#
-#     kubectl create configmap app --from-file=compose/leader-election/app.py
-#     kubectl create configmap store --from-file=compose/leader-election/store.py
-#     kubectl create secret generic leader-elector --from-literal=peer-secret="$(openssl rand -hex 32)"
-#     kubectl apply -f kubernetes/leader-election/two-replicas/ -f kubernetes/leader-election/store.yaml
-#
-# 2. Use and break: as in kubernetes/leader-election/app.yaml.
-#
-# 3. Remove
-#
-#     kubectl delete -f kubernetes/leader-election/two-replicas/ -f kubernetes/leader-election/store.yaml
-#     kubectl delete pvc -l 'app in (app, witness)'
-#     kubectl delete configmap app store
-#     kubectl delete secret leader-elector
+# Two instances of the application. Their label adds leader-elector to each pod.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: app
-  labels: {app: app}
+  labels:
+    app: app
+    container-patterns/leader-elector: enabled
+  annotations: {container-patterns/election: work}
 spec:
   serviceName: app
   replicas: 2
@@ -37,7 +17,7 @@ spec:
     matchLabels: {app: app}
   template:
     metadata:
-      labels: {app: app}
+      labels: {app: app, container-patterns/group: app}
     spec:
       # Otherwise the containers get environment variables for each Service of the namespace.
       enableServiceLinks: false
@@ -49,42 +29,16 @@ spec:
         # The group that may write to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      initContainers:
-        - name: leader-elector
-          image: leader-elector:0.1.0
-          restartPolicy: Always
-          # Each member is named like its pod, by the variable POD_NAME.
-          args:
-            - --election=work
-            - --ttl=3s
-            - --peers=app-0=app-0.app:4041,app-1=app-1.app:4041,witness-0=witness-0.witness:4041
-            - --peer-secret-file=/etc/leader-elector/peer-secret
-          env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-          ports:
-            - {name: peers, containerPort: 4041}
-            - {name: probe, containerPort: 9611}
-          startupProbe:
-            httpGet: {path: /startupz, port: probe}
-            periodSeconds: 1
-            failureThreshold: 120
-          readinessProbe:
-            httpGet: {path: /readyz, port: probe}
-            periodSeconds: 5
-          livenessProbe:
-            httpGet: {path: /livez, port: probe}
-            periodSeconds: 10
-          resources:
-            requests: {cpu: 50m, memory: 16Mi}
-            limits: {memory: 64Mi}
-          securityContext: &hardened
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: state, mountPath: /var/lib/leader-elector}
-            - {name: leader-elector, mountPath: /etc/leader-elector, readOnly: true}
+      # A node or a zone that fails should take only one member with it.
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {container-patterns/group: app}}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {container-patterns/group: app}}
       containers:
         - name: app
           image: python:3.12-slim
@@ -104,17 +58,18 @@ spec:
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 96Mi}
-          securityContext: *hardened
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: app, mountPath: /app, readOnly: true}
       volumes:
         - name: app
           configMap: {name: app}
-        - name: leader-elector
-          secret: {secretName: leader-elector}
   volumeClaimTemplates:
     - metadata:
-        name: state
+        name: leader-elector-state
         labels: {app: app}
       spec:
         accessModes: [ReadWriteOnce]
@@ -134,3 +89,13 @@ spec:
   selector: {app: app}
   ports:
     - {name: peers, port: 4041}
+---
+# When nodes are drained, only one member is away at a time, so a majority stays.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: app
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {container-patterns/group: app}

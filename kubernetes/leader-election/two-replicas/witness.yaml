@@ -12,7 +12,7 @@ spec:
     matchLabels: {app: witness}
   template:
     metadata:
-      labels: {app: witness}
+      labels: {app: witness, container-patterns/group: app}
     spec:
       # Otherwise the containers get environment variables for each Service of the namespace.
       enableServiceLinks: false
@@ -24,29 +24,41 @@ spec:
         # The group that may write to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      # A node or a zone that fails should take only one member with it.
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {container-patterns/group: app}}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {container-patterns/group: app}}
       containers:
         - name: leader-elector
           image: leader-elector:0.1.0
           # The member is named like its pod, by the variable POD_NAME.
           args:
             - --witness
-            - --peers=app-0=app-0.app:4041,app-1=app-1.app:4041,witness-0=witness-0.witness:4041
+            - --follow-pods
+            - --watch-interval=1s
+            - --config=/etc/leader-elector/leader-elector.yml
             - --peer-secret-file=/etc/leader-elector/peer-secret
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
           ports:
-            - {name: peers, containerPort: 4041}
-            - {name: probe, containerPort: 9611}
+            - {name: elector-peers, containerPort: 4041}
+            - {name: elector-probe, containerPort: 9611}
           startupProbe:
-            httpGet: {path: /startupz, port: probe}
+            httpGet: {path: /startupz, port: elector-probe}
             periodSeconds: 1
             failureThreshold: 120
           readinessProbe:
-            httpGet: {path: /readyz, port: probe}
+            httpGet: {path: /readyz, port: elector-probe}
             periodSeconds: 5
           livenessProbe:
-            httpGet: {path: /livez, port: probe}
+            httpGet: {path: /livez, port: elector-probe}
             periodSeconds: 10
           resources:
             requests: {cpu: 50m, memory: 16Mi}
@@ -60,7 +72,10 @@ spec:
             - {name: leader-elector, mountPath: /etc/leader-elector, readOnly: true}
       volumes:
         - name: leader-elector
-          secret: {secretName: leader-elector}
+          projected:
+            sources:
+              - configMap: {name: leader-elector}
+              - secret: {name: leader-elector}
   volumeClaimTemplates:
     - metadata:
         name: state

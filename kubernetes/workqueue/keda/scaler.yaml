@@ -1,14 +1,4 @@
-# Starts and stops workers by the number of items that wait and run. This needs KEDA (https://keda.sh) in
-# the cluster. Without this file, the number of workers is the one in ../worker.yaml.
-#
-# Start the example in ../workqueue-worker.yaml first. Then give KEDA the access token, and apply this
-# file:
-#
-#     TOKEN=$(kubectl get secret workqueue -o jsonpath='{.data.tokens}' | base64 -d | cut -d ' ' -f 2)
-#     kubectl create secret generic workqueue-scaler --from-literal=token="$TOKEN"
-#     kubectl apply -f kubernetes/workqueue/keda/
-#
-# A worker that is stopped returns its items to the queue. This does not count as an attempt.
+# Lets KEDA ask the queue how many workers it needs. kustomization.yaml says how to start it.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
@@ -23,7 +13,8 @@ spec:
       metadata:
         # With `--jobs N` in worker.yaml, add `?slots=N`. For workers of a single stage, add its name:
         # /scale/count
-        url: http://workqueue-worker:8650/scale
+        # KEDA asks from its own namespace, so the URL names that of the queue. kustomization.yaml sets it.
+        url: http://workqueue-worker.default.svc:8650/scale
         valueLocation: desired
         targetValue: "1"
         authMode: bearer

@@ -1,0 +1,7 @@
+# Gives the files of this folder to kubernetes/leader-election/. kustomize reads only files below a kustomization.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+generatorOptions: {disableNameSuffixHash: true}
+configMapGenerator:
+  - {name: app, files: [app.py]}
+  - {name: store, files: [store.py]}

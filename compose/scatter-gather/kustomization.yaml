@@ -1,0 +1,7 @@
+# Gives the files of this folder to kubernetes/scatter-gather/. kustomize reads only files below a kustomization.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+generatorOptions: {disableNameSuffixHash: true}
+configMapGenerator:
+  - {name: search, files: [search.py]}
+  - {name: routes, files: [routes.yml]}

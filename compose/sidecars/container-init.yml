@@ -1,0 +1,24 @@
+# Copies container-init into a volume and ends, so that any image can start its program with it. docs/compose.md says more.
+#
+#   init:
+#     extends: {file: patterns/compose/sidecars/container-init.yml, service: container-init}
+#     volumes: ["init:/opt/container-init"]
+#   app:
+#     entrypoint: ["/init/container-init", "--ready", "tcp://127.0.0.1:8000", "--"]
+#     volumes: ["init:/init:ro"]
+#     depends_on: {init: {condition: service_completed_successfully}}
+services:
+  container-init:
+    image: ${CONTAINER_INIT_IMAGE:-container-init:0.1.0}
+    command: ["install", "/opt/container-init"]
+    network_mode: none
+    restart: on-failure:3
+    # The exit code says whether the copy was made.
+    healthcheck: {disable: true}
+    mem_limit: 64m
+    cpus: 0.5
+    pids_limit: 32
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    user: "65532:65532"

@@ -1,0 +1,32 @@
+# leader-elector in the network of the service `pod`, where the application asks localhost:4040. docs/compose.md says more.
+#
+#   elector:
+#     extends: {file: patterns/compose/sidecars/leader-elector.yml, service: leader-elector}
+#     command: ["--id", "a", "--backend", "etcd", "--etcd-endpoints", "http://etcd:2379"]
+#
+# Each instance needs an --id of its own.
+services:
+  leader-elector:
+    image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}
+    network_mode: service:pod
+    environment:
+      LEADER_ELECTOR_EXIT_ON_NETWORK_LOSS: "true"
+      LEADER_ELECTOR_WATCH_INTERVAL: 2s
+    # Mount a named volume here, so that the state outlasts `docker compose down`.
+    volumes: ["/var/lib/leader-elector"]
+    restart: unless-stopped
+    # Longer than the 25 seconds that the process itself may take to stop.
+    stop_grace_period: 30s
+    healthcheck:
+      test: ["CMD", "/leader-elector", "healthcheck"]
+      interval: 5s
+      timeout: 5s
+      retries: 3
+      start_period: 2m
+    mem_limit: 128m
+    cpus: 0.5
+    pids_limit: 64
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    user: "65532:65532"

@@ -1,0 +1,38 @@
+# log-sidecar in the network of the service `pod`. docs/compose.md says more.
+#
+#   logs:
+#     extends: {file: patterns/compose/sidecars/log-sidecar.yml, service: log-sidecar}
+#     volumes: ["logs:/logs:ro", "./log-sidecar:/etc/log-sidecar:ro"]
+#
+# The folder has the file log-sidecar.yml. For logs that only a group may read, name that group in `group_add`.
+services:
+  log-sidecar:
+    image: ${LOG_SIDECAR_IMAGE:-log-sidecar:0.1.0}
+    network_mode: service:pod
+    environment:
+      LOG_SIDECAR_EXIT_ON_NETWORK_LOSS: "true"
+      LOG_SIDECAR_WATCH_INTERVAL: 2s
+      LOG_SIDECAR_CONFIG: /etc/log-sidecar/log-sidecar.yml
+      LOG_SIDECAR_STATE_DIR: /var/lib/log-sidecar/journal
+    # The journal. Without a named volume here, the sidecar asks the store what is saved after `docker compose down`.
+    volumes: ["/var/lib/log-sidecar"]
+    # Log files often belong to the groups root and adm.
+    group_add: ["0", "4"]
+    # The lowest weight: when both need the processor, the application gets it.
+    cpu_shares: 2
+    restart: unless-stopped
+    # Longer than the 25 seconds that the process itself may take to stop.
+    stop_grace_period: 30s
+    healthcheck:
+      test: ["CMD", "/log-sidecar", "healthcheck"]
+      interval: 5s
+      timeout: 5s
+      retries: 3
+      start_period: 2m
+    mem_limit: 256m
+    cpus: 1.0
+    pids_limit: 64
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    user: "65532:65532"

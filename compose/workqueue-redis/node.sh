@@ -1,0 +1,19 @@
+# Runs a node of the Redis Cluster.
+#
+# The nodes remember each other by address, and a container may get another address at each start. So a node that has
+# been in the cluster before introduces itself to those that are running.
+introduce() {
+    until redis-cli -e ping >/dev/null 2>&1; do sleep 0.2; done
+    for number in 0 1 2 3 4 5; do
+        address=$(getent hosts "redis-$number" | cut -d ' ' -f 1)
+        if [ -n "$address" ]; then
+            redis-cli cluster meet "$address" 6379 >/dev/null
+        fi
+    done
+}
+
+cd /var/tmp || exit 1
+if grep -qs slave nodes.conf; then
+    introduce &
+fi
+exec redis-server --cluster-enabled yes --cluster-node-timeout 3000 --appendonly yes --save "" --protected-mode no

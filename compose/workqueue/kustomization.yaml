@@ -1,0 +1,6 @@
+# Gives the files of this folder to kubernetes/workqueue/. kustomize reads only files below a kustomization.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+generatorOptions: {disableNameSuffixHash: true}
+configMapGenerator:
+  - {name: words, files: [words.py]}

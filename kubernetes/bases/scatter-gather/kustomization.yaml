@@ -1,0 +1,8 @@
+# Two copies of scatter-gather behind the Service scatter-gather:8080. docs/kubernetes.md says more.
+#
+#   resources: [patterns/kubernetes/bases/scatter-gather]
+#   configMapGenerator:
+#     - {name: routes, files: [routes.yml], options: {disableNameSuffixHash: true}}
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [scatter-gather.yaml]

@@ -1,0 +1,13 @@
+# The queue with a volume, behind the Service workqueue-worker:8650. docs/kubernetes.md says more.
+#
+#   resources: [patterns/kubernetes/bases/workqueue-worker]
+#   generatorOptions: {disableNameSuffixHash: true}
+#   configMapGenerator:
+#     - {name: pipeline, files: [pipeline.yml]}
+#   secretGenerator:
+#     - {name: workqueue, files: [tokens]}
+#
+# kubernetes/workqueue/worker.yaml shows the pods of the workers.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [workqueue-worker.yaml]

@@ -1,0 +1,40 @@
+# Adds container-init to each workload with the label `container-patterns/container-init: enabled`.
+# docs/kubernetes.md says more.
+#
+#   components: [patterns/kubernetes/components/container-init]
+#
+# If the pod has several containers, name the program in an annotation of the workload, such as
+# `container-patterns/process: nginx`.
+# For checks and hooks, put the file container-init.yml into a ConfigMap named container-init.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - path: sidecar.yaml
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job
+      labelSelector: container-patterns/container-init=enabled
+  # The sidecar gets the user of the first container, because only that user may signal and inspect the
+  # program.
+  - patch: |
+      - {op: test, path: /spec/template/spec/initContainers/0/name, value: container-init}
+      - op: copy
+        from: /spec/template/spec/containers/0/securityContext
+        path: /spec/template/spec/initContainers/0/securityContext
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job
+      labelSelector: container-patterns/container-init=enabled
+  # The copy has replaced the sidecar's own settings, which this patch adds again.
+  - path: sidecar.yaml
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job
+      labelSelector: container-patterns/container-init=enabled
+  # An annotation of the workload names the program.
+  - patch: |
+      - {op: add, path: /spec/template/spec/initContainers/0/args/-, value: --process}
+      - op: copy
+        from: /metadata/annotations/container-patterns~1process
+        path: /spec/template/spec/initContainers/0/args/-
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job
+      labelSelector: container-patterns/container-init=enabled
+      annotationSelector: container-patterns/process

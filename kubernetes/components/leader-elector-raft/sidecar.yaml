@@ -1,0 +1,22 @@
+# A patch for each labelled workload. kustomize ignores the kind and the name below.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: any
+spec:
+  template:
+    spec:
+      initContainers:
+        - name: leader-elector
+          env:
+            - {name: LEADER_ELECTOR_BACKEND, value: raft}
+            - {name: LEADER_ELECTOR_FOLLOW_PODS, value: "true"}
+            - {name: LEADER_ELECTOR_PEER_SECRET_FILE, value: /etc/leader-elector/peer-secret}
+          ports:
+            - {name: elector-peers, containerPort: 4041}
+          volumeMounts:
+            - {name: leader-elector-state, mountPath: /var/lib/leader-elector}
+      volumes:
+        # In a StatefulSet, an entry of volumeClaimTemplates with this name takes the place of the folder.
+        - name: leader-elector-state
+          emptyDir: {}

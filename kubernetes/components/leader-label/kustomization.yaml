@@ -1,0 +1,24 @@
+# Keeps the label `container-patterns/leader: "true"` on the pod that leads, so that a Service can
+# select it. Name this component after leader-elector or leader-elector-raft. docs/kubernetes.md says more.
+#
+#   components:
+#     - patterns/kubernetes/components/leader-elector
+#     - patterns/kubernetes/components/leader-label
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources: [role.yaml]
+patches:
+  - patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: any}
+      spec:
+        template:
+          spec:
+            initContainers:
+              - name: leader-elector
+                env:
+                  - {name: LEADER_ELECTOR_LEADER_LABEL, value: container-patterns/leader}
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job
+      labelSelector: container-patterns/leader-elector=enabled

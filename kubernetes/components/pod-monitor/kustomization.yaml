@@ -1,0 +1,6 @@
+# Lets the Prometheus Operator scrape all containers of these images in the namespace. docs/alerts.md says more.
+#
+#   components: [patterns/kubernetes/components/pod-monitor]
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources: [pod-monitor.yaml]

@@ -1,0 +1,24 @@
+# The configuration of ambassador-proxy. The files of the Secret `ambassador-proxy` appear in the same folder.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ambassador-proxy
+  labels: {app: app}
+data:
+  nutcracker.yml: |
+    db:
+      listen: 127.0.0.1:6379
+      redis: true
+      timeout: 2s
+      cluster: true
+      # The proxy asks these nodes for all others.
+      servers:
+        - redis-0.redis:6379
+        - redis-1.redis:6379
+        - redis-2.redis:6379
+      tls:
+        ca: /etc/ambassador-proxy/ca.crt
+        cert: /etc/ambassador-proxy/proxy.crt
+        key: /etc/ambassador-proxy/proxy.key
+        # The cluster names its nodes by IP address, and their certificate has this name.
+        server_name: redis

@@ -1,0 +1,54 @@
+# WORK QUEUE: a program that turns one file into another becomes a stage of a queue
+#
+# compose/workqueue/README.md explains the example, and what your own program has to do. Type the commands
+# below in the root folder of this repository.
+#
+# 1. Start
+#
+# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
+# what other clusters need. Leave these two commands out if this file comes from a release.
+#
+#     cargo xtask images workqueue-worker
+#     kind load docker-image workqueue-worker:0.1.0
+#
+# Start the containers. The folders scale/ and keda/ each add a way to start and stop workers.
+#
+#     kubectl apply -k kubernetes/workqueue/
+#
+# 2. Use
+#
+# Write texts to the folder /shared of a worker, submit them, and show the counts of all words. Each
+# worker has its own folder, so all commands must use the same pod:
+#
+#     POD=$(kubectl get pod -l app=worker -o name | head -n 1)
+#     kubectl exec "$POD" -c worker -- python3 /app/words.py texts /shared/texts 24
+#     kubectl exec "$POD" -c workqueue-worker -- /workqueue-worker submit --wait --run all /shared/texts
+#     kubectl exec "$POD" -c workqueue-worker -- /workqueue-worker logs --json 'all>total'
+#
+# Open http://localhost:8650 in a browser while the second command is running. The page shows the
+# stages. It asks for the access token, which the first command prints after the word `admin`:
+#
+#     kubectl get secret workqueue -o jsonpath='{.data.tokens}' | base64 -d
+#     kubectl port-forward statefulset/workqueue-worker 8650
+#
+# 3. Break: delete the workers or the queue while texts are being counted. Nothing is lost.
+#
+#     kubectl delete pod -l app=worker
+#     kubectl delete pod workqueue-worker-0
+#
+# 4. Remove
+#
+#     kubectl delete -k kubernetes/workqueue/
+#     kubectl delete pvc state-workqueue-worker-0
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - pipeline.yaml
+  - worker.yaml
+  - ../bases/workqueue-worker
+  - ../../compose/workqueue
+generatorOptions: {disableNameSuffixHash: true}
+secretGenerator:
+  # Everyone knows this token. For real work, take one from `openssl rand -hex 16`.
+  - name: workqueue
+    literals: [tokens=admin this-is-for-trying-only]
