@@ -4,6 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  # The workflow `release` runs the gate before it publishes anything.
+  workflow_call:
 
 permissions:
   contents: read
@@ -11,7 +13,9 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: sudo --preserve-env=CI,HOME,PATH .ci/run
+      # Installs the toolchain that rust-toolchain.toml names.
+      - run: rustup toolchain install
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run

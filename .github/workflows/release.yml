@@ -1,4 +1,5 @@
-# Builds and publishes a release when a tag such as v0.1.0 is pushed. Try it without publishing on your machine:
+# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before the gate and a dry run
+# have passed, and the tag must match the version in Cargo.toml. Try it without publishing on your machine:
 # cargo xtask release --dry-run
 name: release
 on:
@@ -6,15 +7,33 @@ on:
     tags: ["v*"]
 
 permissions:
-  # For the release with its files, the images, and signatures in the name of this workflow.
-  contents: write
-  packages: write
-  id-token: write
+  contents: read
 
 jobs:
-  release:
+  gate:
+    uses: ./.github/workflows/check.yml
+
+  dry-run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
+      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
+      # The dry run then compiles in the Rust image that users get, and builds no stand-in.
+      - run: docker pull "$(sed -n 's/^ARG RUST_IMAGE=//p' Dockerfile.build)"
+      # The tests install packages and start a second Docker engine, so they need root.
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask release --dry-run --tag "$GITHUB_REF_NAME"
+
+  publish:
+    needs: [gate, dry-run]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    permissions:
+      # For the release with its files, the images, and signatures in the name of this workflow.
+      contents: write
+      packages: write
+      id-token: write
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
@@ -25,7 +44,9 @@ jobs:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
-      - run: rustup target add aarch64-unknown-linux-gnu
+      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       # Names of images have no capital letters.
-      - run: cargo xtask release --registry "ghcr.io/${GITHUB_REPOSITORY,,}"
+      - run: >-
+          cargo xtask release --tag "$GITHUB_REF_NAME" --registry "ghcr.io/${GITHUB_REPOSITORY,,}"
+          --source "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"

@@ -2,15 +2,19 @@
 //!
 //! In reading order: `servers` starts the servers and the proxies in front of them, and `workload`
 //! has the requests with their exact replies. The groups of measurements are `rates` (CPU per
-//! request, throughput, scaling over workers), `latency` (at equal load) and `memory`. `soak` and
-//! `management` run on their own.
+//! request, throughput, scaling over workers), `latency` (at equal load), `memory`, `reach` (a
+//! cluster, TLS and Sentinel, which `deployments` starts) and `waiting` (wake-ups at rest, blocked
+//! and subscribed clients). `soak` and `management` run on their own.
 
+mod deployments;
 mod latency;
 pub(crate) mod management;
 mod memory;
 mod rates;
+mod reach;
 mod servers;
 mod soak;
+mod waiting;
 mod workload;
 
 use crate::Image;
@@ -29,6 +33,8 @@ pub(crate) const IMAGE: Image = Image {
         ("nutcracker", "-V"),
         ("redis-server", "--version"),
         ("memcached", "-V"),
+        ("haproxy", "-v"),
+        ("stunnel", ""),
     ],
     pinned: true,
     method: "one thread runs 50 clients on loopback and compares every reply byte by byte; each \
@@ -39,6 +45,11 @@ pub(crate) const IMAGE: Image = Image {
         ("throughput", rates::throughput),
         ("latency", latency::run),
         ("memory", memory::run),
+        ("cluster", reach::cluster),
+        ("tls", reach::tls),
+        ("sentinel", reach::sentinel),
+        ("rest", waiting::rest),
+        ("waiting", waiting::memory),
         // Last, because on a machine with few cores it undoes the assignment of cores.
         ("scaling", rates::scaling),
     ],

@@ -111,7 +111,7 @@ mod tests {
     use super::Figures;
 
     #[test]
-    fn figures_are_summed_up() {
+    fn figures_are_summarized() {
         let mut figures = Figures::default();
         assert_eq!(
             (figures.median("a"), figures.summary("a", 1)),

@@ -174,7 +174,7 @@ mod tests {
     use super::{Batch, Work, parse};
 
     #[test]
-    fn replies_are_taken_apart() {
+    fn replies_are_parsed() {
         let plain = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc";
         let chunked =
             "HTTP/1.1 404 No\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n1\r\nd\r\n0\r\n\r\n";

@@ -23,6 +23,26 @@ pub(crate) fn cpu(pid: impl Display + Copy) -> Result<Duration> {
     Ok(total)
 }
 
+/// How often the threads that a process has at the moment have gone to sleep, and so how often they have woken.
+pub(crate) fn wake_ups(pid: impl Display + Copy) -> Result<u64> {
+    let folder = format!("/proc/{pid}/task");
+    let mut total = 0;
+    for thread in fs::read_dir(&folder).with_context(|| format!("read {folder}"))? {
+        // A thread may end between the listing and the reading.
+        let Ok(status) = fs::read_to_string(thread?.path().join("status")) else {
+            continue;
+        };
+        let mut lines = status.lines();
+        let count = lines.find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+        total += count
+            .context("no context switches in status")?
+            .trim()
+            .parse::<u64>()?;
+    }
+
+    Ok(total)
+}
+
 /// CPU time of the calling thread.
 pub(crate) fn cpu_of_this_thread() -> Result<Duration> {
     let path = "/proc/thread-self/schedstat";

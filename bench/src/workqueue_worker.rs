@@ -1,9 +1,9 @@
-//! Compares `workqueue-worker` with beanstalkd, which keeps a queue on disk, with GNU parallel,
-//! which runs a command for each file, and with Celery, RQ and BullMQ, whose workers are processes that
+//! Compares `workqueue-worker` with beanstalkd, which keeps a queue on disk, with `xargs` and GNU parallel,
+//! which run a command for each file, and with Celery, RQ and BullMQ, whose workers are processes that
 //! keep running.
 //!
 //! In reading order: `server` starts the queue and has a client for it. The groups of measurements
-//! are `lifecycles` (items submitted, claimed and done), `commands` (a process for each item),
+//! are `lifecycles` (items submitted, claimed and done), `commands` and `copies` (a process for each item),
 //! `staying` (one process for many items), `redis` (a queue on a Redis server) and `footprint`
 //! (size, memory, latency, a million items).
 
@@ -19,11 +19,12 @@ use crate::Image;
 pub(crate) const IMAGE: Image = Image {
     name: "workqueue-worker",
     binary: "workqueue-worker",
-    peers: "beanstalkd, GNU parallel, Celery, RQ and BullMQ",
+    peers: "beanstalkd, xargs, GNU parallel, Celery, RQ and BullMQ",
     peer: "beanstalkd",
     programs: &[
         ("beanstalkd", "-v"),
         ("parallel", "--version"),
+        ("xargs", "--version"),
         ("redis-server", "--version"),
     ],
     pinned: false,
@@ -32,8 +33,10 @@ pub(crate) const IMAGE: Image = Image {
     groups: &[
         ("lifecycles", lifecycles::run),
         ("commands", commands::run),
+        ("copies", commands::run_copies),
         ("staying", staying::run),
         ("redis", redis::run),
+        ("takeover", redis::takeover),
         ("footprint", footprint::run),
     ],
     soak: None,

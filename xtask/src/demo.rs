@@ -12,7 +12,7 @@ mod workqueue;
 mod workqueue_redis;
 
 use anyhow::{Result, bail, ensure};
-use e2e::compose::{self, Compose};
+use e2e::compose::Compose;
 use e2e::docker;
 
 use crate::{images, setup, stand_ins};
@@ -85,6 +85,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let demos = chosen(args.recipe.as_deref())?;
     // The images are built together, because they share most of their dependencies.
     let mut images: Vec<String> = demos.iter().map(|demo| demo.image.to_owned()).collect();
+    // The service `pod` of the recipes is container-init.
+    images.push("container-init".to_owned());
+    images.sort();
     images.dedup();
     prepare(&images, &args.profile)?;
     for demo in demos {
@@ -106,15 +109,11 @@ fn chosen(recipe: Option<&str>) -> Result<Vec<&'static Demo>> {
 }
 
 /// Installs, pulls and builds everything that the recipes of these images need.
-fn prepare(images: &[String], profile: &str) -> Result<()> {
+pub(crate) fn prepare(images: &[String], profile: &str) -> Result<()> {
     setup::for_containers()?;
     ensure!(
         docker::engine_answers(),
         "no Docker engine answers: start it, and run this as root or as a member of the group docker"
-    );
-    ensure!(
-        compose::program().is_some(),
-        "neither `docker compose` nor `docker-compose` works: install one of them"
     );
     stand_ins::provide()?;
     images::build(images, profile)

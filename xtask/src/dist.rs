@@ -1,13 +1,29 @@
 //! `dist`: builds a static binary for each image into the folder `dist/`.
 //!
-//! The binaries contain glibc; docs/decisions/0001-static-glibc-binaries.md gives the reasons.
+//! The binaries contain glibc; docs/decisions/0001-static-glibc-binaries.md gives the reasons. `crates` and `libraries`
+//! find what is in a binary. `auditable`, `materials` and `licences` describe that for scanners and for people, and
+//! `contents` lays out the files of an image.
 
+mod auditable;
+pub(crate) mod contents;
+mod crates;
+mod libraries;
+mod licences;
+mod materials;
+
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process::{cargo, chosen_images, command, commit_time, revision, run as run_command};
+use self::contents::Contents;
+use self::crates::{Build, Crate};
+use self::libraries::Libraries;
+use crate::process::{
+    cargo, cargo_home, chosen_images, command, commit_time, revision, run as run_command,
+    run_quietly,
+};
 use crate::release::target::Target;
 
 /// Variable that gives `management` the commit of the build.
@@ -33,17 +49,63 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Builds the binaries of these images for this machine, and copies them to `dist/`.
 pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
-    let target = Target::of_this_machine();
-    let arch = std::env::consts::ARCH;
-    build_for(
-        images,
-        profile,
-        &target.with_context(|| format!("the images do not run on {arch}"))?,
-    )
+    let missing = build_for(images, profile, &Target::of_this_machine()?)?;
+    for work in missing {
+        println!("warning: the images lack the licence text of {work}");
+    }
+    Ok(())
 }
 
-/// Builds the binaries of these images for a kind of machine, and copies them to `dist/`.
-pub(crate) fn build_for(images: &[String], profile: &str, target: &Target) -> Result<()> {
+/// The folder with the binaries for a kind of machine. Those directly in `dist/` always run on this machine.
+pub(crate) fn folder(target: &Target) -> PathBuf {
+    let dist = e2e::root().join("dist");
+    if target.is_this_machine() {
+        dist
+    } else {
+        dist.join(target.arch)
+    }
+}
+
+/// Builds the binaries of these images for a kind of machine, and puts them and the other files of the images into
+/// [`folder`]. Returns the works whose licence texts were not found.
+pub(crate) fn build_for(
+    images: &[String],
+    profile: &str,
+    target: &Target,
+) -> Result<BTreeSet<String>> {
+    compile(images, profile, target)?;
+
+    let build = Build::of(images, target)?;
+    let libraries = Libraries::of(target)?;
+    let folder = folder(target);
+    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+
+    let mut missing = BTreeSet::new();
+    for image in images {
+        let built = built(profile, &target.triple()).join(image);
+        let bytes = fs::read(&built).with_context(|| format!("read {}", built.display()))?;
+        ensure!(
+            is_static(&bytes),
+            "{} is not static: it needs a dynamic linker",
+            built.display()
+        );
+        // The binaries of tests are not published, and searching them would take seconds.
+        let has_code_of = |name: &str| profile != TEST && crates::has_symbol_of(&bytes, name);
+        let crates = build.crates_of(image, has_code_of)?;
+
+        let shipped = folder.join(image);
+        ship(image, &built, &shipped, &crates, profile, target)?;
+        let lacking = Contents::of(image, target).write(&shipped, &crates, &libraries);
+        missing.extend(lacking.with_context(|| format!("write the files of {image}"))?);
+
+        let megabytes = shipped.metadata()?.len() as f64 / 1e6;
+        let shown = shipped.strip_prefix(e2e::root())?.display();
+        println!("{shown}: static, {megabytes:.1} MB ({profile})");
+    }
+    Ok(missing)
+}
+
+fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
     let mut command = match profile {
         // Building the tests also builds the programs, with the same features as a test run.
         TEST => cargo(&["test", "--no-run", "--test", "it"]),
@@ -69,93 +131,54 @@ pub(crate) fn build_for(images: &[String], profile: &str, target: &Target) -> Re
     if profile == DIST {
         command.args(["--config", &without_paths(&triple)]);
         // C compilers write this time where a source asks for the time of the build, as that of mimalloc does.
-        command.env("SOURCE_DATE_EPOCH", commit_time()?.to_string());
+        // A Rust image may lack Git.
+        let time = commit_time().unwrap_or_default();
+        command.env("SOURCE_DATE_EPOCH", time.to_string());
     }
     for image in images {
         command.args(["--package", image]);
     }
-    run_command(&mut command)?;
-
-    let dist = e2e::root().join("dist");
-    // Dockerfiles copy this empty folder, because a scratch image has no `mkdir`. Git does not store
-    // empty folders.
-    fs::create_dir_all(dist.join("empty")).context("make dist/empty/")?;
-    // For images that connect to public servers.
-    let authorities = Path::new("/etc/ssl/certs/ca-certificates.crt");
-    copy(authorities, &dist.join("ca-certificates.crt")).context("the package ca-certificates")?;
-    for image in images {
-        let built = built(profile, &triple).join(image);
-        let bytes = fs::read(&built).with_context(|| format!("read {}", built.display()))?;
-        ensure!(
-            is_static(&bytes),
-            "{} is not static: it needs a dynamic linker",
-            built.display()
-        );
-        let shipped = dist.join(image);
-        if profile == DIST {
-            copy(&with_packed_names(&built, target)?, &shipped)?;
-        } else {
-            copy(&built, &shipped)?;
-        }
-        let megabytes = shipped.metadata()?.len() as f64 / 1e6;
-        println!("dist/{image}: static, {megabytes:.1} MB ({profile})");
-    }
-    Ok(())
+    run_command(&mut command)
 }
 
-/// Makes a copy of a binary that has a compressed list of its functions instead of its symbol table. Thread dumps and
-/// profiles need the names. Returns the path of the copy.
-fn with_packed_names(binary: &Path, target: &Target) -> Result<PathBuf> {
-    let names = binary.with_extension("names");
-    let packed = stacks::names::pack(fs::File::open(binary)?);
-    fs::write(
-        &names,
-        packed.with_context(|| format!("read the symbols of {}", binary.display()))?,
-    )?;
-
-    let objcopy = match target.cross_compiler() {
+/// Copies a binary to `shipped`, and adds the list of its crates. With the profile [`DIST`], a compressed list of the
+/// functions replaces the symbol table; thread dumps and profiles need the names.
+fn ship(
+    image: &str,
+    built: &Path,
+    shipped: &Path,
+    crates: &[Crate],
+    profile: &str,
+    target: &Target,
+) -> Result<()> {
+    let program = match target.cross_compiler() {
         Some(compiler) => compiler.replace("gcc", "objcopy"),
         None => "objcopy".to_owned(),
     };
-    let section = format!(
-        "--add-section={}={}",
-        stacks::names::SECTION,
-        names.display()
-    );
-    let stripped = binary.with_extension("stripped");
-    run_command(
-        command(&objcopy, &["--strip-all", &section])
-            .arg(binary)
-            .arg(&stripped),
-    )?;
-    Ok(stripped)
-}
+    let mut objcopy = command(&program, &[]);
 
-/// Builds the binary of an image as for a release, but with the names of its functions, and lets the linker write the
-/// file `map`. Returns the path of the binary.
-pub(crate) fn build_with_names(image: &str, map: &Path) -> Result<PathBuf> {
-    let arch = std::env::consts::ARCH;
-    let target = Target::of_this_machine();
-    let triple = target
-        .with_context(|| format!("the images do not run on {arch}"))?
-        .triple();
-    let mut command = cargo(&["rustc", "--profile", DIST, "--target", &triple]);
-    command
-        .env_remove("RUSTFLAGS")
-        .env_remove("CARGO_ENCODED_RUSTFLAGS")
-        .env(COMMIT, revision())
-        .args(["--config", &without_paths(&triple)])
-        .args(["--package", image, "--bin", image, "--", "-Cstrip=none"])
-        .arg(format!("-Clink-arg=-Wl,-Map={}", map.display()));
-    run_command(&mut command)?;
-    Ok(built(DIST, &triple).join(image))
+    let mut sections = vec![(auditable::SECTION, auditable::section(image, crates)?)];
+    if profile == DIST {
+        let names = stacks::names::pack(fs::File::open(built)?)
+            .with_context(|| format!("read the symbols of {}", built.display()))?;
+        sections.push((stacks::names::SECTION, names));
+        objcopy.arg("--strip-all");
+    }
+    for (name, content) in sections {
+        let file = built.with_extension(name.trim_start_matches('.'));
+        fs::write(&file, content).with_context(|| format!("write {}", file.display()))?;
+        objcopy.arg(format!("--add-section={name}={}", file.display()));
+    }
+
+    // The file is renamed, so that a program that is running, or starting just then, is never overwritten.
+    let part = shipped.with_extension("part");
+    run_quietly(objcopy.arg(built).arg(&part))?;
+    fs::rename(&part, shipped).with_context(|| format!("write {}", shipped.display()))
 }
 
 /// Keeps the folders of this machine out of the binaries, so that all machines build equal ones.
 fn without_paths(triple: &str) -> String {
-    let home = std::env::home_dir().unwrap_or_default();
-    let cargo_home = std::env::var_os("CARGO_HOME").map_or(home.join(".cargo"), PathBuf::from);
-    let folders = [(e2e::root(), "/src"), (cargo_home, "/cargo")];
+    let folders = [(e2e::root(), "/src"), (cargo_home(), "/cargo")];
     let flags =
         folders.map(|(folder, name)| format!("'--remap-path-prefix={}={name}'", folder.display()));
     format!("target.{triple}.rustflags=[{}]", flags.join(","))
@@ -172,14 +195,6 @@ fn built(profile: &str, triple: &str) -> PathBuf {
         profile
     };
     root.join(target).join(triple).join(folder)
-}
-
-/// Copies a file under another name and renames it, so that a program that is running, or starting
-/// just then, is never overwritten.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    let part = to.with_extension("part");
-    fs::copy(from, &part).with_context(|| format!("copy {}", from.display()))?;
-    fs::rename(&part, to).with_context(|| format!("write {}", to.display()))
 }
 
 /// Whether this is a 64-bit little-endian ELF file that needs no dynamic linker.

@@ -1,20 +1,19 @@
-//! `docs`: writes the tables of documents from the code.
+//! `docs`: writes the tables of documents and the JSON schemas from the code.
 //!
 //! Each image has a hidden command `docs FILE`. It replaces the text between
 //! `<!-- generated:NAME -->` and `<!-- /generated:NAME -->`. A test of every image fails when that
 //! text is outdated. The example program of `management` writes the tables that hold for all images.
-
-mod map;
+//!
+//! Unit tests write the schemas and the tables of configuration keys, so that no program contains them: see the crate
+//! `config-docs`.
 
 use anyhow::Result;
 
 use crate::dist;
 use crate::process::{all_images, cargo, command, run as run_command};
 
-/// Rewrites `docs/map.md` and all generated tables.
+/// Rewrites all generated tables and schemas.
 pub(crate) fn run() -> Result<()> {
-    let root = e2e::root();
-    std::fs::write(root.join(map::FILE), map::render(&root)?)?;
     let example = [
         "run",
         "--quiet",
@@ -24,7 +23,33 @@ pub(crate) fn run() -> Result<()> {
         "example-image",
     ];
     run_command(cargo(&example).args(["--", "docs", "docs/management.md"]))?;
-    of_images(&all_images()?)
+    elector_openapi()?;
+    let images = all_images()?;
+    of_images(&images)?;
+    of_configurations(&images)
+}
+
+/// Rewrites the schemas and the tables of configuration keys.
+fn of_configurations(images: &[String]) -> Result<()> {
+    let mut test = cargo(&["test", "--no-fail-fast", "--lib", "--package", "statsd"]);
+    for image in images {
+        test.args(["--package", image]);
+    }
+    test.args(["--", "generated_files_are_current"]);
+    run_command(test.env("DOCS_WRITE", "1"))
+}
+
+/// Rewrites the OpenAPI document of leader-elector. A test makes it, so that the program needs no code for that.
+fn elector_openapi() -> Result<()> {
+    let test = [
+        "test",
+        "--quiet",
+        "--package",
+        "leader-elector",
+        "--lib",
+        "api::openapi",
+    ];
+    run_command(cargo(&test).env("UPDATE_EXPECT", "1"))
 }
 
 /// Rewrites the generated tables in the READMEs of these images.

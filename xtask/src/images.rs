@@ -1,10 +1,14 @@
 //! `images`: builds a Docker image for each program, and provides the third-party images that the
 //! recipes use.
 
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 use e2e::docker;
 
+use crate::dist::contents::Contents;
 use crate::process::{chosen_images, command, revision, run_quietly};
+use crate::release::target::Target;
 use crate::{dist, stand_ins};
 
 #[derive(clap::Args)]
@@ -38,22 +42,52 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 /// Builds programs and their images, which are tagged with the version of the workspace.
 pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
     dist::build(images, profile)?;
-    build_from_dist(images)
+
+    let target = Target::of_this_machine()?;
+    // A build mostly waits for the engine.
+    std::thread::scope(|scope| {
+        let start = |image| scope.spawn(move || build_local(image, &target));
+        let builds: Vec<_> = images.iter().map(String::as_str).map(start).collect();
+        builds
+            .into_iter()
+            .try_for_each(|build| build.join().expect("a build does not panic"))
+    })
 }
 
-/// Builds images with the binaries that are in `dist/`.
-pub(crate) fn build_from_dist(images: &[String]) -> Result<()> {
-    let version = format!("VERSION={}", env!("CARGO_PKG_VERSION"));
-    let revision = format!("REVISION={}", revision());
-    for image in images {
-        let tag = format!("{image}:{}", env!("CARGO_PKG_VERSION"));
-        let file = format!("Dockerfile.{image}");
-        let mut build = command("docker", &["build", "--quiet", "-f", &file, "-t", &tag]);
-        build.args(["--build-arg", &version, "--build-arg", &revision, "."]);
-        // Every engine has the legacy builder. It prints a deprecation notice on each run.
-        run_quietly(build.env("DOCKER_BUILDKIT", "0"))?;
-        let size = docker::docker(&["image", "inspect", "--format", "{{.Size}}", &tag])?;
-        println!("{tag}: {:.1} MB", size.parse::<f64>()? / 1e6);
-    }
+/// Builds an image under the name that the recipes use.
+fn build_local(image: &str, target: &Target) -> Result<()> {
+    let name = format!("{image}:{}", env!("CARGO_PKG_VERSION"));
+    build_from_dist(image, target, &name, None)?;
+
+    let size = docker::docker(&["image", "inspect", "--format", "{{.Size}}", &name])?;
+    println!("{name}: {:.1} MB", size.parse::<f64>()? / 1e6);
     Ok(())
+}
+
+/// Builds an image from the files that `dist` has written, and gives it a name. `source` is the address of the
+/// repository, for the labels.
+pub(crate) fn build_from_dist(
+    image: &str,
+    target: &Target,
+    name: &str,
+    source: Option<&str>,
+) -> Result<()> {
+    let mut build = docker_build(image, name);
+    if let Some(source) = source {
+        build.arg(format!("--build-arg=SOURCE={source}"));
+    }
+    build.args(["--quiet", "--target=prebuilt"]);
+    run_quietly(build.arg(Contents::of(image, target).folder))
+}
+
+/// The beginning of a `docker build` command for an image. The caller adds the context.
+pub(crate) fn docker_build(image: &str, name: &str) -> Command {
+    let file = format!("Dockerfile.{image}");
+    let mut build = command("docker", &["build", "--file", &file, "--tag", name]);
+    build
+        .arg(format!("--build-arg=VERSION={}", env!("CARGO_PKG_VERSION")))
+        .arg(format!("--build-arg=REVISION={}", revision()))
+        // Every engine has the legacy builder. It prints a deprecation notice on each run.
+        .env("DOCKER_BUILDKIT", "0");
+    build
 }

@@ -1,4 +1,4 @@
-//! The project's automation: `cargo xtask COMMAND`. There are no other scripts.
+//! The project's automation: `cargo xtask COMMAND`.
 //!
 //! Each command has a module of its own. Code for compose, Docker and the recipes is in the crate
 //! `e2e`, because the end-to-end tests use it too.
@@ -12,21 +12,28 @@ mod ci;
 mod demo;
 mod dist;
 mod docs;
+mod end_to_end;
+mod first_example;
 mod images;
-mod layout;
+mod kubernetes;
+mod lint;
 mod new_image;
+mod nextest;
 mod offered;
 mod process;
 mod release;
 mod setup;
 mod soak;
 mod stand_ins;
+mod steps;
 mod test;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+
+use crate::process::Selection;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Build, show and test the images")]
@@ -45,12 +52,26 @@ enum Task {
     Images(images::Args),
     /// Build all files of a release, and publish them.
     Release(release::Args),
+    /// Build and start the first example of the README: an application with a sidecar.
+    Try,
     /// Start an example, break it, and show how it recovers.
     Demo(demo::Args),
-    /// Run all tests: of units, of built programs, and of images in containers.
-    Test(test::Args),
-    /// Run all checks that must pass before a merge.
-    Ci(ci::Args),
+    /// Run all tests that need no containers: of units, and of built programs.
+    Test {
+        #[command(flatten)]
+        selection: Selection,
+        /// Has no effect. Scripts may still have this flag.
+        #[arg(long, hide = true)]
+        no_e2e: bool,
+    },
+    /// Build the images, and run the tests that start them in containers.
+    E2e(Selection),
+    /// Start a Kubernetes node on this machine, and run the tests of the recipes and components on it.
+    Kubernetes(kubernetes::Args),
+    /// Check formatting, licences, Rust, Python and the documentation of the crates.
+    Lint(Selection),
+    /// Run all checks that must pass before a merge: test, lint and e2e.
+    Ci(Selection),
     /// Run the tests that take too long for `ci`, with many seeds and with load.
     Soak(soak::Args),
     /// Measure an image beside the tool that it replaces, and write docs/benchmarks.md.
@@ -62,9 +83,7 @@ enum Task {
     },
     /// Create a new image, with its Dockerfile, README, examples and tests.
     NewImage(new_image::Args),
-    /// Find the functions that metrics-adapter runs in ordinary use, and write images/metrics-adapter/layout.ld.
-    Layout,
-    /// Rewrite docs/map.md and the generated tables of the READMEs.
+    /// Rewrite the generated tables of the READMEs.
     Docs,
     /// Add new flags, configuration keys, routes and metrics to the lists that later versions must keep.
     Offered(offered::Args),
@@ -77,14 +96,17 @@ fn main() -> ExitCode {
         Task::Dist(args) => dist::run(&args).map(done),
         Task::Images(args) => images::run(&args).map(done),
         Task::Release(args) => release::run(&args).map(done),
+        Task::Try => first_example::run().map(done),
         Task::Demo(args) => demo::run(&args).map(done),
         // These commands print what failed in their last lines.
-        Task::Test(args) => test::run(&args),
-        Task::Ci(args) => ci::run(&args),
+        Task::Test { selection, .. } => test::run(&selection),
+        Task::E2e(selection) => end_to_end::run(&selection),
+        Task::Kubernetes(args) => kubernetes::run(&args),
+        Task::Lint(selection) => lint::run(&selection),
+        Task::Ci(selection) => ci::run(&selection),
         Task::Soak(args) => soak::run(&args),
         Task::Bench { arguments } => bench(&arguments).map(done),
         Task::NewImage(args) => new_image::run(&args).map(done),
-        Task::Layout => layout::run().map(done),
         Task::Docs => docs::run().map(done),
         Task::Offered(args) => offered::run(&args).map(done),
     };

@@ -4,11 +4,11 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::docs;
 use crate::process::all_images;
+use crate::{docs, offered};
 
 /// The path and text of each new file. `{name}` and other names in braces are replaced.
-const FILES: [(&str, &str); 13] = [
+const FILES: [(&str, &str); 16] = [
     (
         "images/{name}/src/app/work.rs",
         include_str!("new_image/template/work.rs.txt"),
@@ -58,8 +58,20 @@ const FILES: [(&str, &str); 13] = [
         include_str!("new_image/template/compose.yml.txt"),
     ),
     (
+        "compose/{name}/README.md",
+        include_str!("new_image/template/tour.md.txt"),
+    ),
+    (
+        "compose/sidecars/{name}.yml",
+        include_str!("new_image/template/fragment.yml.txt"),
+    ),
+    (
         "kubernetes/{name}/{name}.yaml",
         include_str!("new_image/template/kubernetes.yaml.txt"),
+    ),
+    (
+        "kubernetes/{name}/kustomization.yaml",
+        include_str!("new_image/template/kustomization.yaml.txt"),
     ),
 ];
 /// The end-to-end test that runs the `docker run` lines of the README.
@@ -114,6 +126,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let row = fill(README_ROW, &values);
     write("README.md", &with_row(&read("README.md")?, name, &row))?;
     docs::of_images(std::slice::from_ref(name))?;
+    offered::add_to_lists(std::slice::from_ref(name))?;
     println!("\nNext: CONTRIBUTING.md, \"A new image\"; cargo xtask ci --image {name}");
     Ok(())
 }

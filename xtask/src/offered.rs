@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::process::{cargo, run as run_command};
+use crate::process::{cargo, chosen_images, run as run_command};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -11,11 +11,14 @@ pub(crate) struct Args {
     images: Vec<String>,
 }
 
-/// Runs the tests that compare the lists in `images/*/tests/offered/`, and asks them to add lines.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let mut test = cargo(&["test", "--test", "it"]);
-    let images = crate::process::chosen_images(&args.images)?;
-    for image in &images {
+    add_to_lists(&chosen_images(&args.images)?)
+}
+
+/// Runs the tests that compare the lists in `images/*/tests/offered/`, and asks them to add lines.
+pub(crate) fn add_to_lists(images: &[String]) -> Result<()> {
+    let mut test = cargo(&["test", "--no-fail-fast", "--test", "it"]);
+    for image in images {
         test.args(["--package", image]);
     }
     test.args(["--", "offered_by_released_versions"]);

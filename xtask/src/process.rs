@@ -1,8 +1,25 @@
 //! Runs other programs, and lists the images and recipes of the workspace.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
+
+/// The images that a check concerns.
+#[derive(clap::Args)]
+pub(crate) struct Selection {
+    /// Check only this image. Can be given several times.
+    #[arg(long = "image", value_name = "NAME")]
+    pub(crate) images: Vec<String>,
+}
+
+impl Selection {
+    /// Arguments of cargo that choose the crates of these images; none if no image was named.
+    pub(crate) fn packages(&self) -> Vec<String> {
+        let packages = self.images.iter().map(|image| format!("--package={image}"));
+        packages.collect()
+    }
+}
 
 /// A command that runs in the root folder of the workspace, with empty standard input.
 pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
@@ -16,7 +33,25 @@ pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
 
 /// A command of the same cargo that runs this program.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
-    command(env!("CARGO"), arguments)
+    let mut cargo = command(env!("CARGO"), arguments);
+    // `cargo run` has set these for this program. Build scripts that watch them would run again whenever a person
+    // changes between `cargo xtask` and plain `cargo`.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_")
+            || text.starts_with("CARGO_MANIFEST_")
+            || text == "OUT_DIR"
+        {
+            cargo.env_remove(&name);
+        }
+    }
+    cargo
+}
+
+/// The folder in which cargo keeps downloads and installed programs.
+pub(crate) fn cargo_home() -> PathBuf {
+    let home = std::env::home_dir().unwrap_or_default();
+    std::env::var_os("CARGO_HOME").map_or(home.join(".cargo"), PathBuf::from)
 }
 
 /// Prints a command and runs it; its output is visible.
@@ -42,6 +77,19 @@ pub(crate) fn run_quietly(command: &mut Command) -> Result<()> {
         bail!("{shown}: {}", output.status);
     }
     Ok(())
+}
+
+/// The standard output of a command, without white space at its ends.
+pub(crate) fn output_of(program: &str, arguments: &[&str]) -> Result<String> {
+    let mut command = command(program, arguments);
+    let shown = shown(&command);
+    let output = command.output().with_context(|| format!("start {shown}"))?;
+    ensure!(
+        output.status.success(),
+        "{shown}: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Whether a command succeeds. Its output is discarded.
@@ -82,15 +130,6 @@ pub(crate) fn commit_time() -> Result<u64> {
     time.trim()
         .parse()
         .context("`git show` gives no time for the current commit")
-}
-
-/// Whether this run is part of continuous integration (`CI=true`), where no test may be skipped.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the automation reads only this variable"
-)]
-pub(crate) fn in_ci() -> bool {
-    std::env::var("CI").is_ok_and(|value| value == "true" || value == "1")
 }
 
 /// The names of all images, sorted. Each is a folder in `images/`.

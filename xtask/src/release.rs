@@ -1,16 +1,20 @@
 //! `release`: builds all files of a release into the folder `dist/release/`, and publishes them.
 //!
-//! For each image there are an archive with the binary, an archive that `docker load` reads, and a list of the crates
+//! For each image there are an archive with the binary, an archive that `docker load` reads, and a list of the libraries
 //! in it. One more archive has the recipes, which name the published images. Two builds of one commit give equal bytes.
-//! `materials` lists the crates, `image` removes from a Docker image what differs between two builds, and `publish`
-//! uploads everything.
+//! `checks` refuses a wrong release before anything is built, `trial` tests a dry run, `image` removes from a Docker
+//! image what differs between two builds, and `publish` uploads everything.
+//!
+//! A release never changes the local images such as `log-sidecar:0.1.0`, which tests and recipes may be using.
 
+mod checks;
 mod image;
-mod materials;
 mod notes;
 mod publish;
 mod recipes;
+mod rust_image;
 pub(crate) mod target;
+mod trial;
 
 use std::fs;
 use std::io::Write;
@@ -22,7 +26,9 @@ use sha2::{Digest, Sha256};
 
 use self::publish::Destination;
 use self::target::Target;
+use crate::dist::contents::{self, Contents};
 use crate::process::{chosen_images, command, commit_time};
+use crate::steps::Steps;
 use crate::{dist, images};
 
 /// All images have the version of the workspace.
@@ -35,13 +41,21 @@ const NOTES: &str = "NOTES.md";
 pub(crate) struct Args {
     /// Images to release. Without a name, all are released.
     images: Vec<String>,
-    /// Build everything and publish nothing. Needs no account.
+    /// Build everything and publish nothing. Needs no account. Without names of images, also tests the release: with a
+    /// registry on this machine, under QEMU, with `docker build` and with `cargo install`.
     #[arg(long)]
     dry_run: bool,
     /// Where to push the images, such as `registry.example.com/team`. The image `log-sidecar` becomes
     /// `registry.example.com/team/log-sidecar`.
     #[arg(long, value_name = "PREFIX", required_unless_present = "dry_run")]
     registry: Option<String>,
+    /// The Git tag of the release, such as `v0.1.0`. The command stops at once unless the tag names the version in
+    /// Cargo.toml and the current commit.
+    #[arg(long, required_unless_present_any = ["dry_run", "only_push"])]
+    tag: Option<String>,
+    /// Address of the repository, for the labels `source` and `url` of the images.
+    #[arg(long, value_name = "URL", required_unless_present_any = ["dry_run", "only_push"])]
+    source: Option<String>,
     /// Only push the images: sign nothing, and create no release on GitHub.
     #[arg(long)]
     only_push: bool,
@@ -57,19 +71,67 @@ struct Release {
     committed: u64,
     /// Where the images are published. Without it, the files name local images.
     registry: Option<String>,
+    /// Address of the repository.
+    source: Option<String>,
     compression: Compression,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     let images = chosen_images(&args.images)?;
-    if !args.dry_run && !args.only_push {
-        ensure_committed()?;
-    }
-    let release = Release::begin(args)?;
-    let notes = notes::of_version(VERSION, release.registry.as_deref())?;
-    fs::write(release.folder.join(NOTES), notes)?;
-    release.add_recipes()?;
+    let notes = notes::of_version(VERSION, args.registry.as_deref())?;
+    checks::before_building(args)?;
+    let targets = buildable_targets()?;
 
+    let mut steps = Steps::default();
+    run_steps(&mut steps, args, &images, &targets, &notes);
+    ensure!(steps.finish(), "the release has failed");
+    if args.dry_run {
+        println!("nothing was published");
+    }
+    Ok(())
+}
+
+/// Builds, tests and publishes the release. Returns `None` after the first step that fails.
+fn run_steps(
+    steps: &mut Steps,
+    args: &Args,
+    images: &[String],
+    targets: &[Target],
+    notes: &str,
+) -> Option<()> {
+    for target in targets {
+        steps.run(target.arch, || {
+            build_programs(images, &args.profile, target)
+        })?;
+    }
+    // The tests replace the files with ones that name their registry, so they come first.
+    if args.dry_run && args.images.is_empty() {
+        trial::run(steps, &args.profile)?;
+    }
+    let release = steps.run("files", || {
+        let release = Release::begin(args)?;
+        release.add_all(images, targets, notes)?;
+        Ok(release)
+    })?;
+
+    let Some(registry) = args.registry.as_ref().filter(|_| !args.dry_run) else {
+        return Some(());
+    };
+    let destination = Destination {
+        registry,
+        signs: !args.only_push,
+    };
+    steps.run("push", || {
+        publish::push(&release, images, targets, &destination)
+    })?;
+    if !args.only_push {
+        steps.run("release", || publish::create_release(&release))?;
+    }
+    Some(())
+}
+
+/// The targets for which this machine has the tools.
+fn buildable_targets() -> Result<Vec<Target>> {
     let mut targets = Vec::new();
     for target in target::ALL {
         match target.missing() {
@@ -81,43 +143,16 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         !targets.is_empty(),
         "no target can be built on this machine"
     );
-
-    for image in &images {
-        let list = materials::list(image, VERSION)?;
-        fs::write(release.path(image, "crates.cdx.json"), list)?;
-    }
-    for target in &targets {
-        dist::build_for(&images, &args.profile, target)?;
-        images::build_from_dist(&images)?;
-        for image in &images {
-            release.add_binary(image, target)?;
-            release.add_image(image, target)?;
-        }
-    }
-    release.write_checksums()?;
-
-    match &release.registry {
-        Some(registry) if !args.dry_run => {
-            let destination = Destination {
-                registry,
-                signs: !args.only_push,
-            };
-            publish::push(&release, &images, &targets, &destination)?;
-            if !args.only_push {
-                publish::create_release(&release)?;
-            }
-        }
-        _ => println!("nothing was published"),
-    }
-    Ok(())
+    Ok(targets)
 }
 
-/// Fails if the working tree has changes: the files of a release must belong to a commit.
-fn ensure_committed() -> Result<()> {
-    let changes = command("git", &["status", "--porcelain"]).output()?;
+fn build_programs(images: &[String], profile: &str, target: &Target) -> Result<()> {
+    let missing = Vec::from_iter(dist::build_for(images, profile, target)?);
     ensure!(
-        changes.status.success() && changes.stdout.is_empty(),
-        "the working tree has changes that are not committed; commit them, or use --dry-run"
+        missing.is_empty(),
+        "a release must carry all licence texts, but these were not found: {}; \
+         build it on Debian or Ubuntu, with a toolchain from rustup",
+        missing.join(", ")
     );
     Ok(())
 }
@@ -136,12 +171,38 @@ impl Release {
             folder,
             committed: commit_time()?,
             registry: args.registry.clone(),
+            source: args.source.clone(),
             compression: if args.profile == dist::DIST {
                 Compression::best()
             } else {
                 Compression::fast()
             },
         })
+    }
+
+    fn add_all(&self, images: &[String], targets: &[Target], notes: &str) -> Result<()> {
+        fs::write(self.folder.join(NOTES), notes)?;
+        self.add_recipes()?;
+        for target in targets {
+            for image in images {
+                let list = Contents::of(image, target).document(contents::MATERIALS);
+                let ending = format!("libraries-{}.cdx.json", target.arch);
+                fs::write(self.path(image, &ending), read(&list)?)?;
+                self.add_binary(image, target)?;
+                self.add_image(image, target)?;
+            }
+        }
+        self.write_checksums()
+    }
+
+    /// The files in the folder of the release, sorted.
+    fn files(&self) -> Result<Vec<PathBuf>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.folder)? {
+            files.push(entry?.path());
+        }
+        files.sort();
+        Ok(files)
     }
 
     /// Path of a file about an image, such as `log-sidecar-0.1.0-linux-x86_64.tar.gz`.
@@ -164,19 +225,20 @@ impl Release {
         self.compress(&archive, &path)
     }
 
-    /// Writes the archive with the binary, its manual and the licence.
+    /// Writes the archive with the binary, its manual, the licences and the list of its libraries.
     fn add_binary(&self, image: &str, target: &Target) -> Result<()> {
-        let read = |path: &str| {
-            let path = e2e::root().join(path);
-            fs::read(&path).with_context(|| format!("read {}", path.display()))
-        };
-        let manual = String::from_utf8(read(&format!("images/{image}/README.md"))?)?;
+        let root = e2e::root();
+        let manual = String::from_utf8(read(&root.join(format!("images/{image}/README.md")))?)?;
         let manual = recipes::with_published_names(&manual, self.registry.as_deref())?;
-        let files = [
-            (image, read(&format!("dist/{image}"))?, 0o755),
+        let contents = Contents::of(image, target);
+        let mut files = vec![
+            (image, read(&contents.binary())?, 0o755),
             ("README.md", manual.into_bytes(), 0o644),
-            ("LICENSE", read("LICENSE")?, 0o644),
+            ("LICENSE", read(&root.join("LICENSE"))?, 0o644),
         ];
+        for name in [contents::LICENCES, contents::MATERIALS] {
+            files.push((name, read(&contents.document(name))?, 0o644));
+        }
 
         let mut archive = tar::Builder::new(Vec::new());
         for (name, content, mode) in files {
@@ -186,15 +248,19 @@ impl Release {
         self.compress(&archive.into_inner()?, &self.binary_archive(image, target))
     }
 
-    /// Writes the image that Docker has of this name, for `docker load`.
+    /// Builds an image, and writes it into an archive for `docker load`.
     fn add_image(&self, image: &str, target: &Target) -> Result<()> {
-        let name = format!("{image}:{VERSION}");
-        let saved = command("docker", &["save", &name]).output()?;
+        let built = TemporaryName::new(image);
+        images::build_from_dist(image, target, &built.0, self.source.as_deref())?;
+        let saved = command("docker", &["save", &built.0]).output()?;
         ensure!(
             saved.status.success(),
-            "docker save {name}: {}",
+            "docker save {}: {}",
+            built.0,
             String::from_utf8_lossy(&saved.stderr).trim()
         );
+
+        let name = format!("{image}:{VERSION}");
         let published = self
             .registry
             .iter()
@@ -214,22 +280,40 @@ impl Release {
         Ok(())
     }
 
+    /// Writes the checksums of all files, and prints the size of each.
     fn write_checksums(&self) -> Result<()> {
-        let mut lines = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
-            let path = entry?.path();
-            let name = path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
-            lines.push(format!("{}  {name}\n", sha256(&fs::read(&path)?)));
+        let mut lines = String::new();
+        for path in self.files()? {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let content = read(&path)?;
+            println!("{:>7.2} MB  {name}", content.len() as f64 / 1e6);
+            lines.push_str(&format!("{}  {name}\n", sha256(&content)));
         }
-        lines.sort_by(|one, other| one[64..].cmp(&other[64..]));
-        print!("{}", lines.concat());
-        fs::write(self.folder.join(CHECKSUMS), lines.concat())?;
+        fs::write(self.folder.join(CHECKSUMS), lines)?;
         Ok(())
     }
+}
+
+/// The name of a Docker image that only this process uses. The name is removed when the value is dropped.
+struct TemporaryName(String);
+
+// === impl TemporaryName ===
+
+impl TemporaryName {
+    fn new(image: &str) -> Self {
+        Self(format!("release-{}/{image}:{VERSION}", std::process::id()))
+    }
+}
+
+impl Drop for TemporaryName {
+    fn drop(&mut self) {
+        // The name does not exist if the build has failed. An image that has further names stays.
+        let _ = e2e::docker::docker(&["image", "rm", &self.0]);
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("read {}", path.display()))
 }
 
 /// Adds a file to an archive that is the same in each build.

@@ -1,19 +1,24 @@
-//! `setup`: installs missing Debian packages and cargo commands. A second run finds everything
+//! `setup`: installs missing Debian packages and tools. A second run finds everything
 //! installed, ends at once and needs no network.
 
+mod cargo_tools;
+mod compose;
+mod conda;
+mod kubernetes;
 mod policy;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use e2e::{compose, docker, wait};
+use e2e::{docker, wait};
 
 use self::policy::Policy;
-use crate::process::{cargo, command, run as run_command, succeeds};
+use crate::process::{command, run as run_command, succeeds};
 
-/// The version for which `deny.toml` was written.
-const CARGO_DENY: &str = "cargo-deny@0.20.2";
+/// The Python packages with the linter and the type checker for Python.
+pub(crate) const RUFF: &str = "ruff==0.17.8";
+pub(crate) const MYPY: &str = "mypy==2.5.0";
 /// Debian 12 has this package only in its backports.
 const VALKEY: &str = "valkey-server";
 /// File with the source of these backports.
@@ -35,18 +40,11 @@ const COMPILER: [Need; 1] = [Need {
     is_installed: || on_path("cc") && on_path("make"),
 }];
 
-const CONTAINERS: [Need; 2] = [
-    Need {
-        package: "docker.io",
-        purpose: "Docker engine and client",
-        is_installed: || on_path("docker"),
-    },
-    Need {
-        package: "docker-compose",
-        purpose: "compose, 1.29 or 2",
-        is_installed: || compose::program().is_some(),
-    },
-];
+const CONTAINERS: [Need; 1] = [Need {
+    package: "docker.io",
+    purpose: "Docker engine and client",
+    is_installed: || on_path("docker"),
+}];
 
 const STAND_INS: [Need; 1] = [Need {
     package: "mmdebstrap",
@@ -54,13 +52,25 @@ const STAND_INS: [Need; 1] = [Need {
     is_installed: || on_path("mmdebstrap"),
 }];
 
-const RECORDER: [Need; 1] = [Need {
-    package: "valgrind",
-    purpose: "a record of the functions that a program runs",
-    is_installed: || on_path("valgrind"),
-}];
+const PYTHON: [Need; 2] = [
+    Need {
+        package: "python3",
+        purpose: "clients and tools in Python",
+        is_installed: || on_path("python3"),
+    },
+    Need {
+        package: "python3-venv",
+        purpose: "environments for Python packages",
+        is_installed: || succeeds("python3", &["-c", "import ensurepip, venv"]),
+    },
+];
 
-const PEERS: [Need; 20] = [
+const PEERS: [Need; 19] = [
+    Need {
+        package: "etcd-client",
+        purpose: "etcdctl, which restores a snapshot of a released version",
+        is_installed: || on_path("etcdctl"),
+    },
     Need {
         package: "redis-server",
         purpose: "a real Redis behind the images",
@@ -122,16 +132,6 @@ const PEERS: [Need; 20] = [
         is_installed: || on_path("jq"),
     },
     Need {
-        package: "python3",
-        purpose: "clients in Python",
-        is_installed: || on_path("python3"),
-    },
-    Need {
-        package: "python3-venv",
-        purpose: "environments for clients in Python",
-        is_installed: || succeeds("python3", &["-c", "import ensurepip, venv"]),
-    },
-    Need {
         package: "php-cli",
         purpose: "clients in PHP",
         is_installed: || on_path("php"),
@@ -165,7 +165,7 @@ const PEERS: [Need; 20] = [
 
 /// Packages that also start a service when they are installed. Only their programs are needed, and
 /// the services would occupy well-known ports.
-const PROGRAMS: [Need; 8] = [
+const PROGRAMS: [Need; 10] = [
     Need {
         package: VALKEY,
         purpose: "a store of workqueue-worker that has the command WAITAOF",
@@ -180,6 +180,16 @@ const PROGRAMS: [Need; 8] = [
         package: "prometheus",
         purpose: "promtool, and a real Prometheus to scrape images",
         is_installed: || on_path("prometheus") && on_path("promtool"),
+    },
+    Need {
+        package: "haproxy",
+        purpose: "the peer of ambassador-proxy for Sentinel",
+        is_installed: || on_path("haproxy"),
+    },
+    Need {
+        package: "stunnel4",
+        purpose: "the peer of ambassador-proxy for TLS, together with nutcracker",
+        is_installed: || on_path("stunnel"),
     },
     Need {
         package: "collectd-core",
@@ -271,42 +281,56 @@ const LOG_WRITERS: [Need; 8] = [
 
 /// Installs everything that the commands of this program need.
 pub(crate) fn run() -> Result<()> {
-    install(&[&COMPILER, &CONTAINERS, &STAND_INS, &RECORDER, &PEERS])?;
-    install_programs()?;
-    start_engine();
-    // Cargo also finds its commands in its own folder, which may be missing in `PATH`.
-    if succeeds(env!("CARGO"), &["deny", "--version"]) {
-        println!("setup: found cargo-deny");
-        return Ok(());
-    }
-    println!("setup: cargo-deny is missing (licences, duplicates, sources)");
-    run_command(&mut cargo(&["install", "--locked", CARGO_DENY]))
+    for_tests()?;
+    testing::python::install(testing::python::REDIS_APPLICATIONS).map_err(anyhow::Error::msg)?;
+    for_lints()?;
+    install(&[&STAND_INS])?;
+    for_containers()?;
+    kubernetes::install();
+    Ok(())
 }
 
 /// Installs the packages for `cargo xtask test`.
 pub(crate) fn for_tests() -> Result<()> {
-    install(&[&COMPILER, &CONTAINERS, &PEERS])?;
+    install(&[&COMPILER, &PEERS, &PYTHON])?;
     install_programs()?;
+    cargo_tools::NEXTEST.install()
+}
+
+/// Installs the packages for `cargo xtask e2e`.
+pub(crate) fn for_tests_in_containers() -> Result<()> {
+    for_tests()?;
+    for_containers()
+}
+
+/// Installs the packages for `cargo xtask kubernetes`. Only a missing test runner is an error.
+pub(crate) fn for_tests_on_node() -> Result<()> {
     start_engine();
-    Ok(())
+    kubernetes::install();
+    cargo_tools::NEXTEST.install()
+}
+
+/// Installs the tools for `cargo xtask lint`.
+pub(crate) fn for_lints() -> Result<()> {
+    install(&[&COMPILER, &PYTHON])?;
+    for package in [RUFF, MYPY] {
+        testing::python::install(package).map_err(anyhow::Error::msg)?;
+        println!("setup: found {package}");
+    }
+    cargo_tools::DENY.install()
 }
 
 /// Installs the packages for building and starting containers.
 pub(crate) fn for_containers() -> Result<()> {
     install(&[&COMPILER, &CONTAINERS])?;
     start_engine();
-    Ok(())
+    compose::install()
 }
 
 /// Installs the packages for building stand-ins of third-party images. Machines that reach a registry
 /// do not need them.
 pub(crate) fn for_stand_ins() -> Result<()> {
     install(&[&STAND_INS])
-}
-
-/// Installs the packages for `cargo xtask layout`.
-pub(crate) fn for_layout() -> Result<()> {
-    install(&[&COMPILER, &RECORDER])
 }
 
 fn install(needs: &[&[Need]]) -> Result<()> {

@@ -18,18 +18,18 @@ struct Run {
     cargo: &'static str,
 }
 
-const RUNS: [Run; 14] = [
+const RUNS: [Run; 19] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p ambassador-proxy --lib simulation",
+        cargo: "test --release -p routing --lib simulation",
     },
     Run {
         image: "ambassador-proxy",
         repetitions: 1,
         amount: CASES,
-        cargo: "test --release -p ambassador-proxy --lib",
+        cargo: "test --release -p ambassador-proxy -p cache-pools -p cache-protocol -p routing --lib",
     },
     Run {
         image: "ambassador-proxy",
@@ -59,7 +59,7 @@ const RUNS: [Run; 14] = [
         image: "log-sidecar",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p log-sidecar --lib simulation",
+        cargo: "test --release -p tailing --lib simulation",
     },
     Run {
         image: "log-sidecar",
@@ -89,13 +89,13 @@ const RUNS: [Run; 14] = [
         image: "scatter-gather",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p scatter-gather --lib chaos",
+        cargo: "test --release -p gathering --lib chaos",
     },
     Run {
         image: "workqueue-worker",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p workqueue-worker --lib everything",
+        cargo: "test --release -p queue --lib everything",
     },
     Run {
         image: "workqueue-worker",
@@ -103,9 +103,43 @@ const RUNS: [Run; 14] = [
         amount: GIGABYTES,
         cargo: "test --release -p workqueue-worker --test it gigabytes",
     },
+    Run {
+        image: "ambassador-proxy",
+        repetitions: 1,
+        amount: THOROUGH,
+        cargo: "test --release -p ambassador-proxy --test it",
+    },
+    Run {
+        image: "metrics-adapter",
+        repetitions: 1,
+        amount: THOROUGH,
+        cargo: "test --release -p metrics-adapter -p jmx",
+    },
+    Run {
+        image: "scatter-gather",
+        repetitions: 1,
+        amount: FEW_SEEDS,
+        cargo: "test --release -p gathering --lib gather::simulation",
+    },
+    Run {
+        image: "workqueue-worker",
+        repetitions: 1,
+        amount: FEW_SEEDS,
+        cargo: "test --release -p queue -p command-quoting -p workqueue-worker --lib",
+    },
+    Run {
+        image: "leader-elector",
+        repetitions: 1,
+        amount: THOROUGH,
+        cargo: "test --release -p leader-elector --test it management::",
+    },
 ];
 /// Number of seeds for a simulation, beginning with `TEST_SEED`.
 const SEEDS: (&str, &str) = ("TEST_SEEDS", "100000");
+/// The same for simulations in which a seed takes seconds.
+const FEW_SEEDS: (&str, &str) = ("TEST_SEEDS", "100");
+/// With any value, tests that ask `testing::rng::amount` have their full size.
+const THOROUGH: (&str, &str) = ("TEST_SEEDS", "1");
 /// Number of times that a process is killed.
 const KILLS: (&str, &str) = ("TEST_SEEDS", "100");
 /// Seconds for which a store does not answer.

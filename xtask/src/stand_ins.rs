@@ -73,7 +73,7 @@ fn build() -> Result<()> {
     let base = format!("stand-in/root:{}", edition());
     if !has_image(&base) {
         setup::for_stand_ins()?;
-        import(&base)?;
+        import_main_containers(&base)?;
     }
     for container in &ALL {
         docker(&["tag", &base, &container.stand_in()])?;
@@ -86,14 +86,32 @@ fn build() -> Result<()> {
     Ok(())
 }
 
-/// Builds the root file system and passes it to Docker through a pipe.
-fn import(name: &str) -> Result<()> {
+/// Builds the root file system that all stand-ins of the recipes share.
+fn import_main_containers(name: &str) -> Result<()> {
     let packages: Vec<&str> = ALL.iter().flat_map(|it| it.packages).copied().collect();
+    let mut hooks = Vec::new();
+    for (package, program) in ALL.iter().filter_map(|it| it.program) {
+        let programs = testing::python::programs(package).context("a program for the stand-ins")?;
+        let program = programs.join(program);
+        hooks.push(format!("copy-in {} /usr/bin", program.display()));
+    }
+    import(name, &packages, &hooks, &[])
+}
+
+/// Builds a Debian file system with these packages, and passes it to Docker through a pipe. mmdebstrap runs the `hooks`
+/// at its end. `settings` are instructions of a Dockerfile, such as `ENV A=b`.
+pub(crate) fn import(
+    name: &str,
+    packages: &[&str],
+    hooks: &[String],
+    settings: &[String],
+) -> Result<()> {
     let include = format!("--include={}", packages.join(","));
     let mut make = command("mmdebstrap", &["--quiet", "--variant=essential", &include]);
     for (kind, value) in [
         ("aptopt", "APT::Install-Recommends \"false\""),
         ("dpkgopt", "path-exclude=/usr/share/doc/*"),
+        ("dpkgopt", "path-include=/usr/share/doc/*/copyright"),
         ("dpkgopt", "path-exclude=/usr/share/locale/*"),
         ("dpkgopt", "path-exclude=/usr/share/man/*"),
         // Only needed to build Java runtimes; a fifth of the file system.
@@ -103,17 +121,15 @@ fn import(name: &str) -> Result<()> {
     ] {
         make.arg(format!("--{kind}={value}"));
     }
-    for (package, program) in ALL.iter().filter_map(|it| it.program) {
-        let programs = testing::python::programs(package).context("a program for the stand-ins")?;
-        let copy = format!("copy-in {} /usr/bin", programs.join(program).display());
-        make.arg(format!("--customize-hook={copy}"));
-    }
+    make.args(hooks.iter().map(|hook| format!("--customize-hook={hook}")));
     make.args([SUITE, "-"]).stdout(Stdio::piped());
     println!("$ {} | docker import - {name}", shown(&make));
     let mut make = make.spawn().context("start mmdebstrap")?;
     let tar = make.stdout.take().expect("piped above");
     let imported = Command::new("docker")
-        .args(["import", "-", name])
+        .arg("import")
+        .args(settings.iter().map(|it| format!("--change={it}")))
+        .args(["-", name])
         .stdin(tar)
         .status();
     let made = make.wait().context("wait for mmdebstrap")?;

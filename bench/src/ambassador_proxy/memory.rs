@@ -30,7 +30,7 @@ const PIECE: usize = 64 * 1024;
 /// How long the receiver of a large value stops reading in the middle.
 const STALL: Duration = Duration::from_secs(1);
 /// Time for a proxy to become idle before its memory is read.
-const SETTLE: Duration = Duration::from_secs(1);
+pub(super) const SETTLE: Duration = Duration::from_secs(1);
 /// Timeout of each read and write; longer than any stall.
 const MOVES_WITHIN: Duration = Duration::from_secs(30);
 /// The key of the large value.
@@ -208,7 +208,7 @@ fn write_large(port: u16, half_way: impl Fn() -> Result<()>) -> Result<()> {
 }
 
 /// Reads as many bytes as `wanted` has, and fails if they differ.
-fn expect(stream: &mut TcpStream, wanted: &[u8]) -> Result<()> {
+pub(super) fn expect(stream: &mut TcpStream, wanted: &[u8]) -> Result<()> {
     let mut found = vec![0; wanted.len()];
     stream.read_exact(&mut found)?;
     ensure!(
@@ -222,7 +222,7 @@ fn expect(stream: &mut TcpStream, wanted: &[u8]) -> Result<()> {
 }
 
 /// Connects to a loopback port, with timeouts for reading and writing.
-fn stream_to(port: u16) -> Result<TcpStream> {
+pub(super) fn stream_to(port: u16) -> Result<TcpStream> {
     let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(MOVES_WITHIN))?;
     stream.set_write_timeout(Some(MOVES_WITHIN))?;

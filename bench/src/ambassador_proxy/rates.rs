@@ -143,7 +143,7 @@ pub(super) fn scaling(bench: &Bench, report: &mut Report) -> Result<()> {
     let start = |workers| Proxy::start(bench, &bench.programs[0], &servers, workers, tested);
     let mut proxies = [start(1)?, start(2)?];
     let all = measure_in_turn(bench.scaled(ROUNDS), &mut proxies, |proxy, _, figures| {
-        measure(bench, &servers, proxy, &GET_16, figures)
+        measure(bench.window(), &servers, proxy, &GET_16, figures)
     })?;
     for (workers, figures) in all.iter().enumerate() {
         let rate = figures.summary("rate", 0);
@@ -183,7 +183,8 @@ fn compare(
         write_keys(proxies[0].port, servers)?;
     }
     let all = measure_in_turn(bench.scaled(ROUNDS), &mut proxies, |proxy, _, figures| {
-        measure(bench, servers, proxy, workload, figures).with_context(|| proxy.failed_at(label))
+        measure(bench.window(), servers, proxy, workload, figures)
+            .with_context(|| proxy.failed_at(label))
     })?;
     for (proxy, result) in proxies.iter().zip(&all) {
         let median = |name| result.median(name);
@@ -211,8 +212,8 @@ fn compare(
 }
 
 /// Measures one round of a workload with a proxy.
-fn measure(
-    bench: &Bench,
+pub(super) fn measure(
+    window: load::Window,
     servers: &Servers,
     proxy: &Proxy,
     workload: &Workload,
@@ -222,7 +223,7 @@ fn measure(
     let connections = [&batches[..]; CLIENTS];
     // CPU times when measuring begins, and when it ends.
     let mut cpu_times = Vec::new();
-    let outcome = load::closed(proxy.port, &connections, bench.window(), || {
+    let outcome = load::closed(proxy.port, &connections, window, || {
         cpu_times.push(CpuTimes::read(proxy, servers)?);
         Ok(())
     })?;
@@ -248,7 +249,7 @@ fn measure(
 }
 
 /// Adds a note about the CPU that other programs used. Assigning cores does not keep them away.
-fn note_others(section: &mut Section, most: f64) {
+pub(super) fn note_others(section: &mut Section, most: f64) {
     let most = most * 100.0;
     let verdict = if most > 10.0 {
         ": **the figures are unreliable**"
@@ -270,7 +271,7 @@ impl CpuTimes {
         Ok(Self {
             user_ticks,
             kernel_ticks,
-            proxy: usage::cpu(proxy.child.pid())?,
+            proxy: proxy.cpu()?,
             machine: usage::cpu_of_machine()?,
             generator: usage::cpu_of_this_thread()?,
             servers: servers.cpu()?,

@@ -30,6 +30,8 @@ pub(super) struct Proxy {
     pub(super) name: &'static str,
     pub(super) port: u16,
     pub(super) child: Child,
+    /// A program between the proxy and the servers, whose CPU time counts as that of the proxy.
+    pub(super) tunnel: Option<Child>,
 }
 
 // === impl Servers ===
@@ -45,6 +47,15 @@ impl Servers {
             ports,
             running,
         })
+    }
+
+    /// Redis servers that the caller has started.
+    pub(super) fn of_redis(ports: Vec<u16>, running: Vec<Child>) -> Self {
+        Self {
+            redis: true,
+            ports,
+            running,
+        }
     }
 
     /// Starts canned servers: threads of this process that answer `GET` with a value made of the
@@ -87,19 +98,29 @@ impl Servers {
 
 /// Starts a server and waits until it accepts connections.
 pub(super) fn start_server(bench: &Bench, redis: bool, port: u16) -> Result<Child> {
+    if redis {
+        return start_redis(bench, port, "");
+    }
     // memcached refuses to run as root without `-u root`; `-U 0` turns UDP off.
-    let (program, arguments) = if redis {
-        let arguments = format!("--port {port} --bind 127.0.0.1 --save  --appendonly no");
-        ("redis-server", arguments)
-    } else {
-        (
-            "memcached",
-            format!("-p {port} -l 127.0.0.1 -U 0 -u root -t 1 -m 256 -c 4096"),
-        )
-    };
+    let arguments = format!("-p {port} -l 127.0.0.1 -U 0 -u root -t 1 -m 256 -c 4096");
+    start_listening(bench, "memcached", &arguments, port)
+}
 
+/// Starts Redis without persistence and with further `options`, and waits until it accepts connections.
+pub(super) fn start_redis(bench: &Bench, port: u16, options: &str) -> Result<Child> {
+    let arguments = format!("--port {port} --bind 127.0.0.1 --save  --appendonly no {options}");
+    start_listening(bench, "redis-server", arguments.trim_end(), port)
+}
+
+/// Starts a program on the cores of the servers, and waits until it accepts connections.
+pub(super) fn start_listening(
+    bench: &Bench,
+    program: &str,
+    arguments: &str,
+    port: u16,
+) -> Result<Child> {
     let rest = &bench.layout.rest;
-    let mut child = child::start(Path::new(program), &arguments, rest, bench.folder());
+    let mut child = child::start(Path::new(program), arguments, rest, bench.folder());
     child::await_listening(&mut child, port)?;
     Ok(child)
 }
@@ -164,7 +185,14 @@ impl Proxy {
             name: program.name,
             port,
             child,
+            tunnel: None,
         })
+    }
+
+    /// CPU time of the proxy and its tunnel so far.
+    pub(super) fn cpu(&self) -> Result<Duration> {
+        let programs = std::iter::once(&self.child).chain(&self.tunnel);
+        programs.map(|child| usage::cpu(child.pid())).sum()
     }
 
     /// Starts both proxies in front of the same servers. The proxy that is not being measured is

@@ -8,12 +8,12 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use testing::free_port;
-use workqueue_worker::pipeline::{Pipeline, Stage};
-use workqueue_worker::queue::{
+use queue::pipeline::{Pipeline, Stage};
+use queue::{
     Claim, File, Outcome, Queue, Reply, Report as Completion, Request, Submission, Submitted,
 };
-use workqueue_worker::store::disk::Disk;
+use testing::free_port;
+use workqueue_worker::Disk;
 
 use super::server::Server;
 use crate::figures::measure_in_turn;

@@ -19,7 +19,7 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(120);
 
 /// Pause between two checks of all containers. Each check starts two `docker` processes, which need
 /// as much CPU time as the containers.
-const HEALTH_CHECK_EVERY: Duration = Duration::from_millis(500);
+const HEALTH_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Template for `docker inspect`: a container's name, state and health. A container that has
 /// finished with exit code 0 counts as healthy, and so does one without a health check.
@@ -30,8 +30,6 @@ const STATE_TEMPLATE: &str = "{{.Name}} \
 
 /// A compose project with a unique name, so that several copies of a recipe can run side by side.
 pub struct Compose {
-    /// `docker compose` or `docker-compose`.
-    program: &'static [&'static str],
     file: PathBuf,
     project: String,
     /// Variables of the recipe that differ from their defaults.
@@ -40,13 +38,19 @@ pub struct Compose {
     kept: AtomicBool,
 }
 
-/// The compose command of this machine: version 2 if it is installed, else 1.29.
+/// Whether this machine has `docker compose` in a version that can run the recipes.
 #[must_use]
-pub fn program() -> Option<&'static [&'static str]> {
-    const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
-    PROGRAMS
-        .into_iter()
-        .find(|words| output(Command::new(words[0]).args(&words[1..]).args(["version"])).is_ok())
+pub fn is_installed() -> bool {
+    // Some builds do not know their version number. This recipe needs the newest features.
+    let recipe = root().join("compose/workqueue-redis.yml");
+    docker(&[
+        "compose",
+        "-f",
+        &recipe.to_string_lossy(),
+        "config",
+        "--quiet",
+    ])
+    .is_ok()
 }
 
 /// A unique project name that begins with `name`. The suffix is random and not counted, because
@@ -63,7 +67,7 @@ impl Compose {
     /// Starts `compose/<recipe>.yml` and waits until every container is healthy.
     ///
     /// # Errors
-    /// There is no compose command, or a container does not become healthy. Containers that were
+    /// A container does not become healthy. Containers that were
     /// started are removed.
     pub fn start(recipe: &str) -> Result<Self> {
         Self::start_with(recipe, &[])
@@ -88,7 +92,11 @@ impl Compose {
         Self::of_folder(folder, recipe)?.started()
     }
 
-    fn started(self) -> Result<Self> {
+    /// Starts the containers, and waits until all are healthy.
+    ///
+    /// # Errors
+    /// See [`Compose::start`].
+    pub fn started(self) -> Result<Self> {
         if let Err(error) = self.up(&[]).and_then(|()| self.wait_healthy()) {
             bail!(
                 "{} did not start: {error:#}; its log:\n{}",
@@ -103,36 +111,53 @@ impl Compose {
     /// name [`Compose::project`]; they are removed when the value is dropped.
     ///
     /// # Errors
-    /// There is no compose command, or no recipe of this name.
+    /// There is no recipe of this name.
     pub fn not_started(recipe: &str) -> Result<Self> {
         Self::of_folder(&root(), recipe)
     }
 
     fn of_folder(folder: &Path, recipe: &str) -> Result<Self> {
-        let program = program().context("neither `docker compose` nor `docker-compose` works")?;
-        let file = folder.join("compose").join(format!("{recipe}.yml"));
+        Self::of_file(
+            &folder.join("compose").join(format!("{recipe}.yml")),
+            recipe,
+        )
+    }
+
+    /// A project without containers, for any compose file. The name of the project begins with `name`.
+    ///
+    /// # Errors
+    /// The file is missing.
+    pub fn of_file(file: &Path, name: &str) -> Result<Self> {
         if !file.is_file() {
-            bail!("there is no recipe {recipe}: {} is missing", file.display());
+            bail!("there is no recipe {name}: {} is missing", file.display());
         }
         Ok(Self {
-            program,
-            file,
-            project: project(recipe),
+            file: file.to_owned(),
+            project: project(name),
             settings: Vec::new(),
             kept: false.into(),
         })
+    }
+
+    /// Gives the project this name instead of a unique one.
+    #[must_use]
+    pub fn named(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.project);
+        self
+    }
+
+    /// Sets a variable of the file.
+    #[must_use]
+    pub fn with(mut self, name: &'static str, value: &'static str) -> Self {
+        self.settings.push((name, value));
+        self
     }
 
     /// The beginning of a compose command for this project, to be shown to the user.
     #[must_use]
     pub fn hint(&self) -> String {
         let file = self.file.strip_prefix(root()).unwrap_or(&self.file);
-        format!(
-            "{} -p {} -f {}",
-            self.program.join(" "),
-            self.project,
-            file.display()
-        )
+        format!("docker compose -p {} -f {}", self.project, file.display())
     }
 
     /// Name of the project. The names of its networks and volumes begin with it.
@@ -166,7 +191,7 @@ impl Compose {
         Ok(ids)
     }
 
-    /// Runs `docker VERB` for the container of a service, where the verb is kill, start, pause,
+    /// Runs `docker VERB` for the container of a service, where the verb is kill, start, restart, pause,
     /// unpause or stop.
     ///
     /// # Errors
@@ -175,12 +200,32 @@ impl Compose {
         docker::control(verb, &self.container(service)?)
     }
 
-    /// Address on the host at which a port of a service is published.
+    /// Kills the first process of a service, so that the restart policy acts as after a crash. Returns when the
+    /// container has started again.
+    ///
+    /// # Errors
+    /// The container is not running, or does not start again.
+    pub fn crash(&self, service: &str) -> Result<()> {
+        let container = self.container(service)?;
+        let process = || docker::inspect(&container, "{{if .State.Pid}}{{.State.Pid}}{{end}}");
+        let killed = process()?;
+        // After `docker kill`, the engine would not start the container again.
+        output(Command::new("sh").args(["-c", "kill -KILL \"$0\"", &killed]))?;
+        wait::until("the container to start again", HEALTHY_WITHIN, || {
+            Ok(Some(process()?).filter(|new| !new.is_empty() && *new != killed))
+        })
+        .map(drop)
+    }
+
+    /// Address on the host at which a port of a service is published, by the service itself or by its pod.
     ///
     /// # Errors
     /// The port is not published.
     pub fn address(&self, service: &str, port: u16) -> Result<SocketAddr> {
-        docker::published(&self.container(service)?, port).with_context(|| service.to_owned())
+        let container = self.container(service)?;
+        let network = docker::inspect(&container, "{{.HostConfig.NetworkMode}}")?;
+        let holder = network.strip_prefix("container:").unwrap_or(&container);
+        docker::published(holder, port).with_context(|| service.to_owned())
     }
 
     /// Waits until every container of the project is healthy.
@@ -256,11 +301,13 @@ impl Compose {
     }
 
     /// Runs a compose command for this project and returns what it printed.
-    fn run(&self, arguments: &[&str]) -> Result<String> {
-        let mut command = Command::new(self.program[0]);
+    ///
+    /// # Errors
+    /// The command fails.
+    pub fn run(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new("docker");
         command
-            .args(&self.program[1..])
-            .args(["-p", &self.project, "-f"])
+            .args(["compose", "-p", &self.project, "-f"])
             .arg(&self.file)
             .args(arguments)
             .envs(main_containers::variables())

@@ -38,7 +38,7 @@ pub fn docker(arguments: &[&str]) -> Result<String> {
     Engine::default().docker(arguments)
 }
 
-/// Runs `docker VERB CONTAINER`, where the verb is kill, start, pause, unpause or stop.
+/// Runs `docker VERB CONTAINER`, where the verb is kill, start, restart, pause, unpause or stop.
 ///
 /// # Errors
 /// See [`docker`].

@@ -66,8 +66,6 @@ pub struct Instance {
     pub valid_for_ms: u64,
     /// Whether the instance is paused between reading and writing.
     pub paused: bool,
-    /// Id of the process that works.
-    pub process: u32,
     /// Number of writes that the store accepted.
     pub accepted: u64,
     /// Number of requests that the store refused.
@@ -124,6 +122,12 @@ pub fn app(instance: usize) -> String {
     format!("app-{instance}")
 }
 
+/// Name of the service that holds the network of an instance.
+#[must_use]
+pub fn pod(instance: usize) -> String {
+    format!("pod-{instance}")
+}
+
 /// Name of the service of a sidecar.
 #[must_use]
 pub fn sidecar(instance: usize) -> String {
@@ -154,12 +158,12 @@ impl LeaderElection {
         Ok(recipe)
     }
 
-    /// Address of an application on the host. It changes whenever the container starts.
+    /// Address of an application on the host. The address changes whenever the pod starts.
     ///
     /// # Errors
     /// The container is not running.
     pub fn app(&self, instance: usize) -> Result<SocketAddr> {
-        self.compose.address(&app(instance), 8000)
+        self.compose.address(&pod(instance), 8000)
     }
 
     /// Address on the host of a sidecar's probes and metrics.
@@ -167,7 +171,7 @@ impl LeaderElection {
     /// # Errors
     /// The container of its application is not running.
     pub fn probe(&self, instance: usize) -> Result<SocketAddr> {
-        self.compose.address(&app(instance), 9611)
+        self.compose.address(&pod(instance), 9611)
     }
 
     /// Address of the store on the host.
@@ -321,7 +325,7 @@ impl LeaderElection {
         Ok(())
     }
 
-    /// Kills the process of an application that works. Another one is started in its place.
+    /// Lets an application crash. Docker starts its container again.
     ///
     /// # Errors
     /// The container is not running.
@@ -358,7 +362,7 @@ impl LeaderElection {
     /// # Errors
     /// The Docker engine refuses.
     pub fn disconnect(&self, instance: usize) -> Result<()> {
-        let container = self.id(&app(instance))?;
+        let container = self.id(&pod(instance))?;
         docker(&["network", "disconnect", &self.network(), &container]).map(drop)
     }
 
@@ -367,7 +371,7 @@ impl LeaderElection {
     /// # Errors
     /// The Docker engine refuses.
     pub fn connect(&self, instance: usize) -> Result<()> {
-        let name = app(instance);
+        let name = pod(instance);
         let container = self.id(&name)?;
         let network = self.network();
         docker(&["network", "connect", "--alias", &name, &network, &container]).map(drop)
@@ -379,7 +383,7 @@ impl LeaderElection {
     /// The container does not exist.
     pub fn inner_address(&self, instance: usize) -> Result<String> {
         const ADDRESS: &str = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
-        inspect(&self.id(&app(instance))?, ADDRESS)
+        inspect(&self.id(&pod(instance))?, ADDRESS)
     }
 
     /// Deletes everything that a sidecar has on its disk. The sidecar must not be running.
@@ -408,7 +412,7 @@ impl LeaderElection {
 /// Asks the sidecars through their applications, because their own API is not published.
 fn leader_query(compose: &Arc<Compose>) -> LeaderQuery {
     let compose = Arc::clone(compose);
-    let published = Published::new(move |instance| compose.address(&app(instance), 8000));
+    let published = Published::new(move |instance| compose.address(&pod(instance), 8000));
     let request = http::request("GET", "/leadership", &[], "");
     Arc::new(move |instance| {
         let answer = published.ask(instance, &request)?;

@@ -1,13 +1,16 @@
-//! Starts the recipes of `compose/`, uses them, breaks them and removes them again.
+//! Starts the recipes of `compose/` and `kubernetes/`, uses them, breaks them and removes them again.
 //!
-//! The end-to-end tests in `tests/it/` and `cargo xtask demo` are both built on this library. It
-//! does not build images: `cargo xtask images` does, and `cargo xtask test` runs that first.
+//! The end-to-end tests in `tests/` and `cargo xtask demo` are both built on this library. It
+//! does not build images: `cargo xtask images` does, and `cargo xtask e2e` runs that first.
 
 mod answer;
 pub mod compose;
 pub mod container_init;
 pub mod docker;
+pub mod first_example;
 pub mod fleet;
+pub mod guide;
+pub mod kubernetes;
 pub mod leader_election;
 pub mod log_saver;
 pub mod main_containers;

@@ -39,8 +39,7 @@ impl LogSaver {
         self.web
     }
 
-    /// Address on the host of the sidecar's probes and metrics. It changes whenever the sidecar
-    /// starts.
+    /// Address on the host of the sidecar's probes and metrics.
     ///
     /// # Errors
     /// The sidecar is not running.

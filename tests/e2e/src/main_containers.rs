@@ -1,6 +1,8 @@
 //! The images of other projects that the recipes use, and their replacements where they cannot be
 //! pulled.
 
+use std::sync::OnceLock;
+
 use crate::docker::has_image;
 
 /// Debian release from which the replacements are built.
@@ -80,6 +82,12 @@ pub const ALL: [MainContainer; 7] = [
 /// Variables that are already set in the environment are left out.
 #[must_use]
 pub fn variables() -> Vec<(&'static str, String)> {
+    // Each answer costs two `docker` processes for each image.
+    static VARIABLES: OnceLock<Vec<(&str, String)>> = OnceLock::new();
+    VARIABLES.get_or_init(ask_for_variables).clone()
+}
+
+fn ask_for_variables() -> Vec<(&'static str, String)> {
     let mut variables = Vec::new();
     for container in &ALL {
         let is_set = std::env::var_os(container.variable).is_some();

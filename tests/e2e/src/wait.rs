@@ -6,6 +6,8 @@ use anyhow::{Result, bail};
 
 /// Pause between two checks of a condition.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Longest pause after a check that was slow.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Calls `condition` until it returns a value, and returns that value.
 ///
@@ -21,7 +23,7 @@ pub fn until<T>(
     until_every(PAUSE, what, limit, condition)
 }
 
-/// Does the same as [`until`], with a pause of `every` between two calls of the condition.
+/// Does the same as [`until`], with a pause of at least `every` between two calls of the condition.
 ///
 /// # Errors
 /// See [`until`].
@@ -33,13 +35,15 @@ pub fn until_every<T>(
 ) -> Result<T> {
     let start = Instant::now();
     loop {
+        let check_start = Instant::now();
         if let Some(value) = condition()? {
             return Ok(value);
         }
         if start.elapsed() > limit {
             bail!("waited {limit:?} for {what}");
         }
-        pause(every);
+        // Many checks start programs. On a busy machine, they must leave time for the containers that they wait for.
+        pause(every.max(check_start.elapsed().min(PAUSE_MAX)));
     }
 }
 

@@ -11,6 +11,8 @@ use crate::wait;
 
 /// Longest wait until the queue reports a change.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
+/// Pause between two looks at a queue that makes progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// Folder in the containers with the submitted texts.
 pub(crate) const TEXTS: &str = "/data/texts";
 
@@ -33,7 +35,7 @@ impl WorkQueue {
         })
     }
 
-    /// Address on the host of the page that shows the stages. It changes whenever the queue starts.
+    /// Address on the host of the page that shows the stages.
     ///
     /// # Errors
     /// The queue is not running.
@@ -86,12 +88,22 @@ impl WorkQueue {
     /// reason.
     ///
     /// # Errors
-    /// The wait takes too long.
+    /// The queue makes no progress.
     pub fn given_up(&self, worker: &str) -> Result<String> {
-        wait::until("the text in Latin-1 to be given up", SEEN_WITHIN, || {
-            let logs = self.ask(worker, &["logs"]).unwrap_or_default();
-            Ok(logs.contains("exit 65").then_some(logs))
-        })
+        let logs = || self.ask(worker, &["logs"]).unwrap_or_default();
+        let counted = || items_done(&self.ask(worker, &["status"]).ok()?, "count");
+        // The text may be the last of all, so the time limit begins anew whenever another one is counted.
+        loop {
+            let before = counted();
+            let logs = wait::until("the text in Latin-1 to be given up", SEEN_WITHIN, || {
+                let logs = logs();
+                Ok((logs.contains("exit 65") || counted() > before).then_some(logs))
+            })?;
+            if logs.contains("exit 65") {
+                return Ok(logs);
+            }
+            wait::pause(PROGRESS_EVERY);
+        }
     }
 
     /// Lets the program accept Latin-1, tries the text again, and waits until all texts are done.

@@ -90,7 +90,7 @@ impl WorkQueueOnRedis {
         anyhow::bail!("no container has the address {url}")
     }
 
-    /// Kills the primary Redis server of the queue, and starts it again when its replica has taken over. Returns the
+    /// Kills the primary Redis server of the queue for good, and waits until its replica has taken over. Returns the
     /// names of both.
     ///
     /// # Errors
@@ -101,7 +101,6 @@ impl WorkQueueOnRedis {
         let new = wait::until("a replica to take over", SEEN_WITHIN, || {
             Ok(self.primary().ok())
         })?;
-        self.queue.compose.control("start", &old)?;
         Ok((old, new))
     }
 
@@ -146,7 +145,7 @@ impl WorkQueueOnRedis {
     /// # Errors
     /// An item cannot be finished.
     pub fn wait(&self) -> Result<String> {
-        // The command fails at once while the primary Redis server has no replica.
+        // The command fails at once while no process serves the queue.
         wait::until("all texts to be counted", COUNTED_WITHIN, || {
             let command = ["wait", "all", "--timeout", "30s"];
             Ok(self.queue.ask(WORKER, &command).ok())

@@ -14,7 +14,7 @@ const WRITES: u64 = 5;
 
 pub(super) fn run(args: &Args) -> Result<()> {
     step("Start three instances of an application, a leader-elector beside each, and a store.");
-    println!("Waiting until the seven containers of compose/leader-election.yml are healthy …");
+    println!("Waiting until the containers of compose/leader-election.yml are healthy …");
     let recipe = LeaderElection::start(Hold::Renew)?;
     show(
         &recipe.compose,

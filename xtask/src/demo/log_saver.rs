@@ -12,7 +12,7 @@ const REQUESTS: u32 = 300;
 
 pub(super) fn run(args: &Args) -> Result<()> {
     step("Start nginx, log-sidecar, and a store that speaks S3.");
-    println!("Waiting until the three containers of compose/log-saver.yml are healthy …");
+    println!("Waiting until the containers of compose/log-saver.yml are healthy …");
     let recipe = LogSaver::start()?;
     show(
         &recipe.compose,

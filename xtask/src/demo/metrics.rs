@@ -22,7 +22,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
     step(
         "Start a shop in a JVM, a mailer that sends statsd, an adapter beside each, and Prometheus.",
     );
-    println!("Waiting until the five containers of compose/metrics.yml are healthy …");
+    println!("Waiting until the containers of compose/metrics.yml are healthy …");
     let recipe = Metrics::start()?;
     show(
         &recipe.compose,

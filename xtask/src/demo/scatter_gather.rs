@@ -8,7 +8,7 @@ use super::{Args, hint, show, step};
 
 pub(super) fn run(args: &Args) -> Result<()> {
     step("Start scatter-gather, two shards with two copies each, and a merge container.");
-    println!("Waiting until the six containers of compose/scatter-gather.yml are healthy …");
+    println!("Waiting until the containers of compose/scatter-gather.yml are healthy …");
     let recipe = ScatterGather::start()?;
     show(
         &recipe.compose,

@@ -20,7 +20,7 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) fn run(args: &Args) -> Result<()> {
     step("Start an application with ambassador-proxy, three memcached and three Redis servers.");
-    println!("Waiting until the eight containers of compose/sharded-cache.yml are healthy …");
+    println!("Waiting until the containers of compose/sharded-cache.yml are healthy …");
     let recipe = ShardedCache::start()?;
     show(
         &recipe.compose,

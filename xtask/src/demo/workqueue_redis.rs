@@ -40,6 +40,7 @@ fn steps(recipe: &WorkQueueOnRedis) -> Result<()> {
     println!("{}", recipe.wait()?);
     println!("{} has taken the place of {owner}.", recipe.owner()?);
     queue.compose.control("start", &owner)?;
+    queue.compose.control("start", &old)?;
 
     step("No items are left, so `scale` removes its workers.");
     scaler.wait_for_copies(0)?;

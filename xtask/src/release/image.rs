@@ -114,10 +114,8 @@ fn with_time(layer: &[u8], time: u64) -> Result<Vec<u8>> {
 fn time(seconds: u64) -> String {
     let time = i64::try_from(seconds)
         .ok()
-        .and_then(|it| chrono::DateTime::from_timestamp(it, 0));
-    time.unwrap_or_default()
-        .format("%Y-%m-%dT%H:%M:%SZ")
-        .to_string()
+        .and_then(|it| jiff::Timestamp::from_second(it).ok());
+    time.unwrap_or_default().to_string()
 }
 
 #[cfg(test)]

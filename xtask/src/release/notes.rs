@@ -20,17 +20,17 @@ fn how_to_use(version: &str, registry: Option<&str>) -> String {
 
 ```sh
 docker run --rm -d --name leader --network host {prefix}leader-elector:{version} --backend single
-curl -X POST localhost:4040/becomeLeader
+curl --retry 10 --retry-all-errors --silent -X POST localhost:4040/becomeLeader
 ```
 
 The files of this release:
 
 - `recipes-{version}.tar.gz`: compose files and Kubernetes manifests that name the images of this release. Unpack \
-them and begin with the comment at the top of a file.
-- `IMAGE-{version}-linux-MACHINE.tar.gz`: the program without a container, and its manual.
+them and begin with the README of a recipe, or extend the fragments in `compose/sidecars/`.
+- `IMAGE-{version}-linux-MACHINE.tar.gz`: the program without a container, its manual and the licences.
 - `IMAGE-{version}-image-MACHINE.tar.gz`: the image for `docker load`, if a machine reaches no registry.
-- `IMAGE-{version}-crates.cdx.json`: the libraries in the program, as a CycloneDX list.
-- `SHA256SUMS`: checksums for `sha256sum --check`.
+- `IMAGE-{version}-libraries-MACHINE.cdx.json`: the libraries in the program, as a CycloneDX list.
+- `SHA256SUMS`: checksums for `sha256sum --check SHA256SUMS`. Add `--ignore-missing` if you have only some files.
 "
     )
 }

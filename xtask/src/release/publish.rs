@@ -1,11 +1,13 @@
 //! Uploads a release: images to a registry, and all files to GitHub.
 
-use std::fs;
+use std::io::{Read, Write};
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use flate2::read::GzDecoder;
 
 use super::target::Target;
-use super::{NOTES, Release, VERSION};
+use super::{NOTES, Release, TemporaryName, VERSION, image, read};
 use crate::process::{command, run as run_command, run_quietly};
 
 /// Where images are pushed.
@@ -26,11 +28,9 @@ pub(super) fn push(
         let name = format!("{}/{image}:{VERSION}", destination.registry);
         let mut pushed = Vec::new();
         for target in targets {
-            let archive = release.image_archive(image, target).display().to_string();
-            run_quietly(&mut command("docker", &["load", "--input", &archive]))?;
             let own_name = format!("{name}-{}", target.docker_arch);
-            let local_name = format!("{image}:{VERSION}");
-            run_quietly(&mut command("docker", &["tag", &local_name, &own_name]))?;
+            load_as(release, image, target, &own_name)?;
+            let _loaded = TemporaryName(own_name.clone());
             run_quietly(&mut command("docker", &["push", &own_name]))?;
             pushed.push(own_name);
         }
@@ -47,7 +47,7 @@ pub(super) fn push(
         let mut push = command("docker", &["manifest", "push", "--purge"]);
         let output = push.args(insecure).arg(&name).output()?;
         let digest = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        anyhow::ensure!(
+        ensure!(
             output.status.success(),
             "docker manifest push {name}: {}",
             String::from_utf8_lossy(&output.stderr).trim()
@@ -62,17 +62,68 @@ pub(super) fn push(
     Ok(())
 }
 
+/// Loads an image of the release into Docker under this name alone. The archive itself also has the local name, and
+/// would take it from the image that has it.
+fn load_as(release: &Release, image: &str, target: &Target, name: &str) -> Result<()> {
+    let mut archive = Vec::new();
+    GzDecoder::new(&read(&release.image_archive(image, target))?[..]).read_to_end(&mut archive)?;
+    let renamed = image::reproducible(&archive, &[name.to_owned()], target, release.committed)?;
+
+    let mut load = command("docker", &["load", "--quiet"]);
+    let mut child = load.stdin(Stdio::piped()).spawn().context("start docker")?;
+    let written = child.stdin.take().expect("piped above").write_all(&renamed);
+    let status = child.wait()?;
+    ensure!(status.success(), "docker load of {name}: {status}");
+    written.context("send an image to docker load")
+}
+
 /// Creates the release on GitHub, with all files. The command `gh` knows the repository and the account.
 pub(super) fn create_release(release: &Release) -> Result<()> {
+    run_command(&mut create_command(release)?)
+}
+
+fn create_command(release: &Release) -> Result<Command> {
     let tag = format!("v{VERSION}");
-    let notes = release.folder.join(NOTES).display().to_string();
+    let notes = release.folder.join(NOTES);
     let mut create = command("gh", &["release", "create", &tag, "--verify-tag"]);
-    create.args(["--title", VERSION, "--notes-file", &notes]);
-    for entry in fs::read_dir(&release.folder)? {
-        let path = entry?.path();
-        if !path.ends_with(NOTES) {
-            create.arg(path);
+    create
+        .arg(format!("--title={VERSION}"))
+        .arg(format!("--notes-file={}", notes.display()))
+        .args(release.files()?);
+    Ok(create)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+    use crate::release::CHECKSUMS;
+
+    #[test]
+    fn the_checksums_verify_with_the_uploaded_files_alone() {
+        let built = tempfile::tempdir().unwrap();
+        let release = Release {
+            folder: built.path().to_owned(),
+            committed: 0,
+            registry: None,
+            source: None,
+            compression: flate2::Compression::fast(),
+        };
+        for name in [NOTES, "program.tar.gz"] {
+            fs::write(built.path().join(name), name).unwrap();
         }
+        release.write_checksums().unwrap();
+
+        let downloads = tempfile::tempdir().unwrap();
+        for argument in create_command(&release).unwrap().get_args() {
+            if let Ok(name) = Path::new(argument).strip_prefix(built.path()) {
+                fs::copy(argument, downloads.path().join(name)).unwrap();
+            }
+        }
+        let mut check = command("sha256sum", &["--check", CHECKSUMS]);
+        let output = check.current_dir(&downloads).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
-    run_command(&mut create)
 }

@@ -10,9 +10,21 @@ use anyhow::{Context, Result, ensure};
 use super::{VERSION, append};
 use crate::process::{chosen_images, command};
 
-/// An archive with `compose/` and `kubernetes/`. With a registry, `docker compose up` pulls the images from there.
+/// The files and folders in the archive. The manifests and the alerts refer to their pages of the manual, and
+/// the configuration files of the recipes to their schemas.
+const PATHS: [&str; 6] = [
+    "compose",
+    "kubernetes",
+    "monitoring",
+    "schemas",
+    "docs/alerts.md",
+    "docs/kubernetes.md",
+];
+
+/// An archive with the recipes and the alerts. With a registry, `docker compose up` pulls the images from there.
 pub(super) fn archive(registry: Option<&str>, modified: u64) -> Result<Vec<u8>> {
-    let mut list = command("git", &["ls-files", "-z", "compose", "kubernetes"]);
+    let mut list = command("git", &["ls-files", "-z"]);
+    list.args(PATHS);
     let output = list.output().context("list the recipes with git")?;
     ensure!(output.status.success(), "git cannot list the recipes");
     let paths = String::from_utf8(output.stdout).context("the name of a recipe is not UTF-8")?;

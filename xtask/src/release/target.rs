@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Context, Result};
+
 use crate::process::{command, succeeds};
 
 /// A kind of machine.
@@ -27,10 +29,14 @@ pub(super) const ALL: [Target; 2] = [
 // === impl Target ===
 
 impl Target {
-    /// The kind of this machine, or `None` if releases have no binaries for it.
-    pub(crate) fn of_this_machine() -> Option<Self> {
-        ALL.into_iter()
-            .find(|target| target.arch == std::env::consts::ARCH)
+    /// The kind of this machine. Fails if releases have no binaries for it.
+    pub(crate) fn of_this_machine() -> Result<Self> {
+        let target = ALL.into_iter().find(Self::is_this_machine);
+        target.with_context(|| format!("the images do not run on {}", std::env::consts::ARCH))
+    }
+
+    pub(crate) fn is_this_machine(&self) -> bool {
+        self.arch == std::env::consts::ARCH
     }
 
     /// The target's name as cargo and rustc take it.
@@ -40,7 +46,7 @@ impl Target {
 
     /// The C compiler for this target, which also links. `None` if it is the usual one of this machine.
     pub(crate) fn cross_compiler(&self) -> Option<String> {
-        let is_other = self.arch != std::env::consts::ARCH;
+        let is_other = !self.is_this_machine();
         is_other.then(|| format!("{}-linux-gnu-gcc", self.arch))
     }
 

@@ -58,7 +58,7 @@ mod tests {
     use super::script;
 
     #[test]
-    fn only_what_was_named_is_denied() {
+    fn only_the_named_services_are_denied() {
         for (arguments, code) in [
             (["prometheus", "start"], 101),
             (["collectd.service", "restart"], 101),

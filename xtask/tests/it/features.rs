@@ -5,8 +5,11 @@ use std::process::Command;
 
 use crate::{files, images, read, root};
 
+/// Names of packages, each with its features.
+type Dependencies = BTreeSet<(String, BTreeSet<String>)>;
+
 /// Dependencies with their features, as `cargo test` builds them with these arguments.
-fn dependencies(arguments: &[&str]) -> BTreeSet<(String, BTreeSet<String>)> {
+fn dependencies(arguments: &[&str]) -> Dependencies {
     let output = Command::new("cargo")
         .args([
             "tree", "--locked", "--prefix", "none", "--format", "{p}|{f}",
@@ -57,15 +60,29 @@ fn no_dependency_is_built_twice() {
     let all = dependencies(&[]);
     let mut missing = BTreeSet::new();
     for member in with_list {
-        for (package, features) in dependencies(&["--package", &member]).difference(&all) {
-            let same = all.iter().filter(|(other, _)| other == package);
-            let lacks = same.map(|(_, all)| all.difference(features).cloned().collect::<Vec<_>>());
-            let lacks = lacks.min_by_key(Vec::len).unwrap_or_default();
-            missing.insert(format!(
-                "{package} with the features {lacks:?} (for {member})"
-            ));
-        }
+        missing.extend(missing_features(&all, &["--package", &member]));
     }
-    let missing: Vec<String> = missing.into_iter().collect();
-    assert!(missing.is_empty(), "{LIST} lacks:\n{}", missing.join("\n"));
+    assert!(missing.is_empty(), "{LIST} lacks: {missing:#?}");
+}
+
+/// `cargo xtask test` builds `xtask` first.
+#[test]
+fn the_tests_reuse_the_dependencies_of_xtask() {
+    let arguments = ["--package", "xtask", "--edges", "normal,build"];
+    let missing = missing_features(&dependencies(&[]), &arguments);
+    assert!(missing.is_empty(), "xtask/Cargo.toml lacks: {missing:#?}");
+}
+
+/// Describes the dependencies that have other features with these arguments than in `all`.
+fn missing_features(all: &Dependencies, arguments: &[&str]) -> Vec<String> {
+    let mut missing = Vec::new();
+    for (package, features) in dependencies(arguments).difference(all) {
+        let same = all.iter().filter(|(other, _)| other == package);
+        let lacks = same.map(|(_, all)| all.difference(features).cloned().collect::<Vec<_>>());
+        let lacks = lacks.min_by_key(Vec::len).unwrap_or_default();
+        missing.push(format!(
+            "{package} with the features {lacks:?} (for {arguments:?})"
+        ));
+    }
+    missing
 }

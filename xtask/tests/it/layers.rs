@@ -3,32 +3,30 @@
 use crate::{files, images, read};
 
 /// Cores of the images: they make decisions, and get time and random numbers as arguments.
-const PURE: [&str; 25] = [
+const PURE: [&str; 23] = [
+    "crates/cache-pools/src",
+    "crates/cache-protocol/src",
+    "crates/command-quoting/src",
+    "crates/gathering/src",
+    "crates/queue/src",
     "crates/raft-leases/src/bootstrap",
     "crates/raft-leases/src/codec",
     "crates/raft-leases/src/election",
     "crates/raft-leases/src/membership",
+    "crates/raft-leases/src/pods",
     "crates/raft-leases/src/replica",
+    "crates/redaction/src",
+    "crates/retry-policy/src",
+    "crates/routing/src",
     "crates/statsd/src/graphite",
     "crates/statsd/src/lib",
     "crates/statsd/src/mapping",
     "crates/statsd/src/samples",
-    "images/ambassador-proxy/src/placement",
-    "images/ambassador-proxy/src/protocol",
-    "images/ambassador-proxy/src/routing",
+    "crates/tailing/src",
     "images/leader-elector/src/agent/leases",
     "images/leader-elector/src/campaign/machine",
-    "images/log-sidecar/src/generation",
-    "images/log-sidecar/src/object",
-    "images/log-sidecar/src/redaction",
-    "images/log-sidecar/src/save",
+    "images/leader-elector/src/leader_label/plan",
     "images/metrics-adapter/src/jmx_rules",
-    "images/scatter-gather/src/balance",
-    "images/scatter-gather/src/gather",
-    "images/scatter-gather/src/hedge",
-    "images/scatter-gather/src/policy",
-    "images/workqueue-worker/src/pipeline",
-    "images/workqueue-worker/src/queue",
 ];
 
 /// Names that a core must not use: runtimes, clocks and sources of random numbers.
@@ -45,6 +43,9 @@ const IMPURE: [&str; 7] = [
 /// Modules that may read the environment, beside `config`. Commands of the work queue get the
 /// environment of their worker.
 const READERS: [&str; 1] = ["images/workqueue-worker/src/exec.rs"];
+
+/// Modules that may build a tokio runtime.
+const BUILD_RUNTIMES: [&str; 1] = ["crates/resource-limits/src/blocking.rs"];
 
 fn sources() -> impl Iterator<Item = String> {
     files().into_iter().filter(|path| path.ends_with(".rs"))
@@ -111,6 +112,35 @@ fn only_configuration_reads_the_environment() {
                 !line.contains("env::var") || READERS.contains(&path.as_str()),
                 "{path}:{at}: {line}"
             );
+        }
+    }
+}
+
+#[test]
+fn only_the_resolver_has_unsafe_code() {
+    let has_unsafe = |path: &String| {
+        let mut lines = code(path).into_iter();
+        lines.any(|(_, line)| line.contains("unsafe_code") && !line.contains("#![forbid"))
+    };
+    let others = sources().filter(|path| path != file!());
+    let found: Vec<String> = others.filter(has_unsafe).collect();
+    assert_eq!(found, ["crates/resolver/src/sources.rs"]);
+}
+
+#[test]
+fn no_product_code_panics_when_a_thread_is_refused() {
+    let is_product = |path: &String| {
+        let is_test = ["test", "/simulation", "/fake"].map(|part| path.contains(part));
+        let is_shipped = path.starts_with("images/") || path.starts_with("crates/");
+        is_shipped && path.contains("/src/") && !is_test.contains(&true)
+    };
+    for path in sources().filter(is_product) {
+        let lines = code(&path).into_iter();
+        for (at, line) in lines.take_while(|(_, line)| line != "mod tests {") {
+            let starts_thread = line.contains("thread::spawn(") || line.contains("scope.spawn(");
+            let builds_runtime =
+                line.contains("Builder::new_") && !BUILD_RUNTIMES.contains(&&*path);
+            assert!(!starts_thread && !builds_runtime, "{path}:{at}: {line}");
         }
     }
 }

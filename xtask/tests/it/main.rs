@@ -1,9 +1,11 @@
 //! The tree's own rules, as tests: what a reviewer would otherwise have to see.
 
+mod cycles;
 mod features;
 mod layers;
 mod names;
 mod recipes;
+mod schemas;
 mod text;
 mod wording;
 
@@ -34,10 +36,14 @@ fn files() -> Vec<String> {
     );
     let text = String::from_utf8(output.stdout).expect("paths are UTF-8");
     // A file deleted but not yet staged is still listed.
-    text.lines()
+    let mut files: Vec<String> = text
+        .lines()
         .filter(|path| root().join(path).is_file())
         .map(str::to_owned)
-        .collect()
+        .collect();
+    // Git lists new files before those that it tracks.
+    files.sort();
+    files
 }
 
 /// The images: the folders of `images/`, sorted.

@@ -33,14 +33,18 @@ fn every_dockerfile_has_an_image() {
 
 #[test]
 fn dockerfiles_are_alike_but_for_the_name() {
+    let build = read("Dockerfile.build");
+    let rust_image = build.lines().find(|it| it.starts_with("ARG RUST_IMAGE="));
+    let rust_image = rust_image.expect("a Rust image in Dockerfile.build");
+
     for image in images() {
         let text = read(&format!("Dockerfile.{image}"));
         assert!(text.starts_with("# HOW TO USE THIS CONTAINER\n"), "{image}");
         let health = format!("CMD [\"/{image}\", \"healthcheck\"]");
         for line in [
-            "FROM scratch".to_owned(),
-            "COPY LICENSE /LICENSE".to_owned(),
-            format!("COPY dist/{image} /{image}"),
+            rust_image.to_owned(),
+            "FROM scratch AS settings".to_owned(),
+            format!(" && mv dist/images/{image} /image \\"),
             "USER 65532:65532".to_owned(),
             format!("ENTRYPOINT [\"/{image}\"]"),
             format!("HEALTHCHECK --interval=5s --timeout=3s --retries=3 {health}"),
@@ -50,9 +54,17 @@ fn dockerfiles_are_alike_but_for_the_name() {
                 "Dockerfile.{image} lacks: {line}"
             );
         }
-        for word in ["# syntax", "--chmod", "--mount", "RUN "] {
+        for word in ["# syntax", "--chmod", "--mount"] {
             assert!(!text.contains(word), "Dockerfile.{image} has {word}");
         }
+        // The legacy builder runs all stages up to its target, and `cargo xtask images` must not need the Rust image.
+        let stages: Vec<&str> = text.lines().filter(|it| it.starts_with("FROM ")).collect();
+        let last_stages = [
+            "FROM settings AS prebuilt",
+            "FROM ${RUST_IMAGE} AS build",
+            "FROM settings",
+        ];
+        assert!(stages.ends_with(&last_stages), "{image}: {stages:?}");
     }
 }
 
@@ -84,6 +96,7 @@ fn compose_and_kubernetes_have_the_same_recipes() {
         .iter()
         .filter_map(|path| path.strip_prefix("kubernetes/")?.split_once('/'))
         .map(|(recipe, _)| recipe.to_owned())
+        .filter(|folder| folder != "bases" && folder != "components")
         .collect();
     manifests.sort();
     manifests.dedup();

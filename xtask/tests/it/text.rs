@@ -101,3 +101,19 @@ fn lines_end_cleanly() {
         }
     }
 }
+
+#[test]
+fn the_architecture_names_only_files_that_exist() {
+    let text = read("docs/architecture.md");
+    let code_spans = text.split('`').skip(1).step_by(2);
+    let is_path = |span: &&str| {
+        let is_from_root = ["crates/", "images/", "xtask/"].map(|top| span.starts_with(top));
+        is_from_root.contains(&true) && !span.contains("IMAGE")
+    };
+
+    let paths: Vec<&str> = code_spans.filter(is_path).collect();
+    assert!(!paths.is_empty());
+    for path in paths {
+        assert!(crate::root().join(path).exists(), "{path} does not exist");
+    }
+}

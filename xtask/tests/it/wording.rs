@@ -62,8 +62,45 @@ fn messages_are_understood_alone() {
     assert_at_most(IN_MESSAGES_MAX, &found);
 }
 
+/// `{name:?}` is fine for a text, which it puts in quotes. For other values it shows the names of Rust's types.
 #[test]
-fn signs_are_found() {
+fn messages_have_no_debug_format() {
+    let mut found = Vec::new();
+    for path in files().iter().filter(|path| is_product(path)) {
+        let source = read(path);
+        let code = source.lines().take_while(|line| *line != "mod tests {");
+        for (number, line) in code.enumerate().filter(|(_, line)| has_debug_format(line)) {
+            found.push(format!("{path}:{}: {line}", number + 1));
+        }
+    }
+    assert!(
+        found.is_empty(),
+        "write these values with Display:\n{}",
+        found.join("\n")
+    );
+}
+
+#[test]
+fn debug_format_is_found() {
+    for line in [
+        "    ?answer,",
+        "info!(?a, \"b\");",
+        "warn!(a = ?b.c, \"d\");",
+        "bail!(\"a: {error:?}\")",
+    ] {
+        assert!(has_debug_format(line), "{line}");
+    }
+    for line in [
+        "let a = b(c?, d)?;",
+        "fn a(b: impl ?Sized)",
+        "\"(?i) add ?pause=1 to {name:?}\"",
+    ] {
+        assert!(!has_debug_format(line), "{line}");
+    }
+}
+
+#[test]
+fn signs_of_unclear_wording_are_found() {
     assert_eq!(sign("It was no use"), Some("begins with It".to_owned()));
     assert_eq!(sign("a name that is no flag"), Some("is no …".to_owned()));
     assert_eq!(sign("there is no run a"), None);
@@ -74,6 +111,25 @@ fn signs_are_found() {
     let source = "// \"no text\"\nlet a = ('\"', \"a \\\" b\", r#\"c \"d\" e\"#);\n";
     let expected = [(2, "a \\\" b".to_owned()), (2, "c \"d\" e".to_owned())];
     assert_eq!(texts(source), expected);
+}
+
+/// Whether a line of Rust logs a field with `?`, or formats an error or a result with `:?`.
+fn has_debug_format(line: &str) -> bool {
+    const NO_TEXTS: [&str; 9] = [
+        "answer", "cause", "ended", "error", "failure", "outcome", "refusal", "reply", "result",
+    ];
+    if NO_TEXTS
+        .iter()
+        .any(|name| line.contains(&format!("{{{name}:?}}")))
+    {
+        return true;
+    }
+    line.match_indices('?').any(|(at, _)| {
+        let before = &line[..at];
+        let begins_field =
+            before.trim().is_empty() || ["!(", ", ", " = "].iter().any(|end| before.ends_with(end));
+        begins_field && line[at + 1..].starts_with(|next: char| next.is_ascii_lowercase())
+    })
 }
 
 /// A line of Markdown without what stands between backticks.

@@ -1,16 +1,4 @@
-//! Follows the guide at the head of a compose file word by word, as a new user would.
-//!
-//! The head is the comment before the first setting. In it, lines that are indented by four more
-//! blanks are commands, which a user types one after the other in one terminal, in the root folder
-//! of the repository. A command may be followed by shell comments that show what it prints:
-//!
-//! ```text
-//! #     curl "http://$APP/read/cache?count=300"
-//! #     # after a few seconds: {"hits": 300, "misses": 0, ...}
-//! ```
-//!
-//! `...` stands for any text. Output that is promised "after a few seconds" may come later: the
-//! command is repeated until it does.
+//! Follows the tour in the README of a recipe word by word, as a new user would.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -18,8 +6,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use e2e::compose::{self, Compose};
+use e2e::compose::Compose;
 use e2e::docker::docker;
+use e2e::guide::{Step, has_lines, steps};
 use e2e::{main_containers, root, wait};
 
 /// How long a single command may take.
@@ -32,27 +21,15 @@ const REPEAT_EVERY: Duration = Duration::from_secs(1);
 /// Docker prints this when it cannot remove a network. See [`Compose::disconnect_removed`].
 const STALE_NETWORK: &str = "has active endpoints";
 
-/// Marks output that may take a few seconds to appear.
-const DELAYED: &str = "after a few seconds: ";
-/// Command that provides the images of other projects. `cargo xtask test` has done this before.
+/// Command that provides the images of other projects. `cargo xtask e2e` has done this before.
 const MAIN_CONTAINERS: &str = "eval \"$(cargo xtask images --main-containers | grep '^export')\"";
-/// Beginning of the command that builds an image. `cargo xtask test` has done this before.
+/// Beginning of the command that builds an image. `cargo xtask e2e` has done this before.
 const BUILD: &str = "cargo xtask images ";
 /// Variable with the project name, which the test replaces by a name of its own.
 const PROJECT: &str = "COMPOSE_PROJECT_NAME=";
 
 /// Line that the shell prints after each command, followed by the exit code.
 const END_OF_OUTPUT: &str = "--- exit code";
-
-/// A command of a guide, and what the guide says that it prints.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Step {
-    command: String,
-    /// Lines that the output must have, in this order.
-    output: Vec<String>,
-    /// Whether the output may take a few seconds to appear.
-    delayed: bool,
-}
 
 /// A shell that keeps running, so that variables set by one command are there for the next one.
 struct Shell {
@@ -62,7 +39,7 @@ struct Shell {
     output: Receiver<String>,
 }
 
-/// Runs the commands in the head of `compose/<recipe>.yml` and checks what they print. At the end
+/// Runs the commands in `compose/<recipe>/README.md` and checks what they print. At the end
 /// nothing of the recipe may be left.
 pub(crate) fn follow(recipe: &str) {
     let compose = Compose::not_started(recipe).unwrap_or_else(|error| panic!("{error:#}"));
@@ -70,7 +47,7 @@ pub(crate) fn follow(recipe: &str) {
 }
 
 fn run_guide(recipe: &str, compose: &Compose) -> Result<()> {
-    let path = root().join("compose").join(format!("{recipe}.yml"));
+    let path = root().join("compose").join(recipe).join("README.md");
     let file = std::fs::read_to_string(path)?;
     let steps = steps(&file);
     ensure!(
@@ -78,41 +55,19 @@ fn run_guide(recipe: &str, compose: &Compose) -> Result<()> {
         "no command sets {PROJECT}"
     );
 
-    let program = compose::program().context("no compose command")?.join(" ");
     let mut shell = Shell::start()?;
     for step in &steps {
-        if let Some(image) = step.command.strip_prefix(BUILD) {
-            let dockerfile = root().join(format!("Dockerfile.{image}"));
-            ensure!(dockerfile.is_file(), "no image to build: {}", step.command);
+        if let Some(images) = step.command.strip_prefix(BUILD) {
+            for image in images.split(' ') {
+                let dockerfile = root().join(format!("Dockerfile.{image}"));
+                ensure!(dockerfile.is_file(), "no image to build: {}", step.command);
+            }
         } else if step.command != MAIN_CONTAINERS {
-            let command = step.command.replace("docker compose", &program);
-            let command = with_project(&command, compose.project());
+            let command = with_project(&step.command, compose.project());
             run_step(&mut shell, &command, step, compose).with_context(|| step.command.clone())?;
         }
     }
     ensure_removed(compose.project())
-}
-
-/// The steps in the head of a compose file.
-fn steps(file: &str) -> Vec<Step> {
-    let head = file.lines().map_while(|line| line.strip_prefix('#'));
-    let indented = head.filter_map(|line| line.strip_prefix("     "));
-
-    let mut steps: Vec<Step> = Vec::new();
-    for line in indented {
-        let Some(output) = line.strip_prefix("# ") else {
-            steps.push(Step {
-                command: line.to_owned(),
-                ..Step::default()
-            });
-            continue;
-        };
-        let step = steps.last_mut().expect("output follows a command");
-        let line = output.strip_prefix(DELAYED);
-        step.delayed |= line.is_some();
-        step.output.push(line.unwrap_or(output).to_owned());
-    }
-    steps
 }
 
 /// Replaces the project name in the command that sets it.
@@ -144,32 +99,6 @@ fn run_step(shell: &mut Shell, command: &str, step: &Step, compose: &Compose) ->
         Ok(is_right.then_some(()))
     })
     .with_context(|| format!("expected {:?}, but got: {last}", step.output))
-}
-
-/// Whether an output has lines that match the patterns, in the same order.
-fn has_lines(output: &str, patterns: &[String]) -> bool {
-    let mut lines = output.lines();
-    patterns
-        .iter()
-        .all(|pattern| lines.any(|line| matches(line.trim_end(), pattern)))
-}
-
-/// Whether a whole line matches a pattern, in which `...` stands for any text.
-fn matches(line: &str, pattern: &str) -> bool {
-    let Some((start, pattern)) = pattern.split_once("...") else {
-        return line == pattern;
-    };
-    let Some(mut rest) = line.strip_prefix(start) else {
-        return false;
-    };
-    let (middle, end) = pattern.rsplit_once("...").unwrap_or(("", pattern));
-    for part in middle.split("...") {
-        let Some(at) = rest.find(part) else {
-            return false;
-        };
-        rest = &rest[at + part.len()..];
-    }
-    rest.ends_with(end)
 }
 
 /// Fails if a container, a volume or a network of the project is left.
@@ -249,75 +178,4 @@ impl Drop for Shell {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-#[test]
-fn every_guide_has_a_test_that_follows_it() {
-    let folder = std::fs::read_dir(root().join("compose")).expect("the folder of recipes");
-    let mut guides = 0;
-    for entry in folder {
-        let path = entry.expect("an entry").path();
-        if path.extension().is_none_or(|extension| extension != "yml") {
-            continue;
-        }
-        let file = std::fs::read_to_string(&path).expect("a recipe");
-        if steps(&file).is_empty() {
-            continue;
-        }
-        guides += 1;
-
-        let recipe = path.file_stem().expect("a name").to_string_lossy();
-        let module = format!("tests/e2e/tests/it/{}.rs", recipe.replace('-', "_"));
-        let tests = std::fs::read_to_string(root().join(&module)).expect(&module);
-        let call = format!("guide::follow(\"{recipe}\")");
-        assert!(tests.contains(&call), "{module} has no {call}");
-    }
-    assert!(guides > 0, "no recipe has a guide");
-}
-
-#[test]
-fn steps_are_the_indented_lines_of_the_head() {
-    let file = "\
-# TITLE: a text
-#
-#     first --option
-#
-# An explanation:
-#
-#     second
-#     # one line
-#     # after a few seconds: {...}
-
-services:
-  #     not a command
-";
-    let first = Step {
-        command: "first --option".to_owned(),
-        ..Step::default()
-    };
-    let second = Step {
-        command: "second".to_owned(),
-        output: vec!["one line".to_owned(), "{...}".to_owned()],
-        delayed: true,
-    };
-    assert_eq!(steps(file), [first, second]);
-}
-
-#[test]
-fn dots_stand_for_any_text() {
-    for (line, pattern, expected) in [
-        ("all of it", "all of it", true),
-        ("all of it", "all", false),
-        ("all of it", "all...", true),
-        ("all of it", "...it", true),
-        ("all of it", "...of", false),
-        ("{\"a\": 1, \"b\": 2, \"c\": 3}", "{...\"b\": 2...}", true),
-        ("{\"a\": 1, \"b\": 3}", "{...\"b\": 2...}", false),
-        ("a b c", "a ... b ... c", false),
-    ] {
-        assert_eq!(matches(line, pattern), expected, "{line}: {pattern}");
-    }
-    let patterns = ["a".to_owned(), "b".to_owned()];
-    assert!(has_lines("a\n\nb\n", &patterns));
-    assert!(!has_lines("b\na\n", &patterns));
 }

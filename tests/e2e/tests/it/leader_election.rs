@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use e2e::docker::inspect;
 use e2e::fleet::Fleet;
-use e2e::leader_election::{Hold, INSTANCES, LeaderElection, NEXT_LEADER_WITHIN, app, sidecar};
+use e2e::leader_election::{
+    Hold, INSTANCES, LeaderElection, NEXT_LEADER_WITHIN, app, pod, sidecar,
+};
 use e2e::wait;
 use testing::http;
 
@@ -21,7 +23,7 @@ fn the_commands_of_its_guide_do_what_they_promise() {
 }
 
 #[test]
-fn another_instance_leads_after_each_kill() {
+fn another_instance_leads_after_each_kill_freeze_and_cut() {
     on_a_copy(Hold::Renew, |recipe| {
         let failover = recipe.fail_over(|leader| recipe.kill_application(leader.member))?;
         report_time("application killed", failover.took);
@@ -43,43 +45,41 @@ fn another_instance_leads_after_each_kill() {
         start_both(recipe, failover.old.member)?;
         recipe.settle()?;
 
-        leader_of_the_group_dies(recipe)
+        leader_of_the_group_dies(recipe)?;
+        leader_is_frozen_or_cut_off(recipe)
     });
 }
 
-#[test]
-fn another_instance_leads_while_the_leader_is_frozen_or_cut_off() {
-    on_a_copy(Hold::Renew, |recipe| {
-        // Paused processes keep their network, so connections to them stay open.
-        let failover = recipe.fail_over(|leader| {
-            recipe.compose.control("pause", &app(leader.member))?;
-            recipe.compose.control("pause", &sidecar(leader.member))
-        })?;
-        let old = failover.old.member;
-        report_time("both stopped (SIGSTOP)", failover.took);
-        recipe.compose.control("unpause", &sidecar(old))?;
-        recipe.compose.control("unpause", &app(old))?;
-        recipe.settle()?;
+fn leader_is_frozen_or_cut_off(recipe: &LeaderElection) -> Result<()> {
+    // Paused processes keep their network, so connections to them stay open.
+    let failover = recipe.fail_over(|leader| {
+        recipe.compose.control("pause", &app(leader.member))?;
+        recipe.compose.control("pause", &sidecar(leader.member))
+    })?;
+    let old = failover.old.member;
+    report_time("both stopped (SIGSTOP)", failover.took);
+    recipe.compose.control("unpause", &sidecar(old))?;
+    recipe.compose.control("unpause", &app(old))?;
+    recipe.settle()?;
 
-        let failover =
-            recipe.fail_over(|leader| recipe.compose.control("pause", &sidecar(leader.member)))?;
-        report_time("sidecar stopped (SIGSTOP)", failover.took);
-        recipe
-            .compose
-            .control("unpause", &sidecar(failover.old.member))?;
-        recipe.settle()?;
+    let failover =
+        recipe.fail_over(|leader| recipe.compose.control("pause", &sidecar(leader.member)))?;
+    report_time("sidecar stopped (SIGSTOP)", failover.took);
+    recipe
+        .compose
+        .control("unpause", &sidecar(failover.old.member))?;
+    recipe.settle()?;
 
-        let failover = recipe.fail_over(|leader| recipe.disconnect(leader.member))?;
-        let old = failover.old.member;
-        report_time("network cut", failover.took);
-        // There is a new leader, so the old lease has ended, whatever clock it is measured with.
-        ensure!(
-            !recipe.leads_within(old)?,
-            "{old} still leads, although it is cut off"
-        );
-        recipe.connect(old)?;
-        recipe.settle()
-    });
+    let failover = recipe.fail_over(|leader| recipe.disconnect(leader.member))?;
+    let old = failover.old.member;
+    report_time("network cut", failover.took);
+    // There is a new leader, so the old lease has ended, whatever clock it is measured with.
+    ensure!(
+        !recipe.leads_within(old)?,
+        "{old} still leads, although it is cut off"
+    );
+    recipe.connect(old)?;
+    recipe.settle()
 }
 
 #[test]
@@ -203,8 +203,7 @@ fn on_a_fleet(count: usize, witnesses: usize, test: impl FnOnce(&Fleet) -> Resul
     result.unwrap_or_else(|error| panic!("{error:#}\n{}", fleet.logs()));
 }
 
-/// Starts an application and then its sidecar, which uses the network of the application's
-/// container.
+/// Starts an application and its sidecar.
 fn start_both(recipe: &LeaderElection, instance: usize) -> Result<()> {
     recipe.compose.control("start", &app(instance))?;
     recipe.compose.control("start", &sidecar(instance))
@@ -246,6 +245,7 @@ fn all_containers_get_new_addresses(recipe: &LeaderElection) -> Result<()> {
     for instance in 0..INSTANCES {
         recipe.compose.control("kill", &sidecar(instance))?;
         recipe.compose.control("kill", &app(instance))?;
+        recipe.compose.control("kill", &pod(instance))?;
     }
 
     let start = Instant::now();
@@ -255,6 +255,7 @@ fn all_containers_get_new_addresses(recipe: &LeaderElection) -> Result<()> {
     order.sort_by_key(|&instance| addresses_before[instance].parse::<Ipv4Addr>().ok());
     order.rotate_left(1);
     for instance in order {
+        recipe.compose.control("start", &pod(instance))?;
         start_both(recipe, instance)?;
     }
     let new = recipe.observer.after(old.token, NEXT_LEADER_WITHIN)?;

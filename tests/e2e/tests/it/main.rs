@@ -1,10 +1,12 @@
 //! Starts the built images and the recipes, uses them and breaks them. The tests need a Docker
-//! engine. `cargo xtask test` builds the images before it runs them.
+//! engine. `cargo xtask e2e` builds the images before it runs them.
 //!
 //! Each test starts its own copy of a recipe, and the tests run at the same time. So they also
 //! check that copies of a recipe do not disturb each other.
 
+mod applications;
 mod container_init;
+mod copies;
 mod empty_engine;
 mod guide;
 mod images;
@@ -13,10 +15,15 @@ mod log_saver;
 mod lost_network;
 mod management;
 mod metrics;
+mod monitoring;
+mod redis_cluster;
+#[cfg(feature = "release")]
 mod release;
+mod restricted;
 mod scatter_gather;
 mod sharded_cache;
 mod workqueue;
+mod workqueue_bucket;
 mod workqueue_redis;
 
 use anyhow::Result;

@@ -21,136 +21,134 @@ fn the_commands_of_its_guide_do_what_they_promise() {
 }
 
 #[test]
-fn prometheus_has_the_metrics_of_both_applications() {
+fn prometheus_has_the_metrics_of_both_applications_whatever_breaks() {
     on_a_copy(|recipe| {
-        runs_with_least_privileges(recipe)?;
-        beans_became_series(recipe)?;
-        lines_became_series(recipe)?;
-        native_histograms_arrive(recipe)?;
-
-        let burst = recipe.burst(BURST)?.burst as f64;
-        wait::until("every line of a burst", SEEN_WITHIN, || {
-            let counted = recipe.on_page(Side::Mailer, "mailer_burst_total")?;
-            Ok((counted == Some(burst)).then_some(()))
-        })?;
-        recipe.await_number("the burst in Prometheus", "mailer_burst_total", |counted| {
-            counted == burst
-        })?;
-
+        prometheus_has_all_metrics(recipe)?;
+        a_flood_of_names_stays_within_the_limits(recipe)?;
+        a_jvm_that_died_or_froze_is_read_again(recipe)?;
+        killed_adapters_come_back(recipe)?;
         stops_cleanly(recipe, Side::Shop)?;
         stops_cleanly(recipe, Side::Mailer)
     });
 }
 
-#[test]
-fn a_jvm_that_died_or_froze_is_read_again() {
-    on_a_copy(|recipe| {
-        const STARTED: &str = "jvm_start_time_seconds";
-        let first_start = recipe.await_number("the start of the JVM", STARTED, |it| it > 0.0)?;
-        recipe.crash_jvm()?;
-        recipe.await_number("another JVM", STARTED, |start| start > first_start)?;
-        recipe.settle()?;
-        new_orders_are_counted(recipe)?;
+fn prometheus_has_all_metrics(recipe: &Metrics) -> Result<()> {
+    runs_with_least_privileges(recipe)?;
+    beans_became_series(recipe)?;
+    lines_became_series(recipe)?;
+    native_histograms_arrive(recipe)?;
 
-        // The connections to a frozen JVM stay open, but it does not answer. Meanwhile the adapter
-        // shows the values that it has read last.
-        const TIMEOUTS: &str = "jmx_scrape_timeout_total";
-        let timeouts_before = recipe.await_number("timeouts so far", TIMEOUTS, |it| it >= 0.0)?;
-        recipe.compose.control("pause", Side::Shop.app())?;
-        let timeout = recipe.await_number("a timeout", TIMEOUTS, |it| it > timeouts_before);
-        let shown = recipe.number("up{job=\"shop\"} * on() group_left count(shop_stock)");
-        let livez = http::get(recipe.probe(Side::Shop)?, "/livez");
-        recipe.compose.control("unpause", Side::Shop.app())?;
-
-        timeout?;
-        ensure!(shown? == Some(3.0), "the last values are not shown");
-        ensure!(livez?.status == 200, "the adapter waits for its JVM");
-        recipe.settle()?;
-        new_orders_are_counted(recipe)
-    });
+    let burst = recipe.burst(BURST)?.burst as f64;
+    wait::until("every line of a burst", SEEN_WITHIN, || {
+        let counted = recipe.on_page(Side::Mailer, "mailer_burst_total")?;
+        Ok((counted == Some(burst)).then_some(()))
+    })?;
+    recipe.await_number("the burst in Prometheus", "mailer_burst_total", |counted| {
+        counted == burst
+    })?;
+    Ok(())
 }
 
-#[test]
-fn killed_adapters_come_back_and_their_applications_notice_nothing() {
-    on_a_copy(|recipe| {
-        for side in [Side::Mailer, Side::Shop] {
-            let up = format!("up{{job=\"{}\"}}", side.app());
-            recipe.compose.control("kill", side.adapter())?;
-            recipe.await_number("a target that is down", &up, |it| it == 0.0)?;
-            if side == Side::Mailer {
-                let sent_before = recipe.sent()?.sent;
-                wait::until("mails without an adapter", SEEN_WITHIN, || {
-                    Ok((recipe.sent()?.sent > sent_before).then_some(()))
-                })?;
-            }
-            recipe.compose.control("start", side.adapter())?;
-            recipe.await_number("a target that is up", &up, |it| it == 1.0)?;
+fn a_jvm_that_died_or_froze_is_read_again(recipe: &Metrics) -> Result<()> {
+    const STARTED: &str = "jvm_start_time_seconds";
+    let first_start = recipe.await_number("the start of the JVM", STARTED, |it| it > 0.0)?;
+    recipe.crash_jvm()?;
+    recipe.await_number("another JVM", STARTED, |start| start > first_start)?;
+    recipe.settle()?;
+    new_orders_are_counted(recipe)?;
+
+    // The connections to a frozen JVM stay open, but it does not answer. Meanwhile the adapter
+    // shows the values that it has read last.
+    const TIMEOUTS: &str = "jmx_scrape_timeout_total";
+    let timeouts_before = recipe.await_number("timeouts so far", TIMEOUTS, |it| it >= 0.0)?;
+    recipe.compose.control("pause", Side::Shop.app())?;
+    let timeout = recipe.await_number("a timeout", TIMEOUTS, |it| it > timeouts_before);
+    let shown = recipe.number("up{job=\"shop\"} * on() group_left count(shop_stock)");
+    let livez = http::get(recipe.probe(Side::Shop)?, "/livez");
+    recipe.compose.control("unpause", Side::Shop.app())?;
+
+    timeout?;
+    ensure!(shown? == Some(3.0), "the last values are not shown");
+    ensure!(livez?.status == 200, "the adapter waits for its JVM");
+    recipe.settle()?;
+    new_orders_are_counted(recipe)
+}
+
+fn killed_adapters_come_back(recipe: &Metrics) -> Result<()> {
+    for side in [Side::Mailer, Side::Shop] {
+        let up = format!("up{{job=\"{}\"}}", side.app());
+        recipe.compose.control("kill", side.adapter())?;
+        recipe.await_number("a target that is down", &up, |it| it == 0.0)?;
+        if side == Side::Mailer {
+            let sent_before = recipe.sent()?.sent;
+            wait::until("mails without an adapter", SEEN_WITHIN, || {
+                Ok((recipe.sent()?.sent > sent_before).then_some(()))
+            })?;
         }
-        recipe.settle()?;
-        new_orders_are_counted(recipe)?;
+        recipe.compose.control("start", side.adapter())?;
+        recipe.await_number("a target that is up", &up, |it| it == 1.0)?;
+    }
+    recipe.settle()?;
+    new_orders_are_counted(recipe)?;
 
-        // The adapter has started to count at 0, so it has counted fewer mails than were sent.
-        // Prometheus takes that into account when it computes a rate.
-        let counted = recipe.await_number("mails", "sum(mailer_sent_total)", |it| it > 0.0)?;
-        ensure!(
-            counted < recipe.sent()?.sent as f64,
-            "{counted} mails counted after a restart"
-        );
-        recipe.await_number(
-            "a rate across the restart",
-            "sum(rate(mailer_sent_total[1m]))",
-            |rate| rate > 0.0,
-        )?;
-        Ok(())
-    });
+    // The adapter has started to count at 0, so it has counted fewer mails than were sent.
+    // Prometheus takes that into account when it computes a rate.
+    let counted = recipe.await_number("mails", "sum(mailer_sent_total)", |it| it > 0.0)?;
+    ensure!(
+        counted < recipe.sent()?.sent as f64,
+        "{counted} mails counted after a restart"
+    );
+    recipe.await_number(
+        "a rate across the restart",
+        "sum(rate(mailer_sent_total[1m]))",
+        |rate| rate > 0.0,
+    )?;
+    Ok(())
 }
 
-#[test]
-fn a_flood_of_names_stays_within_the_limits_and_costs_nobody_else() {
-    on_a_copy(|recipe| {
-        let idle_memory = recipe.memory(Side::Mailer.adapter())?;
-        let unaccounted_before = recipe.unaccounted()?;
-        recipe.flood(FLOOD)?;
-        const OVERFLOW: &str = "mailer_opened_total{overflow=\"true\"}";
-        wait::until("the overflow series", SEEN_WITHIN, || {
-            recipe.on_page(Side::Mailer, OVERFLOW)
-        })?;
+fn a_flood_of_names_stays_within_the_limits(recipe: &Metrics) -> Result<()> {
+    let idle_memory = recipe.memory(Side::Mailer.adapter())?;
+    let unaccounted_before = recipe.unaccounted()?;
+    recipe.flood(FLOOD)?;
+    const OVERFLOW: &str = "mailer_opened_total{overflow=\"true\"}";
+    wait::until("the overflow series", SEEN_WITHIN, || {
+        recipe.on_page(Side::Mailer, OVERFLOW)
+    })?;
 
-        let page = recipe.page(Side::Mailer)?;
-        let opened = series_with_prefix(&page, "mailer_opened_total{");
-        ensure!(
-            opened <= FAMILY_SERIES_MAX + 1,
-            "{opened} series of one metric, {FAMILY_SERIES_MAX} are allowed"
-        );
-        let users = series_with_prefix(&page, "mailer_user_");
-        ensure!(
-            users <= SERIES_MAX + 1,
-            "{users} series, {SERIES_MAX} are allowed"
-        );
-        let overflow = value_of(&page, OVERFLOW).unwrap_or_default();
-        ensure!(overflow > 0.0, "the overflow series is 0");
+    let page = recipe.page(Side::Mailer)?;
+    let opened = series_with_prefix(&page, "mailer_opened_total{");
+    ensure!(
+        opened <= FAMILY_SERIES_MAX + 1,
+        "{opened} series of one metric, {FAMILY_SERIES_MAX} are allowed"
+    );
+    let users = series_with_prefix(&page, "mailer_user_");
+    ensure!(
+        users <= SERIES_MAX + 1,
+        "{users} series, {SERIES_MAX} are allowed"
+    );
+    let overflow = value_of(&page, OVERFLOW).unwrap_or_default();
+    ensure!(overflow > 0.0, "the overflow series is 0");
 
-        let Memory { bytes, bytes_max } = recipe.memory(Side::Mailer.adapter())?;
-        ensure!(
-            bytes < bytes_max / 2,
-            "{bytes} bytes of {bytes_max} after a flood: {idle_memory:?}"
-        );
+    let Memory { bytes, bytes_max } = recipe.memory(Side::Mailer.adapter())?;
+    ensure!(
+        bytes < bytes_max / 2,
+        "{bytes} bytes of {bytes_max} after a flood: {idle_memory:?}"
+    );
 
-        // The kernel reports dropped packets together with the next packet that it delivers.
-        let mut unaccounted = 0;
-        wait::until("an account of every packet", SEEN_WITHIN, || {
-            unaccounted = recipe.unaccounted()?;
-            Ok((unaccounted == unaccounted_before).then_some(()))
-        })
-        .with_context(|| {
-            format!("{unaccounted} packets unaccounted for, {unaccounted_before} before")
-        })?;
+    // The kernel reports dropped packets together with the next packet that it delivers.
+    let mut unaccounted = 0;
+    wait::until("an account of every packet", SEEN_WITHIN, || {
+        unaccounted = recipe.unaccounted()?;
+        Ok((unaccounted == unaccounted_before).then_some(()))
+    })
+    .with_context(|| {
+        format!("{unaccounted} packets unaccounted for, {unaccounted_before} before")
+    })?;
 
-        // Series that existed before the flood are still counted.
-        let sent = recipe.await_number("mails", "sum(mailer_sent_total)", |it| it > 0.0)?;
-        recipe.await_number("more mails", "sum(mailer_sent_total)", |it| it > sent)?;
-        Ok(())
-    });
+    // Series that existed before the flood are still counted.
+    let sent = recipe.await_number("mails", "sum(mailer_sent_total)", |it| it > 0.0)?;
+    recipe.await_number("more mails", "sum(mailer_sent_total)", |it| it > sent)?;
+    Ok(())
 }
 
 /// Runs a test on its own copy of the recipe. A failed test panics while the containers are still

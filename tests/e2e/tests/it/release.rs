@@ -1,7 +1,10 @@
 //! Publishes a release to a registry on this machine, and uses its files as someone who has nothing else: with a
-//! Docker engine that has no images, and without the repository.
+//! Docker engine that has no images, and without the repository. `cargo xtask release --dry-run` runs these tests.
+
+mod emulated;
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -19,6 +22,7 @@ use crate::images::{Container, ask_for_leadership, commands, start, stop, wait_h
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The user of all images.
 const USER: &str = "65532:65532";
+const SOURCE: &str = "https://example.com/team/patterns";
 const STARTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// An image registry that keeps its data in a folder of the test.
@@ -55,12 +59,18 @@ impl Registry {
     }
 }
 
-/// Runs `cargo xtask release` with the programs that the tests use.
-fn release(arguments: &[&str]) -> Result<()> {
+/// Runs `cargo xtask release` with the build profile of the dry run that has started these tests.
+fn release(engine: &EmptyEngine, arguments: &[&str]) -> Result<()> {
+    let profile = std::env::var_os("RELEASE_PROFILE").unwrap_or("test".into());
     let mut command = Command::new(env!("CARGO"));
     command
-        .args(["xtask", "release", "--profile", "test"])
+        .args(["xtask", "release", "--profile"])
+        .arg(profile)
         .args(arguments)
+        .env(
+            "DOCKER_HOST",
+            format!("unix://{}", engine.socket().display()),
+        )
         .current_dir(root())
         .stdin(Stdio::null());
     let output = command.output().context("start cargo")?;
@@ -98,15 +108,30 @@ fn images() -> Result<Vec<String>> {
 #[test]
 fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     let registry = Registry::start()?;
-    release(&["--only-push", "--registry", &registry.prefix])?;
     let empty = EmptyEngine::start("release", &[])?;
     let engine = &empty.engine;
+    let source = format!("--source={SOURCE}");
+    release(
+        &empty,
+        &["--only-push", &source, "--registry", &registry.prefix],
+    )?;
+
+    // A release that left a name such as `leader-elector:0.1.0` would have taken it from the image that tests use.
+    let names = engine.docker(&["images", "--quiet", "--filter=dangling=false"])?;
+    assert_eq!(names, "", "the release has left images with names");
+    engine.docker(&["system", "prune", "--all", "--force"])?;
+
+    let mut check = Command::new("sha256sum");
+    check.args(["--check", "--quiet", "SHA256SUMS"]);
+    let checked = check.current_dir(root().join("dist/release")).output()?;
+    ensure!(checked.status.success(), "{checked:?}");
 
     // `docker run` pulls each image, because the engine does not have it.
     for image in images()? {
         let folder = tempfile::tempdir()?;
         let archive = format!("{image}-{VERSION}-linux-{}.tar.gz", std::env::consts::ARCH);
         let unpacked = unpack(&archive, folder.path())?;
+        carries_its_licences(engine, &registry.prefix, &image, &unpacked)?;
         if image == "leader-elector" {
             leads(&unpacked.join(&image))?;
         }
@@ -129,15 +154,7 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     ask_for_leadership(&container, ask.context("a request in the notes")?)?;
     drop(container);
 
-    // The engine of this machine has the images because it published them. It forgets them, and
-    // `docker compose up` pulls one.
-    let published = format!("{}/*", registry.prefix);
-    let remove_published = || -> Result<()> {
-        let names = docker(&["images", "--format", "{{.Repository}}:{{.Tag}}", &published])?;
-        let remove = ["rmi"].into_iter().chain(names.lines());
-        docker(&remove.collect::<Vec<_>>()).map(drop)
-    };
-    remove_published()?;
+    // `docker compose up` pulls an image into the engine of this machine.
     let folder = tempfile::tempdir()?;
     let recipes = unpack(&format!("recipes-{VERSION}.tar.gz"), folder.path())?;
     let recipe = Compose::start_in(&recipes, "scatter-gather")?;
@@ -145,7 +162,9 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     let image = inspect(&container, "{{.Config.Image}}")?;
     assert!(image.starts_with(&registry.prefix), "{image}");
     drop(recipe);
-    remove_published()?;
+    let published = format!("{}/*", registry.prefix);
+    let names = docker(&["images", "--format", "{{.Repository}}:{{.Tag}}", &published])?;
+    docker(&["rmi"].into_iter().chain(names.lines()).collect::<Vec<_>>())?;
 
     // The same without a registry: the engine loads a file.
     drop(registry);
@@ -158,6 +177,38 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     engine.docker(&["load", "--input", &archive.display().to_string()])?;
     let container = start(engine, &run.replace(" --name leader", ""), USER)?;
     ask_for_leadership(&container, ask.context("a request in the notes")?)?;
+    Ok(())
+}
+
+/// Checks that a published image leads to its sources, and that it has the same licence texts and the same list of
+/// libraries as the unpacked archive of its program.
+fn carries_its_licences(
+    engine: &Engine,
+    registry: &str,
+    image: &str,
+    unpacked: &Path,
+) -> Result<()> {
+    let name = format!("{registry}/{image}:{VERSION}");
+    let container = engine.docker(&["create", &name])?;
+    let label = r#"{{index .Config.Labels "org.opencontainers.image.source"}}"#;
+    assert_eq!(engine.inspect(&container, label)?, SOURCE);
+
+    let copies = tempfile::tempdir()?;
+    let documents = format!("{container}:/usr/share/doc/{image}/.");
+    engine.docker(&["cp", &documents, &copies.path().display().to_string()])?;
+    engine.docker(&["rm", &container])?;
+
+    for (file, expected) in [
+        ("THIRD-PARTY-LICENSES.txt", "GNU LESSER GENERAL PUBLIC"),
+        ("libraries.cdx.json", "pkg:cargo/tokio@"),
+    ] {
+        let text = fs::read_to_string(copies.path().join(file))?;
+        ensure!(text.contains(expected), "{image}: {file} lacks {expected}");
+        ensure!(
+            text == fs::read_to_string(unpacked.join(file))?,
+            "{image}: {file} differs"
+        );
+    }
     Ok(())
 }
 
@@ -195,11 +246,46 @@ fn leads(program: &Path) -> Result<()> {
         format!("--admin-addr={admin}"),
     ];
     let _process = Child::start(child::command(program, &arguments));
+    ask_to_lead(requests)
+}
+
+/// Asks the leader-elector at this address until it grants the leadership.
+fn ask_to_lead(address: SocketAddr) -> Result<()> {
     wait::until("an answer", STARTED_WITHIN, || {
-        let answer = http::post(requests, "/becomeLeader", "").ok();
+        let answer = http::post(address, "/becomeLeader", "").ok();
         Ok(answer.filter(|answer| answer.text().contains("\"leader\":true")))
     })?;
     Ok(())
+}
+
+/// The dry run has built container-init with `docker build` and no further steps, as on a fresh clone.
+#[test]
+fn an_image_that_its_dockerfile_has_compiled_runs() -> Result<()> {
+    let image = std::env::var("RELEASE_COMPILED_IMAGE")?;
+    let engine = Engine::default();
+
+    // The user of the image must be able to install into a new volume.
+    let folder = "/opt/container-init";
+    let container = Container::run(
+        &engine,
+        &[
+            "--network=none",
+            "--read-only",
+            &format!("--volume={folder}"),
+            &image,
+            "install",
+            folder,
+        ],
+    )?;
+    assert_eq!(docker(&["wait", &container.id])?, "0");
+
+    let volumes = format!("--volumes-from={}", container.id);
+    let program = format!("{folder}/catatonit");
+    let arguments = ["--network=none", &volumes, &image, "--", &program, "-P"];
+    let running = Container::run(&engine, &arguments)?;
+    wait_healthy(&running)?;
+    assert_eq!(inspect(&running.id, "{{.Config.User}}")?, USER);
+    stop(&running)
 }
 
 #[test]
@@ -211,9 +297,9 @@ fn cargo_installs_a_program_from_the_repository() -> Result<()> {
         .args(["install", "leader-elector", "--locked", "--debug"])
         .args(["--git", &repository, "--root"])
         .arg(folder.path())
-        // The libraries are compiled already.
+        // A second run finds the libraries compiled. A folder of its own keeps the other test from waiting for this one.
         .arg("--target-dir")
-        .arg(root().join("target"))
+        .arg(root().join("target/install"))
         .current_dir(root())
         .stdin(Stdio::null());
     let output = install.output().context("start cargo")?;

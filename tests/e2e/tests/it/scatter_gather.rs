@@ -43,15 +43,10 @@ fn break_and_check(recipe: &ScatterGather) -> Result<()> {
 
     recipe.compose.control("start", "leaf-3")?;
     assert_eq!(recipe.total("import")?, total);
-    Ok(())
+    send_many_requests(recipe)
 }
 
-#[test]
-fn its_memory_is_enough_for_500_clients() {
-    let recipe = ScatterGather::start().unwrap_or_else(|error| panic!("{error:#}"));
-    send_many_requests(&recipe).unwrap_or_else(|error| panic!("{error:#}"));
-}
-
+/// The memory of the container is enough for 500 clients.
 fn send_many_requests(recipe: &ScatterGather) -> Result<()> {
     let total = recipe.total("import")?;
     let container = recipe.compose.container("scatter-gather")?;

@@ -34,80 +34,81 @@ fn the_commands_of_its_guide_do_what_they_promise() {
 }
 
 #[test]
-fn the_application_works_and_the_proxy_stops_cleanly() {
+fn the_application_works_whatever_breaks() {
     on_a_copy(|recipe| {
-        crate::has_least_privileges(&recipe.compose.container("ambassador-proxy")?)?;
-        for store in [Store::Cache, Store::Db] {
-            values_come_back_whole(recipe, store)?;
-            keys_are_spread(recipe, store)?;
-        }
-        assert_eq!(http::get(recipe.probe(), "/readyz")?.status, 200);
-        let metrics = http::get(recipe.probe(), "/metrics")?.text();
-        assert!(metrics.contains("ambassador_proxy_"));
+        the_application_works(recipe)?;
+        a_killed_memcached_is_ejected_and_taken_back(recipe)?;
+        a_stalled_redis_costs_only_its_own_keys(recipe)?;
         stops_cleanly(recipe)
     });
 }
 
-#[test]
-fn a_killed_memcached_is_ejected_and_taken_back() {
-    on_a_copy(|recipe| {
-        assert_eq!(recipe.fill(Store::Cache, KEYS)?, ALL_STORED);
-        recipe.compose.control("kill", "memcached-1")?;
-
-        // After two errors in a row, the server is no longer used. Requests that were on their way
-        // may fail as well.
-        let first = recipe.read(Store::Cache, KEYS)?;
-        assert!(first.errors <= 10, "errors are bounded: {first:?}");
-        assert_eq!(first.wrong, 0);
-        all_served(recipe, Store::Cache)?;
-        // The statistics may be updated at intervals, as those of nutcracker are.
-        wait::until("an ejection in the statistics", NOTICED_WITHIN, || {
-            Ok((recipe.ejections(Store::Cache)? > 0).then_some(()))
-        })?;
-        for survivor in ["memcached-0", "memcached-2"] {
-            assert!(
-                recipe.items(survivor)? > u64::from(KEYS) / 5,
-                "{survivor} should have got keys of the dead server"
-            );
-        }
-
-        recipe.compose.control("start", "memcached-1")?;
-        wait::until("keys on the revived memcached-1", NOTICED_WITHIN, || {
-            recipe.fill(Store::Cache, KEYS)?;
-            // The question fails until the server listens.
-            Ok(recipe.items("memcached-1").ok().filter(|&items| items > 0))
-        })?;
-        all_served(recipe, Store::Cache)
-    });
+fn the_application_works(recipe: &ShardedCache) -> Result<()> {
+    crate::has_least_privileges(&recipe.compose.container("ambassador-proxy")?)?;
+    for store in [Store::Cache, Store::Db] {
+        values_come_back_whole(recipe, store)?;
+        keys_are_spread(recipe, store)?;
+    }
+    assert_eq!(http::get(recipe.probe(), "/readyz")?.status, 200);
+    let metrics = http::get(recipe.probe(), "/metrics")?.text();
+    assert!(metrics.contains("ambassador_proxy_"));
+    Ok(())
 }
 
-#[test]
-fn a_stalled_redis_costs_only_its_own_keys() {
-    on_a_copy(|recipe| {
-        // Reading a key of the paused server takes until the timeout, so only a few keys are read.
-        const FEW: u32 = 30;
-        assert_eq!(recipe.fill(Store::Db, KEYS)?, ALL_STORED);
-        recipe.compose.control("pause", "redis-1")?;
-        let result = recipe.read(Store::Db, FEW);
-        recipe.compose.control("unpause", "redis-1")?;
+fn a_killed_memcached_is_ejected_and_taken_back(recipe: &ShardedCache) -> Result<()> {
+    assert_eq!(recipe.fill(Store::Cache, KEYS)?, ALL_STORED);
+    recipe.compose.control("kill", "memcached-1")?;
 
-        let stalled = result?;
-        assert_eq!(
-            (stalled.wrong, stalled.misses),
-            (0, 0),
-            "keys must stay with their server: {stalled:?}"
-        );
-        assert!(stalled.hits > 0, "other servers must answer: {stalled:?}");
+    // After two errors in a row, the server is no longer used. Requests that were on their way
+    // may fail as well.
+    let first = recipe.read(Store::Cache, KEYS)?;
+    assert!(first.errors <= 10, "errors are bounded: {first:?}");
+    assert_eq!(first.wrong, 0);
+    all_served(recipe, Store::Cache)?;
+    // The statistics may be updated at intervals, as those of nutcracker are.
+    wait::until("an ejection in the statistics", NOTICED_WITHIN, || {
+        Ok((recipe.ejections(Store::Cache)? > 0).then_some(()))
+    })?;
+    for survivor in ["memcached-0", "memcached-2"] {
         assert!(
-            stalled.errors > 0,
-            "keys of redis-1 should fail: {stalled:?}"
+            recipe.items(survivor)? > u64::from(KEYS) / 5,
+            "{survivor} should have got keys of the dead server"
         );
-        wait::until("every key to be read again", NOTICED_WITHIN, || {
-            Ok((recipe.read(Store::Db, KEYS)? == ALL_READ).then_some(()))
-        })?;
-        assert_eq!(recipe.ejections(Store::Db)?, 0);
-        Ok(())
-    });
+    }
+
+    recipe.compose.control("start", "memcached-1")?;
+    wait::until("keys on the revived memcached-1", NOTICED_WITHIN, || {
+        recipe.fill(Store::Cache, KEYS)?;
+        // The question fails until the server listens.
+        Ok(recipe.items("memcached-1").ok().filter(|&items| items > 0))
+    })?;
+    all_served(recipe, Store::Cache)
+}
+
+fn a_stalled_redis_costs_only_its_own_keys(recipe: &ShardedCache) -> Result<()> {
+    // Reading a key of the paused server takes until the timeout, so only a few keys are read.
+    const FEW: u32 = 30;
+    assert_eq!(recipe.fill(Store::Db, KEYS)?, ALL_STORED);
+    recipe.compose.control("pause", "redis-1")?;
+    let result = recipe.read(Store::Db, FEW);
+    recipe.compose.control("unpause", "redis-1")?;
+
+    let stalled = result?;
+    assert_eq!(
+        (stalled.wrong, stalled.misses),
+        (0, 0),
+        "keys must stay with their server: {stalled:?}"
+    );
+    assert!(stalled.hits > 0, "other servers must answer: {stalled:?}");
+    assert!(
+        stalled.errors > 0,
+        "keys of redis-1 should fail: {stalled:?}"
+    );
+    wait::until("every key to be read again", NOTICED_WITHIN, || {
+        Ok((recipe.read(Store::Db, KEYS)? == ALL_READ).then_some(()))
+    })?;
+    assert_eq!(recipe.ejections(Store::Db)?, 0);
+    Ok(())
 }
 
 /// Runs a test on its own copy of the recipe. A failed test panics while the containers are still

@@ -1,6 +1,7 @@
 //! The recipe `workqueue-redis`: a queue goes on although one of its processes and a Redis server are killed.
 
 use anyhow::Result;
+use e2e::docker::inspect;
 use e2e::workqueue_redis::{WORKER, WorkQueueOnRedis};
 
 #[test]
@@ -31,5 +32,20 @@ fn break_and_check(recipe: &WorkQueueOnRedis) -> Result<()> {
     assert_ne!(recipe.owner()?, owner);
 
     scaler.wait_for_copies(0)?;
-    queue.compare(WORKER)
+    queue.compare(WORKER)?;
+    a_thousand_files_fit_into_the_queue(recipe)
+}
+
+fn a_thousand_files_fit_into_the_queue(recipe: &WorkQueueOnRedis) -> Result<()> {
+    const WRITE_FILES: &str = "mkdir /data/many && cd /data/many && \
+        head -c 15000000 /dev/urandom | base64 | head -c 20000000 | split --bytes=20000 --suffix-length=3";
+    let queue = &recipe.queue;
+    queue.ask(WORKER, &["pause"])?;
+    queue.run(WORKER, &["sh", "-c", WRITE_FILES])?;
+    let submitted = queue.ask(WORKER, &["submit", "--run", "many", "/data/many"])?;
+    assert_eq!(submitted, "run=many new=1000 known=0");
+
+    let owner = queue.compose.container(&recipe.owner()?)?;
+    assert_eq!(inspect(&owner, "{{.RestartCount}}")?, "0");
+    Ok(())
 }

@@ -1,0 +1,24 @@
+//! The first example of the README, `compose/first/compose.yml`.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use testing::http;
+
+use crate::compose::Compose;
+use crate::wait;
+
+const COUNTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Waits until the application has sent an order, and returns the line of the metrics page that counts the orders.
+///
+/// # Errors
+/// The page has no such line in time.
+pub fn orders(compose: &Compose) -> Result<String> {
+    let page = compose.address("pod", 9102)?;
+    wait::until("an order on the page", COUNTED_WITHIN, || {
+        let text = http::get(page, "/metrics")?.text();
+        let line = text.lines().find(|line| line.starts_with("orders "));
+        Ok(line.map(str::to_owned))
+    })
+}

@@ -1,0 +1,152 @@
+//! Starts and uses the node of `cluster/cluster.sh`.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, Result, bail};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use serde_json::Value;
+
+use crate::docker::output;
+use crate::{answer, main_containers};
+
+/// Address of `kubectl proxy` in the network of the node.
+pub(super) const API: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8001));
+
+/// A running cluster of one node.
+pub struct Node {
+    folder: PathBuf,
+}
+
+/// A node that runs until this value is dropped, or until this process ends in any way.
+pub struct Started {
+    folder: PathBuf,
+    /// Has the pipes of `cluster.sh hold`.
+    holder: Child,
+}
+
+// === impl Node ===
+
+impl Node {
+    /// The variable that tells tests the folder of their node.
+    pub const VARIABLE: &str = "TEST_NODE";
+
+    /// Starts a node, whose DNS server caches names for this many seconds.
+    ///
+    /// # Errors
+    /// The node cannot start on this machine. The message says why.
+    pub fn start(dns_cache_seconds: u32) -> Result<Started> {
+        let folder = std::env::temp_dir().join(format!("kubernetes-node-{}", std::process::id()));
+        // In a session of its own, the script outlives Ctrl-C and removes the node. It is not our child either, so
+        // it is not taken for a process that a test has left behind.
+        let mut holder = Command::new("setsid")
+            .arg("--fork")
+            .arg(script())
+            .arg("hold")
+            .arg(&folder)
+            .env("CLUSTER_DNS_CACHE", dns_cache_seconds.to_string())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .context("start setsid")?;
+        // `wait` would close the standard input.
+        let input = holder.stdin.take();
+        holder.wait().context("wait for setsid")?;
+        holder.stdin = input;
+
+        let mut ready_line = String::new();
+        let stdout = holder.stdout.as_mut().expect("piped above");
+        BufReader::new(stdout).read_line(&mut ready_line)?;
+        let mut started = Started { folder, holder };
+        if ready_line.is_empty() {
+            bail!("{}", started.stop());
+        }
+        Ok(started)
+    }
+
+    /// The node that [`Self::VARIABLE`] names.
+    pub(super) fn of_this_run() -> Option<Self> {
+        let folder = std::env::var_os(Self::VARIABLE)?.into();
+        Some(Self { folder })
+    }
+
+    /// Moves the calling thread into the network of the node.
+    pub(super) fn enter_network(&self) -> Result<()> {
+        let pid = std::fs::read_to_string(self.folder.join("pid"))
+            .with_context(|| format!("no node runs in {}", self.folder.display()))?;
+        let network = File::open(format!("/proc/{}/ns/net", pid.trim()))
+            .with_context(|| format!("the node in {} has ended", self.folder.display()))?;
+        move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
+            .context("enter the network of the node")
+    }
+
+    pub(super) fn kubectl(&self) -> Command {
+        Command::new(self.folder.join("bin/kubectl"))
+    }
+
+    /// Copies an image from Docker, unless the node has it. A stand-in replaces a public image that Docker lacks.
+    pub(super) fn load(&self, name: &str) -> Result<()> {
+        let mut source = name.to_owned();
+        if let Some(container) = main_containers::ALL.iter().find(|it| it.public == name)
+            && !crate::docker::has_image(name)
+        {
+            source = container.stand_in();
+        }
+
+        let mut load = Command::new(script());
+        load.arg("load").arg(&self.folder);
+        output(load.arg(format!("{name}={source}"))).map(drop)
+    }
+
+    /// Sends a signal such as `KILL` to the first process of a container.
+    pub(super) fn signal(&self, container_id: &str, signal: &str) -> Result<()> {
+        let mut ctr = Command::new(self.folder.join("bin/on-node"));
+        ctr.args(["ctr", "--namespace=k8s.io", "tasks", "kill"]);
+        output(ctr.args(["--signal", signal, container_id])).map(drop)
+    }
+}
+
+// === impl Started ===
+
+impl Started {
+    /// The folder with all files of the node.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Waits until the script has removed the node, and returns the script's error messages.
+    fn stop(&mut self) -> String {
+        self.holder.stdin = None;
+        let mut errors = String::new();
+        if let Some(mut stderr) = self.holder.stderr.take() {
+            // Without the messages, the node is gone all the same.
+            let _ = stderr.read_to_string(&mut errors);
+        }
+        errors.trim().to_owned()
+    }
+}
+
+impl Drop for Started {
+    #[expect(clippy::print_stderr, reason = "a destructor cannot return an error")]
+    fn drop(&mut self) {
+        let errors = self.stop();
+        if !errors.is_empty() {
+            eprintln!("{errors}");
+        }
+    }
+}
+
+/// Reads a path of the Kubernetes API. The calling thread must be in the network of the node.
+pub(super) fn read_api(path: &str) -> Result<Value> {
+    answer::json(&testing::http::get(API, path)?).with_context(|| format!("GET {path}"))
+}
+
+fn script() -> PathBuf {
+    crate::root().join("tests/e2e/cluster/cluster.sh")
+}

@@ -1,0 +1,16 @@
+//! Uses and breaks the recipes and the components on a real Kubernetes node, which `cargo xtask kubernetes` starts.
+//!
+//! The module `short` is a part of the gate.
+
+mod components;
+mod leader_service;
+mod leaders;
+mod raft;
+mod recipes;
+mod replicas;
+mod shop;
+mod short;
+mod sidecars;
+
+/// The folder with the manifests of these tests, from the root of the workspace.
+const WORKLOADS: &str = "tests/e2e/tests/kubernetes/workloads";

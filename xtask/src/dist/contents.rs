@@ -1,0 +1,147 @@
+//! Writes the files of an image into `dist/images/IMAGE/`, from where its Dockerfile copies them.
+//!
+//! The folder has `LICENSE` and up to three parts, each laid out like the root folder of the image:
+//!
+//! - `program/`: the binary, the licences of its libraries, and lists of these for scanners.
+//! - `authorities/`: the certificates of public authorities.
+//! - `shared-logs/`: the folders `/logs` and `/var/lib/log-sidecar`, to which every user may write.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::crates::Crate;
+use super::libraries::Libraries;
+use super::licences::Licences;
+use super::materials;
+use crate::release::target::Target;
+
+/// Name of the file with the licences of the libraries in a binary.
+pub(crate) const LICENCES: &str = "THIRD-PARTY-LICENSES.txt";
+/// Name of the CycloneDX file. Scanners find it by its ending.
+pub(crate) const MATERIALS: &str = "libraries.cdx.json";
+const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
+
+/// The files of one image for one kind of machine.
+pub(crate) struct Contents {
+    image: String,
+    target: Target,
+    /// The context for `docker build --target prebuilt`.
+    pub(crate) folder: PathBuf,
+}
+
+// === impl Contents ===
+
+impl Contents {
+    pub(crate) fn of(image: &str, target: &Target) -> Self {
+        Self {
+            image: image.to_owned(),
+            target: *target,
+            folder: super::folder(target).join("images").join(image),
+        }
+    }
+
+    pub(crate) fn binary(&self) -> PathBuf {
+        self.folder.join("program").join(&self.image)
+    }
+
+    /// Path of [`LICENCES`] or [`MATERIALS`].
+    pub(crate) fn document(&self, name: &str) -> PathBuf {
+        let documents = self.folder.join("program/usr/share/doc");
+        documents.join(&self.image).join(name)
+    }
+
+    /// Replaces all files. Returns the works whose licence texts were not found.
+    pub(super) fn write(
+        &self,
+        binary: &Path,
+        crates: &[Crate],
+        libraries: &Libraries,
+    ) -> Result<Vec<String>> {
+        if self.folder.exists() {
+            fs::remove_dir_all(&self.folder).context("remove the files of the last build")?;
+        }
+        let root = e2e::root();
+        self.write_file("LICENSE", fs::read(root.join("LICENSE"))?)?;
+
+        let licences = Licences::of_binary(crates, libraries)?;
+        self.write_file(self.document(LICENCES), &licences.document)?;
+        let materials = materials::list(&self.image, crates, libraries)?;
+        self.write_file(self.document(MATERIALS), materials)?;
+        self.write_glibc_record(libraries)?;
+        // A binary for tests is large, and a link saves copying it.
+        if fs::hard_link(binary, self.binary()).is_err() {
+            fs::copy(binary, self.binary())?;
+        }
+        set_mode(&self.binary(), 0o755)?;
+
+        let mut missing = licences.missing;
+        let dockerfile = fs::read_to_string(root.join(format!("Dockerfile.{}", self.image)))?;
+        if dockerfile.contains("/image/authorities") {
+            missing.extend(self.write_authorities()?);
+        }
+        if dockerfile.contains("/image/shared-logs") {
+            for path in ["shared-logs/logs", "shared-logs/var/lib/log-sidecar"] {
+                let folder = self.folder.join(path);
+                self.create_folder(&folder)?;
+                set_mode(&folder, 0o1777)?;
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Records glibc as an installed package, because scanners cannot recognise it inside a binary. Images without a
+    /// package manager keep such records in the folder `status.d`.
+    fn write_glibc_record(&self, libraries: &Libraries) -> Result<()> {
+        let Some(package) = &libraries.glibc_package else {
+            return Ok(());
+        };
+        let record = format!(
+            "Package: libc6\nStatus: install ok installed\nSource: glibc\nVersion: {}\nArchitecture: {}\n\
+             Description: GNU C Library, linked into /{}\n",
+            package.source_version, self.target.docker_arch, self.image
+        );
+        self.write_file("program/var/lib/dpkg/status.d/libc6", record)?;
+
+        // The distribution tells a scanner which security advisories apply to that version.
+        let system = format!(
+            "ID={}\nVERSION_ID=\"{}\"\n",
+            package.distribution, package.release
+        );
+        self.write_file("program/usr/lib/os-release", system)
+    }
+
+    fn write_authorities(&self) -> Result<Vec<String>> {
+        let certificates = fs::read(Path::new("/").join(AUTHORITIES))
+            .with_context(|| format!("read /{AUTHORITIES}; install the package ca-certificates"))?;
+        self.write_file(Path::new("authorities").join(AUTHORITIES), certificates)?;
+
+        let licences = Licences::of_authorities();
+        let path = "authorities/usr/share/doc/ca-certificates/copyright";
+        self.write_file(path, &licences.document)?;
+        Ok(licences.missing)
+    }
+
+    /// Writes a file that every user can read, whatever the umask of this process is.
+    fn write_file(&self, path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> Result<()> {
+        let path = self.folder.join(path);
+        self.create_folder(path.parent().unwrap_or(&self.folder))?;
+        fs::write(&path, content).with_context(|| format!("write {}", path.display()))?;
+        set_mode(&path, 0o644)
+    }
+
+    fn create_folder(&self, folder: &Path) -> Result<()> {
+        fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+        for folder in folder.ancestors().take_while(|it| *it != self.folder) {
+            set_mode(folder, 0o755)?;
+        }
+        Ok(())
+    }
+}
+
+fn set_mode(path: &Path, mode: u32) -> Result<()> {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode))
+        .with_context(|| format!("set the mode of {}", path.display()))
+}

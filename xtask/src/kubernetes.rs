@@ -1,0 +1,103 @@
+//! `kubernetes`: starts a Kubernetes node on this machine, and runs the tests that need one.
+
+use anyhow::{Result, ensure};
+use e2e::docker;
+use e2e::kubernetes::{Node, Started};
+
+use crate::nextest::Nextest;
+use crate::process::all_images;
+use crate::steps::Steps;
+use crate::{dist, images, setup, stand_ins};
+
+/// Seconds for which CoreDNS caches names in most clusters. It also caches that a name does not exist.
+const USUAL_DNS_CACHE: u32 = 30;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Run only the tests of the gate, with the images that `cargo xtask e2e` has built.
+    #[arg(long, conflicts_with = "filters")]
+    short: bool,
+    /// Run only the tests whose names contain one of these texts.
+    filters: Vec<String>,
+}
+
+impl Args {
+    /// The part that is in the gate.
+    pub(crate) const SHORT: Self = Self {
+        short: true,
+        filters: Vec::new(),
+    };
+}
+
+/// Runs the tests, and prints the totals on the last line. Returns whether none has failed.
+pub(crate) fn run(args: &Args) -> Result<bool> {
+    let mut steps = Steps::default();
+    if steps.run("setup", setup::for_tests_on_node).is_none() {
+        return Ok(steps.finish());
+    }
+
+    // Without a node, the tests run all the same, and each counts itself as skipped.
+    let node = steps.run("node", || Ok(start_node(args)));
+    let node = node.expect("this step cannot fail");
+    if node.is_ok() {
+        steps.run("images", || provide_images(args));
+    }
+    let mut report = None;
+    if !steps.has_failure() {
+        report = nextest(args, node.as_ref().ok()).run(&mut steps);
+    }
+
+    let start_error = node.err();
+    let is_success = steps.finish();
+    if let Some(error) = start_error {
+        println!("This machine cannot run a Kubernetes node: {error:#}");
+    }
+    if let Some(report) = report {
+        println!("{}", report.totals());
+    }
+    Ok(is_success)
+}
+
+fn start_node(args: &Args) -> Result<Started> {
+    ensure!(
+        docker::engine_answers(),
+        "no Docker engine answers, and the node gets its images from Docker"
+    );
+    // The cache can delay the start of a Raft group by its whole time.
+    Node::start(if args.short { 0 } else { USUAL_DNS_CACHE })
+}
+
+/// Provides the images in Docker. Each test loads those that it needs into the node.
+fn provide_images(args: &Args) -> Result<()> {
+    let mut images = all_images()?;
+    if args.short {
+        let version = env!("CARGO_PKG_VERSION");
+        images.retain(|image| !docker::has_image(&format!("{image}:{version}")));
+    } else {
+        stand_ins::provide()?;
+    }
+
+    if images.is_empty() {
+        println!("images: all found");
+        return Ok(());
+    }
+    images::build(&images, dist::TEST)
+}
+
+fn nextest(args: &Args, node: Option<&Started>) -> Nextest {
+    let mut arguments = ["--package", "e2e", "--test", "kubernetes"]
+        .map(String::from)
+        .to_vec();
+    arguments.extend(args.filters.clone());
+    let folder = node.map(|node| (Node::VARIABLE, node.folder().display().to_string()));
+
+    Nextest {
+        profile: if args.short {
+            "kubernetes-short"
+        } else {
+            "kubernetes"
+        },
+        arguments,
+        variables: folder.into_iter().collect(),
+    }
+}

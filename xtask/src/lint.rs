@@ -1,0 +1,47 @@
+//! `lint`: checks formatting, licences, Rust, Python and the documentation of the crates.
+
+mod python;
+
+use anyhow::Result;
+
+use crate::process::{Selection, cargo, chosen_images, run as run_command};
+use crate::setup;
+use crate::steps::Steps;
+
+/// Runs every check, also after a failure. Returns whether all passed.
+pub(crate) fn run(selection: &Selection) -> Result<bool> {
+    chosen_images(&selection.images)?;
+    let mut clippy = cargo(&["clippy", "--quiet", "--keep-going", "--all-targets"]);
+    let mut doc = cargo(&["doc", "--quiet", "--no-deps"]);
+    if selection.images.is_empty() {
+        // The workspace has the fuzz targets too. The tests in containers are checked only if they are named.
+        clippy.args(["--workspace", "--test", "it", "--test", "kubernetes"]);
+        clippy.args(["--features", "e2e/release"]);
+        doc.args(["--workspace", "--exclude", "*-fuzz"]);
+    }
+    clippy
+        .args(selection.packages())
+        .args(["--", "-D", "warnings"]);
+    doc.args(selection.packages())
+        .env("RUSTDOCFLAGS", "-D warnings");
+    // The check for advisories is left out, because it needs a network.
+    let mut deny = cargo(&[
+        "deny",
+        "--log-level=error",
+        "check",
+        "bans",
+        "licenses",
+        "sources",
+    ]);
+
+    let mut steps = Steps::default();
+    steps.run("setup", setup::for_lints);
+    steps.run("fmt", || {
+        run_command(&mut cargo(&["fmt", "--all", "--check"]))
+    });
+    steps.run("python", || python::check(&e2e::root()));
+    steps.run("deny", || run_command(&mut deny));
+    steps.run("clippy", || run_command(&mut clippy));
+    steps.run("docs", || run_command(&mut doc));
+    Ok(steps.finish())
+}

@@ -1,0 +1,60 @@
+//! Runs tests with cargo-nextest, whose settings are in `.config/nextest.toml`, and checks what they leave behind.
+
+mod leftovers;
+mod report;
+
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+
+pub(crate) use self::report::Report;
+use crate::process::{cargo, run as run_command, shown};
+use crate::steps::Steps;
+
+/// A choice of tests.
+pub(crate) struct Nextest {
+    /// Name of a profile in `.config/nextest.toml`.
+    pub(crate) profile: &'static str,
+    /// Arguments of `cargo nextest run` that choose the tests.
+    pub(crate) arguments: Vec<String>,
+    /// Environment variables of the tests.
+    pub(crate) variables: Vec<(&'static str, String)>,
+}
+
+impl Nextest {
+    /// Builds the tests and runs them, as two steps. Returns the report, unless no test has run.
+    pub(crate) fn run(&self, steps: &mut Steps) -> Option<Report> {
+        steps.run("build", || run_command(self.command().arg("--no-run")))?;
+
+        let path = e2e::root().join(format!("target/nextest/{}/junit.xml", self.profile));
+        // The report of an earlier run must not be taken for that of this one. There may be none.
+        let _ = std::fs::remove_file(&path);
+        let mut report = None;
+        steps.run("tests", || {
+            let mut command = self.command();
+            println!("$ {}", shown(&command));
+            let (is_success, leftovers) = leftovers::run_and_clean_up(&mut command)?;
+
+            let junit = std::fs::read_to_string(&path).context("nextest has written no report")?;
+            print!("{}", report.insert(Report::parse(&junit)?).details());
+            println!(
+                "The time and the output of each test are in {}",
+                path.display()
+            );
+            ensure!(
+                leftovers.is_empty(),
+                "tests have left processes behind, which were killed:\n{}",
+                leftovers.join("\n")
+            );
+            ensure!(is_success, "tests have failed");
+            Ok(())
+        });
+        report
+    }
+
+    fn command(&self) -> Command {
+        let mut command = cargo(&["nextest", "run", "--profile", self.profile]);
+        command.args(&self.arguments).envs(self.variables.clone());
+        command
+    }
+}

@@ -1,0 +1,148 @@
+//! Reads the results of tests from the JUnit report of nextest.
+
+use std::fmt::Write;
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use testing::skip;
+
+/// How many of the slowest tests are listed.
+const SLOWEST: usize = 20;
+
+/// The results of all tests of a run, the slowest first.
+pub(crate) struct Report(Vec<Case>);
+
+#[derive(Deserialize)]
+struct Junit {
+    #[serde(default)]
+    testsuite: Vec<Suite>,
+}
+
+#[derive(Deserialize)]
+struct Suite {
+    #[serde(default)]
+    testcase: Vec<Case>,
+}
+
+#[derive(Deserialize)]
+struct Case {
+    #[serde(rename = "@classname")]
+    binary: String,
+    #[serde(rename = "@name")]
+    name: String,
+    #[serde(rename = "@time")]
+    seconds: f64,
+    failure: Option<IgnoredAny>,
+    /// The test could not be started.
+    error: Option<IgnoredAny>,
+    #[serde(default, rename = "system-out")]
+    output: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome<'a> {
+    Passed,
+    Failed,
+    Skipped { reason: &'a str },
+}
+
+// === impl Report ===
+
+impl Report {
+    pub(super) fn parse(junit: &str) -> Result<Self> {
+        let junit: Junit = quick_xml::de::from_str(junit).context("read the report of nextest")?;
+        let mut cases = Vec::new();
+        for suite in junit.testsuite {
+            cases.extend(suite.testcase);
+        }
+        cases.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+        Ok(Self(cases))
+    }
+
+    /// Lines with the slowest tests, and with each test that was skipped or has failed.
+    pub(super) fn details(&self) -> String {
+        let mut text = "\nThe slowest tests:\n".to_owned();
+        // Writing to a string cannot fail.
+        for case in self.0.iter().take(SLOWEST) {
+            let _ = writeln!(
+                text,
+                "{:>7.1} s  {} {}",
+                case.seconds, case.binary, case.name
+            );
+        }
+        for case in &self.0 {
+            let Case { binary, name, .. } = case;
+            let _ = match case.outcome() {
+                Outcome::Passed => Ok(()),
+                Outcome::Failed => writeln!(text, "failed: {binary} {name}"),
+                Outcome::Skipped { reason } => writeln!(text, "skipped: {binary} {name}: {reason}"),
+            };
+        }
+        text
+    }
+
+    /// The numbers of passed, failed and skipped tests in one line.
+    pub(crate) fn totals(&self) -> String {
+        let [mut passed, mut failed, mut skipped] = [0; 3];
+        for case in &self.0 {
+            match case.outcome() {
+                Outcome::Passed => passed += 1,
+                Outcome::Failed => failed += 1,
+                Outcome::Skipped { .. } => skipped += 1,
+            }
+        }
+        format!("{passed} passed, {failed} failed, {skipped} skipped")
+    }
+}
+
+// === impl Case ===
+
+impl Case {
+    /// For nextest, a test that has skipped itself has passed.
+    fn outcome(&self) -> Outcome<'_> {
+        if self.failure.is_some() || self.error.is_some() {
+            return Outcome::Failed;
+        }
+        let mark = self
+            .output
+            .lines()
+            .find_map(|line| line.split_once(skip::MARK));
+        match mark {
+            Some((_, reason)) => Outcome::Skipped { reason },
+            None => Outcome::Passed,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_skips_itself_is_counted_and_named_as_skipped() {
+        let junit = format!(
+            r#"<testsuites><testsuite name="a::it">
+                 <testcase name="fast" classname="a::it" time="0.1"><system-out>ok</system-out></testcase>
+                 <testcase name="red" classname="a::it" time="2.0"><failure type="exit 101">why</failure></testcase>
+                 <testcase name="browser" classname="a::it" time="0.2"><system-out>running 1 test
+{}chromium &amp; fonts are missing
+ok</system-out><system-err/></testcase>
+               </testsuite></testsuites>"#,
+            skip::MARK
+        );
+        let report = Report::parse(&junit).unwrap();
+
+        assert_eq!(report.totals(), "1 passed, 1 failed, 1 skipped");
+        let details = report.details();
+        assert!(
+            details.contains("slowest tests:\n    2.0 s  a::it red\n"),
+            "{details}"
+        );
+        assert!(details.contains("failed: a::it red\n"), "{details}");
+        assert!(
+            details.contains("skipped: a::it browser: chromium & fonts are missing\n"),
+            "{details}"
+        );
+    }
+}

@@ -1,0 +1,77 @@
+//! Refuses a wrong release before anything is built or pushed. A pushed image cannot be taken back.
+
+use anyhow::{Result, bail, ensure};
+
+use super::{Args, VERSION, target};
+use crate::dist;
+use crate::process::{output_of, revision, succeeds};
+
+pub(super) fn before_building(args: &Args) -> Result<()> {
+    if let Some(tag) = &args.tag {
+        tag_names_version(tag, VERSION)?;
+        tag_names_this_commit(tag)?;
+    }
+    if args.dry_run || args.only_push {
+        return Ok(());
+    }
+
+    ensure!(
+        args.profile == dist::DIST,
+        "a release needs the profile {}; other profiles are for --dry-run and --only-push",
+        dist::DIST
+    );
+    ensure!(
+        output_of("git", &["status", "--porcelain"])?.is_empty(),
+        "the working tree has changes that are not committed; commit them, or use --dry-run"
+    );
+    for target in target::ALL {
+        if let Some(reason) = target.missing() {
+            bail!("a release needs programs for {}: {reason}", target.arch);
+        }
+    }
+    for program in ["cosign", "gh"] {
+        ensure!(
+            succeeds(program, &["version"]),
+            "{program} is needed after the images are pushed; install it, or use --only-push"
+        );
+    }
+    ensure!(
+        !succeeds("gh", &["release", "view", &format!("v{VERSION}")]),
+        "the release v{VERSION} exists already, and its images would be overwritten; raise the version in Cargo.toml"
+    );
+    Ok(())
+}
+
+fn tag_names_version(tag: &str, version: &str) -> Result<()> {
+    ensure!(
+        tag.strip_prefix('v') == Some(version),
+        "the tag {tag} does not match the version {version} in Cargo.toml; change the version, or use the tag v{version}"
+    );
+    Ok(())
+}
+
+fn tag_names_this_commit(tag: &str) -> Result<()> {
+    let name = format!("refs/tags/{tag}^{{commit}}");
+    let Ok(tagged) = output_of("git", &["rev-parse", "--verify", &name]) else {
+        bail!("this repository has no tag {tag}; create it with `git tag {tag}`");
+    };
+    ensure!(
+        tagged == revision(),
+        "the tag {tag} names another commit than the current one; run `git checkout {tag}`"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::tag_names_version;
+
+    #[test]
+    fn only_the_tag_of_the_version_is_accepted() {
+        assert!(tag_names_version("v0.1.0", "0.1.0").is_ok());
+        assert!(tag_names_version("v0.2.0-rc1", "0.2.0-rc1").is_ok());
+        for tag in ["v0.1.1", "v0.1.0-rc1", "v0.1", "0.1.0", "vv0.1.0", ""] {
+            assert!(tag_names_version(tag, "0.1.0").is_err(), "{tag}");
+        }
+    }
+}

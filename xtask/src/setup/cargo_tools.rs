@@ -1,0 +1,62 @@
+//! Installs subcommands of cargo. Compiling one takes longer than all tests, so a built program from conda-forge is
+//! preferred. Debian 12 has no such packages.
+
+use anyhow::{Result, ensure};
+
+use super::conda;
+use crate::process::{cargo, cargo_home, run as run_command, succeeds};
+
+/// A program `cargo-NAME`, which has the same name on conda-forge and on crates.io.
+pub(super) struct CargoTool {
+    name: &'static str,
+    /// The version to install. One that the machine has already is used whatever its version.
+    version: &'static str,
+}
+
+pub(super) const NEXTEST: CargoTool = CargoTool {
+    name: "nextest",
+    version: "0.9.132",
+};
+
+pub(super) const DENY: CargoTool = CargoTool {
+    name: "deny",
+    version: "0.19.0",
+};
+
+impl CargoTool {
+    /// Installs the tool, unless cargo finds it.
+    pub(super) fn install(&self) -> Result<()> {
+        let program = self.program();
+        if self.is_installed() {
+            println!("setup: found {program}");
+            return Ok(());
+        }
+
+        println!("setup: {program} is missing");
+        match self.download() {
+            Ok(()) => return Ok(()),
+            Err(error) => {
+                println!("setup: compiling {program}, which takes several minutes: {error:#}")
+            }
+        }
+        let package = format!("{program}@{}", self.version);
+        // Without --force, cargo would not replace a link to a download that was deleted.
+        run_command(&mut cargo(&["install", "--locked", "--force", &package]))
+    }
+
+    fn program(&self) -> String {
+        format!("cargo-{}", self.name)
+    }
+
+    fn is_installed(&self) -> bool {
+        // Cargo also finds its commands in its own folder, which may be missing in `PATH`.
+        succeeds(env!("CARGO"), &[self.name, "--version"])
+    }
+
+    /// Installs the built program into the cache, and puts a link to it where cargo looks for subcommands.
+    fn download(&self) -> Result<()> {
+        conda::install(&self.program(), self.version, &cargo_home().join("bin"))?;
+        ensure!(self.is_installed(), "the downloaded program does not run");
+        Ok(())
+    }
+}

@@ -1,0 +1,35 @@
+//! Downloads built programs from conda-forge, for tools that Debian lacks or has in an old version.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::on_path;
+use crate::process::{command, run as run_command};
+
+/// Installs the package of a program into the cache, and puts a link to the program into `folder`.
+pub(super) fn install(program: &str, version: &str, folder: &Path) -> Result<()> {
+    let prefix = testing::cache_folder().join(program);
+    create(&prefix, &[&format!("{program}={version}")])?;
+
+    std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+    let link = folder.join(program);
+    if link.is_symlink() {
+        std::fs::remove_file(&link).with_context(|| format!("replace {}", link.display()))?;
+    }
+    std::os::unix::fs::symlink(prefix.join("bin").join(program), &link)
+        .with_context(|| format!("create the link {}", link.display()))
+}
+
+/// Installs packages such as `etcd=3.4` into the folder `prefix`.
+pub(super) fn create(prefix: &Path, packages: &[&str]) -> Result<()> {
+    ensure!(
+        on_path("micromamba"),
+        "micromamba, which downloads from conda-forge, is not installed"
+    );
+    let mut create = command("micromamba", &["create", "--yes", "--quiet", "--prefix"]);
+    create
+        .arg(prefix)
+        .args(["--override-channels", "--channel", "conda-forge"]);
+    run_command(create.args(packages))
+}

@@ -1,0 +1,87 @@
+//! Installs the programs of the Kubernetes node in `tests/e2e/cluster/`.
+//!
+//! containerd and runc come with every Docker engine. They are never installed here, because Debian's packages would
+//! replace those of an engine from another source.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::{Need, conda, install_with, on_path};
+
+/// Packages of conda-forge, and a program of each.
+const FROM_CONDA: [(&str, &str); 5] = [
+    ("kubernetes-server=1.34", "kube-apiserver"),
+    ("kubernetes-node=1.34", "kubelet"),
+    ("kubernetes-client=1.34", "kubectl"),
+    ("etcd=3.4", "etcd"),
+    ("coredns=1.8", "coredns"),
+];
+
+const FROM_DEBIAN: [Need; 7] = [
+    Need {
+        package: "containernetworking-plugins",
+        purpose: "the network of pods",
+        is_installed: || Path::new("/usr/lib/cni/bridge").exists(),
+    },
+    Need {
+        package: "conntrack",
+        purpose: "a program that kube-proxy calls",
+        is_installed: || on_path("conntrack"),
+    },
+    Need {
+        package: "iptables",
+        purpose: "the addresses of Services",
+        is_installed: || on_path("iptables"),
+    },
+    Need {
+        package: "iproute2",
+        purpose: "the network of the node",
+        is_installed: || on_path("ip"),
+    },
+    Need {
+        package: "openssl",
+        purpose: "the certificates of the cluster",
+        is_installed: || on_path("openssl"),
+    },
+    Need {
+        package: "busybox-static",
+        purpose: "the applications of tests on the node",
+        is_installed: || on_path("busybox"),
+    },
+    Need {
+        package: "redis-server",
+        purpose: "a real Redis on the node",
+        is_installed: || on_path("redis-server"),
+    },
+];
+
+/// Installs what it can, and names the rest. Without a node, only the tests that need one are skipped.
+pub(super) fn install() {
+    let from_debian = install_with(&[&FROM_DEBIAN], &["--no-install-recommends", "--no-remove"]);
+    for error in [from_debian.err(), install_from_conda().err()]
+        .into_iter()
+        .flatten()
+    {
+        println!("setup: the tests on a Kubernetes node will be skipped: {error:#}");
+    }
+}
+
+fn install_from_conda() -> Result<()> {
+    // `cluster.sh` looks for the programs in this folder.
+    let prefix = testing::cache_folder().join("kubernetes");
+    let is_installed = |(_, program): &(&str, &str)| prefix.join("bin").join(program).exists();
+    if FROM_CONDA.iter().all(is_installed) {
+        println!("setup: found Kubernetes");
+        return Ok(());
+    }
+
+    let packages = FROM_CONDA.map(|(package, _)| package);
+    conda::create(&prefix, &packages).with_context(|| {
+        let names = packages.join(" ");
+        format!(
+            "{} lacks these packages of conda-forge: {names}",
+            prefix.display()
+        )
+    })
+}

@@ -1,0 +1,43 @@
+//! Runs the steps of a command, and reports the result and the time of each.
+
+use std::time::Instant;
+
+use anyhow::Result;
+
+/// The steps that have run so far.
+#[derive(Default)]
+pub(crate) struct Steps {
+    /// One line for each step: name, result and duration.
+    lines: Vec<String>,
+    has_failure: bool,
+}
+
+impl Steps {
+    /// Runs a step. Returns `None` if it has failed, and prints the error then.
+    pub(crate) fn run<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> Option<T> {
+        println!("\n== {name}");
+        let start = Instant::now();
+        let result = step();
+        let seconds = start.elapsed().as_secs_f64();
+
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        self.lines
+            .push(format!("{name:<10}{verdict:<8}{seconds:>6.1} s"));
+        if let Err(error) = &result {
+            println!("{name}: {error:#}");
+            self.has_failure = true;
+        }
+        result.ok()
+    }
+
+    /// Whether a step has failed so far.
+    pub(crate) fn has_failure(&self) -> bool {
+        self.has_failure
+    }
+
+    /// Prints the table of all steps, and returns whether all have succeeded.
+    pub(crate) fn finish(self) -> bool {
+        println!("\n{}", self.lines.join("\n"));
+        !self.has_failure
+    }
+}

@@ -1,0 +1,242 @@
+//! Applies the kustomize components to a user's workloads, and checks the resulting manifests.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::kustomize::{build, containers, find, has_kubectl, items};
+use crate::{read, root};
+
+const SIDECARS: [&str; 5] = [
+    "ambassador-proxy",
+    "leader-elector",
+    "metrics-adapter",
+    "log-sidecar",
+    "container-init",
+];
+
+/// A workload with the labels of these sidecars.
+fn workload(kind: &str, name: &str, sidecars: &[&str], pod: &Value) -> Value {
+    let mut workload = json!({
+        "apiVersion": if kind == "Job" { "batch/v1" } else { "apps/v1" },
+        "kind": kind,
+        "metadata": {"name": name},
+        "spec": {"template": {"spec": pod}},
+    });
+    for sidecar in sidecars {
+        workload["metadata"]["labels"][format!("container-patterns/{sidecar}")] = json!("enabled");
+    }
+    workload
+}
+
+/// Builds a user's kustomization, which has all components and the prefix `my-`.
+fn with_components(workloads: &[Value]) -> Vec<Value> {
+    let kustomization = json!({
+        "namePrefix": "my-",
+        "resources": ["workloads.yaml"],
+        "components": SIDECARS.map(|it| format!("patterns/kubernetes/components/{it}")),
+    });
+    build_beside_patterns(&kustomization, workloads)
+}
+
+fn build_beside_patterns(kustomization: &Value, workloads: &[Value]) -> Vec<Value> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    let documents: Vec<String> = workloads.iter().map(Value::to_string).collect();
+    // Without the first line, kustomize would take the file for one JSON document.
+    let documents = format!("---\n{}", documents.join("\n---\n"));
+    std::os::unix::fs::symlink(root(), folder.join("patterns")).expect("a link");
+    std::fs::write(folder.join("workloads.yaml"), documents).expect("a file");
+    std::fs::write(folder.join("kustomization.yaml"), kustomization.to_string()).expect("a file");
+    build(folder)
+}
+
+fn bare_pod() -> Value {
+    json!({"containers": [{"name": "app", "image": "app:1"}]})
+}
+
+fn container(workload: &Value, name: &str) -> Value {
+    let all = containers(&workload["spec"]["template"]["spec"]);
+    all.into_iter()
+        .find(|it| it["name"] == name)
+        .expect("a container")
+}
+
+#[test]
+fn all_sidecars_fit_into_one_pod_and_leave_the_application_as_it_is() {
+    if !has_kubectl() {
+        return;
+    }
+    let furnished_pod = json!({
+        "serviceAccountName": "own",
+        "securityContext": {"runAsUser": 0},
+        "initContainers": [{"name": "migrate", "image": "app:1"}],
+        "containers": [{
+            "name": "app",
+            "image": "app:1",
+            "ports": [{"name": "metrics", "containerPort": 9000}, {"name": "probe", "containerPort": 9001}],
+            "volumeMounts": [{"name": "logs", "mountPath": "/var/log/app"}],
+        }],
+        "volumes": [{"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}}],
+    });
+    let mut workloads = vec![workload("Deployment", "unlabelled", &[], &bare_pod())];
+    for kind in ["Deployment", "StatefulSet", "DaemonSet", "Job"] {
+        workloads.push(workload(kind, "bare", &SIDECARS, &bare_pod()));
+        workloads.push(workload(kind, "furnished", &SIDECARS, &furnished_pod));
+    }
+
+    let objects = with_components(&workloads);
+    let unlabelled = find(&objects, "Deployment", "my-unlabelled");
+    assert_eq!(unlabelled["spec"], workloads[0]["spec"]);
+    for original in &workloads[1..] {
+        let kind = original["kind"].as_str().expect("a kind");
+        let name = format!(
+            "my-{}",
+            original["metadata"]["name"].as_str().expect("a name")
+        );
+        let pod = &find(&objects, kind, &name)["spec"]["template"]["spec"];
+        let original = &original["spec"]["template"]["spec"];
+
+        let all = containers(pod);
+        let (sidecars, application) = all.split_at(SIDECARS.len());
+        assert!(
+            sidecars.iter().all(|it| it["restartPolicy"] == "Always"),
+            "{kind} {name}"
+        );
+        assert_eq!(application, containers(original), "{kind} {name}");
+        assert_eq!(pod["serviceAccountName"], original["serviceAccountName"]);
+        assert_eq!(pod["securityContext"], original["securityContext"]);
+        for volume in items(&original["volumes"]) {
+            assert!(items(&pod["volumes"]).any(|it| it == volume), "{volume}");
+        }
+
+        let mut taken = BTreeSet::new();
+        for port in all.iter().flat_map(|it| items(&it["ports"])) {
+            assert!(taken.insert(port["name"].to_string()), "{port}");
+            assert!(taken.insert(port["containerPort"].to_string()), "{port}");
+        }
+    }
+}
+
+#[test]
+fn sidecars_get_the_user_of_the_application_but_not_its_rights() {
+    if !has_kubectl() {
+        return;
+    }
+    let mut pod = bare_pod();
+    pod["containers"][0]["securityContext"] = json!({
+        "runAsUser": 1234,
+        "privileged": true,
+        "allowPrivilegeEscalation": true,
+        "capabilities": {"add": ["NET_ADMIN"]},
+        "seccompProfile": {"type": "Localhost", "localhostProfile": "app.json"},
+    });
+    let objects = with_components(&[workload("Deployment", "web", &SIDECARS, &pod)]);
+
+    for sidecar in ["log-sidecar", "container-init"] {
+        let sidecar = container(find(&objects, "Deployment", "my-web"), sidecar);
+        let expected = json!({
+            "runAsUser": 1234,
+            "allowPrivilegeEscalation": false,
+            "readOnlyRootFilesystem": true,
+            "capabilities": {"drop": ["ALL"]},
+            "seccompProfile": {"type": "RuntimeDefault"},
+        });
+        assert_eq!(sidecar["securityContext"], expected);
+    }
+}
+
+#[test]
+fn each_workload_has_its_own_election_and_program() {
+    if !has_kubectl() {
+        return;
+    }
+    let plain = workload("Deployment", "plain", &SIDECARS, &bare_pod());
+    let mut annotated = workload("Job", "annotated", &SIDECARS, &bare_pod());
+    annotated["metadata"]["annotations"] =
+        json!({"container-patterns/election": "nightly", "container-patterns/process": "java"});
+    let objects = with_components(&[plain, annotated]);
+
+    for (kind, name, election, arguments) in [
+        ("Deployment", "my-plain", "my-plain", json!(["sidecar"])),
+        (
+            "Job",
+            "my-annotated",
+            "nightly",
+            json!(["sidecar", "--process", "java"]),
+        ),
+    ] {
+        let workload = find(&objects, kind, name);
+        let annotations = &workload["spec"]["template"]["metadata"]["annotations"];
+        assert_eq!(annotations["container-patterns/election"], election);
+        let sidecar = container(workload, "container-init");
+        assert_eq!(sidecar["args"], arguments);
+    }
+
+    let token = find(&objects, "Secret", "my-leader-elector-token");
+    let account = &token["metadata"]["annotations"]["kubernetes.io/service-account.name"];
+    assert_eq!(account, "my-leader-elector");
+}
+
+#[test]
+fn the_blocks_for_helm_are_what_the_components_add() {
+    if !has_kubectl() {
+        return;
+    }
+    // The application that the manual assumes.
+    let mut pod = bare_pod();
+    pod["containers"][0]["securityContext"] = json!({"runAsNonRoot": true, "runAsUser": 1000});
+    pod["containers"][0]["volumeMounts"] = json!([{"name": "logs", "mountPath": "/var/log/app"}]);
+    let kustomization = json!({
+        "resources": ["workloads.yaml"],
+        "components": SIDECARS.map(|it| format!("patterns/kubernetes/components/{it}")),
+    });
+    let workloads = SIDECARS.map(|it| workload("Deployment", it, &[it], &pod));
+    let objects = build_beside_patterns(&kustomization, &workloads);
+
+    let manual = read("docs/kubernetes.md");
+    for sidecar in SIDECARS {
+        let start = manual.find(&format!("extraInitContainers:\n  - name: {sidecar}\n"));
+        let rest = &manual[start.unwrap_or_else(|| panic!("{sidecar} has no block"))..];
+        let (block, _) = rest.split_once("```").expect("the end of the block");
+        let block: Value = serde_saphyr::from_str(block).expect("YAML");
+
+        let pod = &find(&objects, "Deployment", sidecar)["spec"]["template"]["spec"];
+        assert_eq!(block["extraInitContainers"], pod["initContainers"]);
+        assert_eq!(block["extraVolumes"], pod["volumes"]);
+    }
+}
+
+#[test]
+fn the_patches_of_the_manual_apply() {
+    if !has_kubectl() {
+        return;
+    }
+    let manual = read("docs/kubernetes.md");
+    let mut patches = Vec::new();
+    for block in manual.split("```yaml\npatches:\n").skip(1) {
+        let (block, _) = block.split_once("```").expect("the end of the block");
+        patches.extend(serde_saphyr::from_str::<Vec<Value>>(block).expect("YAML"));
+    }
+    let components = ["ambassador-proxy", "leader-elector", "leader-label"];
+    let kustomization = json!({
+        "resources": ["workloads.yaml"],
+        "components": components.map(|it| format!("patterns/kubernetes/components/{it}")),
+        "patches": patches,
+    });
+    let shop = workload("Deployment", "shop", &components[..2], &bare_pod());
+    let objects = build_beside_patterns(&kustomization, &[shop]);
+
+    let shop = find(&objects, "Deployment", "shop");
+    assert_eq!(
+        container(shop, "ambassador-proxy")["resources"]["limits"]["memory"],
+        "1Gi"
+    );
+    assert!(!json!(objects).to_string().contains("leader-elector-token"));
+    for binding in ["leader-elector", "leader-label"] {
+        assert_eq!(
+            find(&objects, "RoleBinding", binding)["subjects"][0]["name"],
+            "shop"
+        );
+    }
+}

@@ -1,0 +1,63 @@
+//! Builds kustomizations with kubectl, which needs no cluster for that.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+use testing::skip::{self, Equipment};
+
+/// Whether kubectl is installed. Without it, the running test is counted as skipped.
+pub(super) fn has_kubectl() -> bool {
+    let version = Command::new(kubectl())
+        .args(["version", "--client"])
+        .output();
+    if version.is_err() {
+        skip::for_lack_of(Equipment::KubernetesNode);
+    }
+    version.is_ok()
+}
+
+/// The objects that `kubectl apply -k` would send. A warning of kustomize fails the test.
+pub(super) fn build(folder: &Path) -> Vec<Value> {
+    let output = Command::new(kubectl())
+        .arg("kustomize")
+        .arg(folder)
+        .output();
+    let output = output.expect("kubectl starts");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && errors.is_empty(),
+        "{}: {errors}",
+        folder.display()
+    );
+    serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("YAML")
+}
+
+/// The object of this kind and name.
+pub(super) fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
+    let object = objects
+        .iter()
+        .find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
+    object.unwrap_or_else(|| panic!("there is no {kind} {name}"))
+}
+
+/// The items of a list, which may be missing.
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The containers of a pod in the order of their start.
+pub(super) fn containers(pod: &Value) -> Vec<Value> {
+    let all = items(&pod["initContainers"]).chain(items(&pod["containers"]));
+    all.cloned().collect()
+}
+
+/// The kubectl that `cargo xtask setup` installs, or else that of the machine.
+fn kubectl() -> PathBuf {
+    let installed = testing::cache_folder().join("kubernetes/bin/kubectl");
+    if installed.exists() {
+        installed
+    } else {
+        "kubectl".into()
+    }
+}
