@@ -4,9 +4,11 @@
 # been in the cluster before introduces itself to those that are running.
 introduce() {
     until redis-cli -e ping >/dev/null 2>&1; do sleep 0.2; done
+    # A node that meets itself during its promotion reads its own old message, and becomes a replica again.
+    own_address=$(getent hosts "$(uname -n)" | cut -d ' ' -f 1)
     for number in 0 1 2 3 4 5; do
         address=$(getent hosts "redis-$number" | cut -d ' ' -f 1)
-        if [ -n "$address" ]; then
+        if [ -n "$address" ] && [ "$address" != "$own_address" ]; then
             redis-cli cluster meet "$address" 6379 >/dev/null
         fi
     done
@@ -16,4 +18,5 @@ cd /var/tmp || exit 1
 if grep -qs slave nodes.conf; then
     introduce &
 fi
-exec redis-server --cluster-enabled yes --cluster-node-timeout 3000 --appendonly yes --save "" --protected-mode no
+exec redis-server --cluster-enabled yes --cluster-node-timeout 3000 --repl-diskless-sync-delay 0 \
+    --appendonly yes --save "" --protected-mode no
