@@ -1,13 +1,13 @@
 //! The queue of another process, over HTTP.
 
 mod failover;
+mod limits;
 mod routes;
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use anyhow::{Result, bail};
 use http_client::Error;
@@ -20,8 +20,10 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 pub(crate) use self::failover::may_be_repeated;
+use self::limits::{AnswerLimits, ClaimTimeouts};
 use self::routes::{Route, Routes};
 use crate::answer::{Answer, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::blobs::{chunks, with_retries};
@@ -30,11 +32,6 @@ use crate::source::Source;
 use crate::tokens::Tokens;
 use crate::traffic::QueueTraffic;
 
-/// Longest time for a request.
-const TIMEOUT: Duration = Duration::from_secs(90);
-/// Longest time for a request for work, after the time in which the queue may wait for an item.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(20);
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Sends requests to the queue at one or more URLs.
@@ -46,6 +43,7 @@ pub(crate) struct Client {
     token_refusal: Option<Arc<Mutex<Option<String>>>>,
     /// Whether the queue has ever accepted a request of this client.
     was_accepted: Arc<AtomicBool>,
+    claim_timeouts: Arc<ClaimTimeouts>,
     /// Value of the header [`QUEUE_HEADER`].
     queue_name: Option<String>,
     runtime: Handle,
@@ -63,6 +61,7 @@ impl Client {
             tokens: tokens.clone(),
             token_refusal: None,
             was_accepted: Arc::default(),
+            claim_timeouts: Arc::default(),
             queue_name: None,
             runtime,
             traffic,
@@ -180,10 +179,8 @@ impl Client {
     }
 
     async fn call_at(&self, route: &Route, request: Request) -> Result<Reply, Error> {
-        let time_limit = match &request {
-            Request::Claim(claim) => Duration::from_millis(claim.wait_ms) + CLAIM_TIMEOUT,
-            _ => TIMEOUT,
-        };
+        let limits = AnswerLimits::of(&request, &self.claim_timeouts);
+        let is_claim = matches!(request, Request::Claim(_));
         let Some((method, path, value)) = sent(request) else {
             return Err(Error::Lost(
                 "this request is only possible inside the process of the queue".to_owned(),
@@ -194,9 +191,16 @@ impl Client {
             _ if value.is_null() => self.request(route, Method::POST, &path, &[]),
             _ => self.request(route, Method::POST, &path, &[]).json(&value),
         };
-        let answer = self.execute(http_request.timeout(time_limit)).await?;
+        let Ok(answer) = timeout(limits.wait, self.execute(http_request)).await else {
+            self.traffic.errors.fetch_add(1, Relaxed);
+            if is_claim {
+                self.claim_timeouts.count();
+            }
+            return Err(limits::timed_out());
+        };
+        let answer = answer?;
         let status = answer.status();
-        let body = http_client::body(answer, ANSWER_BYTES_MAX).await?;
+        let body = limits.read_body(answer).await?;
         self.traffic.bytes.add_received(body.len());
         if let Some(refusal) = &self.token_refusal {
             let reason = refuses_token(status).then(|| problem_detail(status, &body));
@@ -212,7 +216,12 @@ impl Client {
         }
         if status.is_success() {
             self.was_accepted.store(true, Relaxed);
-            return serde_json::from_slice(&body).map_err(|error| Error::Lost(error.to_string()));
+            let reply = serde_json::from_slice(&body);
+            let reply = reply.map_err(|error| Error::Lost(error.to_string()))?;
+            if is_claim {
+                self.claim_timeouts.reset_after(&reply);
+            }
+            return Ok(reply);
         }
         let detail = problem_detail(status, &body);
         match status.is_client_error() {

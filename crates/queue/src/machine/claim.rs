@@ -4,13 +4,18 @@ use std::cmp::min;
 
 use anyhow::{Context, Result};
 
-use super::{Beat, Claim, Failure, Item, Lease, MISSING_ITEM, State, Transaction, Verdict, key};
+use super::{
+    Beat, Claim, Content, Failure, Item, Lease, MISSING_ITEM, State, Transaction, Verdict, key,
+};
 use crate::pipeline::Stage;
 use crate::records::key_after;
 
 /// One transaction handles at most this many due items. The number is small in tests, so that they reach
 /// the limit.
 const DUE_MAX: usize = if cfg!(test) { 2 } else { 256 };
+/// A claim gets no further item when its items have this many bytes of text. So large joins travel one at a time, and
+/// each lease has to outlast only the transfer of its own item.
+pub(super) const CLAIM_TEXT_BYTES: usize = if cfg!(test) { 4096 } else { 32 * 1024 * 1024 };
 /// How far an item with the lowest priority advances the clock of its key.
 const CLOCK_STEP: u64 = 1 << 10;
 
@@ -152,6 +157,7 @@ impl Transaction<'_> {
         let pipeline = self.queue.pipeline.clone();
         let mut free = claim.free;
         let mut taken = Vec::new();
+        let mut taken_bytes = 0;
         // Later stages come first, so that submissions end instead of piling up between the stages.
         for (at, stage) in pipeline.stages.iter().enumerate().rev() {
             if !claim.stages.is_empty() && !claim.stages.contains(&stage.name) {
@@ -165,7 +171,11 @@ impl Transaction<'_> {
                 let Some(item) = self.begin(at, stage, &claim.worker)? else {
                     break;
                 };
+                taken_bytes += text_bytes(&item);
                 taken.push(item);
+                if taken_bytes >= CLAIM_TEXT_BYTES {
+                    return Ok(taken);
+                }
                 free.cpu -= cpu;
                 free.memory -= memory;
             }
@@ -232,4 +242,13 @@ impl Transaction<'_> {
         });
         held.collect()
     }
+}
+
+/// Size of the input files whose content is in the item itself.
+fn text_bytes(item: &Item) -> usize {
+    let sizes = item.files.iter().map(|file| match &file.content {
+        Content::Text(text) => text.len(),
+        Content::Blob(_) | Content::Path(_) => 0,
+    });
+    sizes.sum()
 }

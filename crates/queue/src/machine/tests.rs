@@ -560,3 +560,19 @@ fn opening_a_queue_changes_only_the_held_items_that_may_start() {
     assert_eq!(bench.claim(9).len(), 3);
     bench.agrees();
 }
+
+#[test]
+fn large_items_are_claimed_one_at_a_time() {
+    let mut bench = Bench::new(&[stage("a", &[])]);
+    let mut items = Vec::from(["large", "larger", "small", "smaller"].map(submitted));
+    for item in &mut items[..2] {
+        item.files[0].content = Content::Text("x".repeat(claim::CLAIM_TEXT_BYTES));
+    }
+    bench.ask(Request::Submit(Submission {
+        items,
+        ..Submission::default()
+    }));
+
+    let counts = [(); 3].map(|()| bench.claim(9).len());
+    assert_eq!(counts, [1, 1, 2]);
+}

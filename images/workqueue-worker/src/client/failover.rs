@@ -13,8 +13,9 @@ use http_client::Error;
 use queue::{Reply, Request};
 use tokio::time::{sleep, timeout};
 
+use super::Client;
+use super::limits::TIMEOUT;
 use super::routes::Route;
-use super::{Client, TIMEOUT};
 use crate::answer::Unavailable;
 
 /// How long the first try of a request may take before a second one starts beside it. Each further try gets this much

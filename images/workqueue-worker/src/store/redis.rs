@@ -18,6 +18,7 @@ mod membership;
 mod ownership;
 mod recent;
 mod repair;
+mod script_call;
 mod server;
 mod settings;
 pub(crate) mod url;
@@ -44,6 +45,7 @@ use self::membership::Member;
 pub(crate) use self::ownership::Owner;
 pub(super) use self::ownership::{CopyState, random_name};
 use self::recent::RecentTransactions;
+use self::script_call::ScriptCall;
 use self::server::Server;
 pub(crate) use self::settings::other_pipeline;
 pub(crate) use self::settings::{BlobPlace, Differences};
@@ -474,37 +476,40 @@ impl RedisRecords {
             }
         }
 
-        let mut script = COMMIT.prepare_invoke();
-        script
-            .arg(&self.owner)
-            .arg(version)
-            .arg(version + u64::from(!is_empty))
-            .arg(lease.as_millis() as u64);
+        let mut call = ScriptCall::new(&COMMIT);
+        call.argument(self.owner.as_bytes().to_vec());
+        call.number(version);
+        call.number(version + u64::from(!is_empty));
+        call.number(lease.as_millis() as u64);
         for (number, (values, removed)) in by_hash.into_iter().enumerate() {
             if values.is_empty() && removed.is_empty() {
                 continue;
             }
-            script.key(keys::records(&self.config.prefix, number));
+            call.key(keys::records(&self.config.prefix, number));
             for arguments in [values, removed] {
-                script.arg(arguments.len());
+                call.number(arguments.len() as u64);
                 for argument in arguments {
-                    script.arg(argument.as_slice());
+                    call.argument(argument);
                 }
             }
         }
 
-        script.key(keys::description(&self.config.prefix));
+        call.key(keys::description(&self.config.prefix));
         let mut fields = fields.clone();
         let adds_piece = |(key, value): (&Vec<u8>, &Option<_>)| is_piece(key) && value.is_some();
         if changes.iter().any(adds_piece) {
             fields.push(("format", FORMAT_WITH_PIECES.to_owned()));
         }
-        script.arg(fields.len() * 2).arg(&fields);
+        call.number(fields.len() as u64 * 2);
+        for (name, value) in fields {
+            call.argument(name.as_bytes());
+            call.argument(value.into_bytes());
+        }
 
         let within = deadline.saturating_duration_since(Instant::now());
         let (result, stored_version): (String, u64) = self
             .server
-            .call(within, |connection| script.invoke(connection))?;
+            .call(within, |connection| call.invoke(connection))?;
         match result.as_str() {
             "ok" => Ok(Written::Done),
             "behind" => Ok(Written::Behind(stored_version)),
