@@ -138,7 +138,7 @@ impl QueueThread {
             is_saved_for_good: false,
             waiting_workers: Vec::new(),
             returned_items: Vec::new(),
-            suspects: Suspects::new(),
+            suspects: Suspects::default(),
             latest: Arc::clone(&broker.latest),
             notifier: Some(Notifier::new(send, broker.runtime.clone())),
             wake_notifier: None,
@@ -199,7 +199,12 @@ impl QueueThread {
                 self.waiting_workers.clear();
                 due_ms = None;
             } else if !batch.is_empty() || is_due || self.has_waited_enough() {
+                let started = Instant::now();
                 due_ms = self.handle(batch);
+                if started.elapsed() > STOPPED_MIN {
+                    // A transaction with a large join takes seconds, in which workers cannot renew their leases.
+                    self.queue.extend_all(self.clock.now_ms());
+                }
             }
             for pending in std::mem::take(&mut self.exports) {
                 self.export(pending);
@@ -282,10 +287,9 @@ impl QueueThread {
         if let Some(retry_ms) = self.refuse_while_closed(&mut batch) {
             return Some(retry_ms);
         }
-        if let Some(retry_ms) = self.store_suspects(&mut batch) {
+        if let Some(retry_ms) = self.store_suspected_results(&mut batch) {
             return Some(retry_ms);
         }
-        let leases_with_results = self.leases_with_results(&batch);
         let repaired = match self.prepare_store(&mut batch) {
             Ok(repaired) => repaired,
             Err(error) => {
@@ -293,6 +297,11 @@ impl QueueThread {
                 return Some(self.fail(&error, answers.collect()));
             }
         };
+
+        if let Some(retry_ms) = self.store_suspected_submissions(&mut batch) {
+            return Some(retry_ms);
+        }
+        let possible_causes = self.possible_causes(&batch);
 
         let reloaded = batch
             .iter()
@@ -332,7 +341,7 @@ impl QueueThread {
             for reply in done.claim_replies {
                 self.return_items(reply);
             }
-            self.suspect(leases_with_results);
+            self.suspect(possible_causes);
             answers.extend(workers.into_iter().map(|worker| worker.answer));
             return Some(self.fail(&error, answers));
         }

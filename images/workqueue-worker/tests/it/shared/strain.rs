@@ -101,3 +101,31 @@ fn a_result_that_can_never_be_stored_gives_only_its_own_item_up() {
     let cause = item["attempts"][0]["cause"].as_str().unwrap();
     assert!(cause.starts_with("the result cannot be stored"), "{cause}");
 }
+
+#[test]
+fn a_submission_that_can_never_be_stored_is_refused_and_others_are_accepted() {
+    let redis = Redis::start(&SMALL_VALUES);
+    let served = Served::new(JOIN);
+    let _queue = served.start("serve", "queue", &["--store", &redis.url()]);
+    let final_answer = |id: &str, run: &str| {
+        let items = json!([{"id": id, "files": [{"name": "a", "text": ""}]}]);
+        let submission = json!({"run": run, "items": items}).to_string();
+        wait::until_some("the submission gets a final answer", || {
+            let answer = http::post(served.at, "/v1/items", &submission).ok();
+            answer.filter(|answer| answer.status != 503)
+        })
+    };
+
+    thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(final_answer("good", "short").status, 200));
+        // The name of a submission becomes part of a key, which cannot be stored in pieces.
+        let refusal = final_answer("bad", &"r".repeat(1_100_000));
+        let reason = refusal.text();
+        assert_eq!(refusal.status, 422, "{reason}");
+        assert!(
+            reason.contains("the submission cannot be stored"),
+            "{reason}"
+        );
+    });
+    assert_eq!(Vec::from_iter(served.items().into_keys()), ["good"]);
+}
