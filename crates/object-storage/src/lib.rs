@@ -26,6 +26,7 @@ use object_store::ObjectStore;
 pub use config::{StoreConfig, StoreKeys};
 pub use name::object_below;
 pub use objects::{ObjectSettings, Retention, RetentionMode};
+pub use parts::CreateOnly;
 pub use problem::{Problem, ProblemKind};
 pub use service::Counters;
 use service::Service;

@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
-    HeaderMap, MultipartId, MultipartUpload, ObjectStoreExt, PutMultipartOptions, PutPayload,
-    PutResult, Result, UploadPart,
+    HeaderMap, HeaderValue, MultipartId, MultipartUpload, ObjectStoreExt, PutMultipartOptions,
+    PutPayload, PutResult, Result, UploadPart,
 };
 use retry_policy::RetryPolicy;
 use telemetry::lock;
@@ -27,6 +27,11 @@ const RETRY: RetryPolicy = RetryPolicy {
     pause_max: Duration::from_secs(20),
 };
 
+/// In the `extensions` of [`PutMultipartOptions`], this makes the completion of the upload fail with
+/// [`ProblemKind::Exists`] if the object exists by then. Only S3 gets this condition, and not for directory buckets.
+#[derive(Clone, Copy, Debug)]
+pub struct CreateOnly;
+
 /// An upload in several parts.
 pub(crate) struct Parts {
     client: Client,
@@ -35,6 +40,7 @@ pub(crate) struct Parts {
     /// The store's answer to each part.
     done: Arc<Mutex<Vec<Option<PartId>>>>,
     bytes: u64,
+    is_create_only: bool,
 }
 
 // === impl Parts ===
@@ -47,6 +53,7 @@ impl Parts {
         options: PutMultipartOptions,
         headers: HeaderMap,
     ) -> Result<Box<dyn MultipartUpload>> {
+        let is_create_only = options.extensions.get::<CreateOnly>().is_some();
         let id = match &client.s3 {
             Some(s3) => {
                 let client = s3.client(headers)?;
@@ -70,13 +77,14 @@ impl Parts {
             id,
             done: Arc::default(),
             bytes: 0,
+            is_create_only,
         }))
     }
 
-    /// The store for a request without a payload.
-    fn store(&self) -> Result<Arc<dyn MultipartStore>> {
+    /// The store for a request without a payload. Only S3 gets the headers.
+    fn store(&self, headers: HeaderMap) -> Result<Arc<dyn MultipartStore>> {
         match &self.client.s3 {
-            Some(s3) => Ok(Arc::new(s3.client(HeaderMap::new())?)),
+            Some(s3) => Ok(Arc::new(s3.client(headers)?)),
             None => Ok(Arc::clone(&self.client.parts)),
         }
     }
@@ -125,7 +133,11 @@ impl MultipartUpload for Parts {
             source: "a part of the upload is missing".into(),
         })?;
 
-        let store = self.store()?;
+        let mut conditions = HeaderMap::new();
+        if self.is_create_only {
+            conditions.insert(http::header::IF_NONE_MATCH, HeaderValue::from_static("*"));
+        }
+        let store = self.store(conditions)?;
         let mut retries = Retries::new();
         loop {
             let completed = store.complete_multipart(&self.path, &self.id, parts.clone());
@@ -149,7 +161,7 @@ impl MultipartUpload for Parts {
     }
 
     async fn abort(&mut self) -> Result<()> {
-        let store = self.store()?;
+        let store = self.store(HeaderMap::new())?;
         let mut retries = Retries::new();
         loop {
             match store.abort_multipart(&self.path, &self.id).await {

@@ -89,6 +89,7 @@ async fn each_part_of_a_large_object_has_its_checksum() {
     assert_eq!(requests[0].header("x-amz-storage-class"), Some("COOL"));
     assert_eq!(requests[1].header("content-md5"), Some(MD5_OF_HELLO));
     assert_ne!(requests[2].header("content-md5"), Some(MD5_OF_HELLO));
+    assert_eq!(requests[3].header("if-none-match"), None);
     let parts = requests[3].text();
     assert!(parts.contains("<PartNumber>2</PartNumber>"), "{parts}");
 }

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use anyhow::Result;
 use axum::body::Bytes;
 use futures_util::{Stream, StreamExt};
+use object_storage::CreateOnly;
 use object_store::path::Path as Key;
-use object_store::{MultipartUpload, ObjectStore, PutMultipartOptions, PutOptions, PutPayload};
+use object_store::{
+    MultipartUpload, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload,
+};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -33,8 +36,8 @@ struct Upload {
     runtime: Handle,
 }
 
-/// Stores what `content` has. `length` is its number of bytes, if that is known before. The mode of
-/// `options` holds only for content that needs no parts.
+/// Stores what `content` has. `length` is its number of bytes, if that is known before. For content
+/// in parts, only S3 obeys the mode [`PutMode::Create`].
 pub(crate) async fn upload<E>(
     store: &Arc<dyn ObjectStore>,
     object: &Key,
@@ -58,9 +61,12 @@ where
         return Ok(());
     }
 
-    let options = PutMultipartOptions::from(options.attributes);
+    let mut multipart_options = PutMultipartOptions::from(options.attributes);
+    if options.mode == PutMode::Create {
+        multipart_options.extensions.insert(CreateOnly);
+    }
     let mut upload = Upload {
-        parts: Some(store.put_multipart_opts(object, options).await?),
+        parts: Some(store.put_multipart_opts(object, multipart_options).await?),
         object: object.clone(),
         runtime: runtime.clone(),
     };
