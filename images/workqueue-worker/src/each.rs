@@ -399,8 +399,19 @@ impl Each {
         print::result(command)
     }
 
-    /// The command of a file as one would type it.
+    /// The command of a file or a row as one would type it.
     fn shown(&self, submitted: &Submitted, path: &Path) -> String {
+        match submitted
+            .files
+            .first()
+            .map(|file| (&file.name, &file.content))
+        {
+            Some((name, Content::Text(text))) => self.shown_for_row(submitted, name, text),
+            _ => self.shown_for_file(submitted, path),
+        }
+    }
+
+    fn shown_for_file(&self, submitted: &Submitted, path: &Path) -> String {
         // Files whose commands cannot be filled are refused before.
         let words = self.with_paths(submitted, path, |item_paths| {
             item_paths.command(&self.command).unwrap_or_default()

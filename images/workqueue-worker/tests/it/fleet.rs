@@ -107,6 +107,64 @@ fn commands_that_run_at_the_same_time_have_different_slots() {
     assert!(supervisors.len() <= 2, "{supervisors:?}");
 }
 
+/// Each command answers only when both slots are in use. The second stage keeps its commands running.
+const SLOTS: &str = r#"
+stages:
+  once:
+    run: [sh, -c, 'touch once$WQ_SLOT; until [ -e once0 -a -e once1 ]; do sleep 0.05; done; printf $WQ_SLOT']
+    stdout: out
+  stays:
+    mode: persistent
+    stdout: out
+    run:
+      - sh
+      - -c
+      - |
+        while read -r item; do
+          touch stays$WQ_SLOT
+          until [ -e stays0 -a -e stays1 ]; do sleep 0.05; done
+          echo "{\"text\": \"$WQ_SLOT\"}"
+        done
+"#;
+
+#[test]
+fn persistent_commands_and_commands_of_a_shim_know_their_slots() {
+    for has_shim in [false, true] {
+        let served = Served::new(SLOTS);
+        let _queue = served.start("serve", "queue", &[]);
+        for number in 0..4 {
+            served.folder.write(&format!("in/{number}"), "");
+        }
+        let input = served.folder.path("in");
+        served.ask(&["submit", "--run", "files", input.to_str().unwrap()]);
+
+        let start = |arguments: &[&str]| {
+            let mut command = program(arguments);
+            command
+                .env("PATH", "/usr/bin:/bin")
+                .current_dir(served.folder.path(""));
+            Child::start(command)
+        };
+        let url = served.url();
+        let mut arguments = vec!["work", "--url", &url, "--state", "worker", "-j", "2"];
+        let _shim = has_shim.then(|| start(&["shim", "shim.sock"]));
+        if has_shim {
+            arguments.extend(["--shim", "shim.sock"]);
+        }
+        let _worker = start(&arguments);
+        wait::until("all items are done", || {
+            served.get("runs/files")["done"] == 8
+        });
+
+        let items = served.items();
+        for stage in ["once", "stays"] {
+            let items = items.values().filter(|item| item["stage"] == stage);
+            let slots = items.map(|item| item["outputs"][0]["text"].as_str().unwrap());
+            assert_eq!(BTreeSet::from_iter(slots), ["0", "1"].into(), "{stage}");
+        }
+    }
+}
+
 #[test]
 fn workers_and_commands_pass_over_addresses_that_refuse_hang_or_fail() {
     let served = Served::new("stages: {a: {run: [cp, '{in}', '{out}']}}");

@@ -1,12 +1,16 @@
 //! Items from lists, tables and buckets, and results in buckets.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use serde_json::{Value, json};
 use testing::readme::examples_of_page;
+use testing::server::{Request, Server, respond};
 use testing::{http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, PROGRAM, Served, program, told};
+use crate::harness::{CREDENTIALS, Folder, PROGRAM, Served, program, told};
 
 #[test]
 fn commands_of_the_manual_page_print_what_it_shows() {
@@ -16,6 +20,30 @@ fn commands_of_the_manual_page_print_what_it_shows() {
             .run(PROGRAM, folder.path())
             .unwrap_or_else(|error| panic!("{error}"));
     }
+}
+
+#[test]
+fn the_shown_command_of_a_row_works_in_a_shell() {
+    const LINE: &str = "it's\t1 100% \\n $(date)\n";
+    let folder = Folder::new();
+    folder.write("list", LINE);
+    let run = |flag: &str, command: &[&str]| {
+        let arguments = ["run", "--lines", "--each", "list", "out", flag, "--"];
+        let mut run = program(&[&arguments, command].concat());
+        run.env("PATH", "/usr/bin:/bin")
+            .current_dir(folder.path(""));
+        String::from_utf8(run.output().unwrap().stdout).unwrap()
+    };
+
+    assert_eq!(run("--dry-run", &["echo", "word"]), "echo word\n");
+    let planned = run("--dry-run", &["cat", "{in}"]);
+    run("--joblog=log", &["cat", "{in}"]);
+    let log = std::fs::read_to_string(folder.path("log")).unwrap();
+    let logged = log.lines().nth(1).unwrap().split('\t').nth(8).unwrap();
+    assert_eq!(logged, planned.trim_end());
+
+    let output = Command::new("sh").args(["-c", logged]).output().unwrap();
+    assert_eq!(output.stdout, LINE.as_bytes(), "{logged}: {output:?}");
 }
 
 #[test]
@@ -178,6 +206,51 @@ fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
     assert!(
         String::from_utf8_lossy(&output.stderr).contains("has no objects"),
         "{output:?}"
+    );
+}
+
+#[test]
+fn an_upload_in_parts_does_not_replace_an_object_that_has_arrived_meanwhile() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(folder.path()) else {
+        return;
+    };
+    let store = SocketAddr::from(([127, 0, 0, 1], port));
+    // While this is set, a worker finds no object, as if another worker were still uploading it.
+    let is_hidden = Arc::new(AtomicBool::new(false));
+    let proxy = Server::streaming({
+        let is_hidden = Arc::clone(&is_hidden);
+        move |request: &Request, client: &mut TcpStream| {
+            if request.method != "GET" {
+                is_hidden.store(false, SeqCst);
+            }
+            if is_hidden.load(SeqCst) {
+                return respond(client, 404, "", "");
+            }
+            request.forward(store, client)
+        }
+    });
+
+    let mut served = Served::new(
+        "stages: {fill: {run: [sh, -c, 'cat {in} > {out}; truncate -s 9M {out}'], retry: {max: 1}, \
+         publish: 's3://bucket/results'}}",
+    );
+    served.env = CREDENTIALS.into();
+    let endpoint = format!("http://{}", proxy.address);
+    served.env.push(("AWS_ENDPOINT_URL", endpoint.leak()));
+    let _queue = served.start("run", "queue", &[]);
+
+    for (text, expected_code) in [("first", 0), ("second", 1)] {
+        served.folder.write("in/a", text);
+        is_hidden.store(true, SeqCst);
+        let input = served.folder.path("in");
+        let output = served.ask(&["submit", "--wait", input.to_str().unwrap()]);
+        assert_eq!(output.status.code(), Some(expected_code), "{output:?}");
+    }
+    let causes = served.get("causes").to_string();
+    assert!(
+        causes.contains("exists already with other content"),
+        "{causes}"
     );
 }
 
