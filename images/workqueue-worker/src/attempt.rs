@@ -8,6 +8,7 @@ mod folder;
 mod outputs;
 mod partial;
 mod publish;
+mod sync_group;
 
 use std::cell::OnceCell;
 use std::ffi::OsString;
@@ -30,6 +31,7 @@ pub(crate) use self::folder::{AttemptFolder, remove};
 pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline};
 pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
+pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
 use crate::answer::Unavailable;
 use crate::exec::memory::MemoryNote;
 use crate::exec::persistent::Persistent;
@@ -75,6 +77,8 @@ pub(crate) struct Attempt<'a> {
     pub(crate) executors: &'a Executors,
     /// Number of the slot in which the command runs, from 0.
     pub(crate) slot: u64,
+    /// Set if the results may wait for those of other commands, to be written to the disk together.
+    pub(crate) sync_groups: Option<&'a SyncGroups>,
 }
 
 /// How commands are run.

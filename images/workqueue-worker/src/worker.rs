@@ -37,7 +37,7 @@ use tracing::{info, warn};
 use self::backoff::Backoff;
 use self::slots::{Slot, Slots};
 use crate::answer::AskError;
-use crate::attempt::{self, Attempt, AttemptFolder, Executors, Finished};
+use crate::attempt::{self, Attempt, AttemptFolder, Executors, Finished, GROUP_SIZE, SyncGroups};
 use crate::exec::memory::MemoryNote;
 use crate::exec::persistent::Persistent;
 use crate::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
@@ -56,8 +56,9 @@ const BACKOFF_STEP: Duration = Duration::from_millis(250);
 /// After a command that is shorter than this, a worker may take items ahead. Beside longer commands, the wait for the
 /// disk does not matter.
 const SHORT_COMMAND: Duration = Duration::from_millis(50);
-/// How many more items than slots a worker has that takes items ahead.
-const ITEMS_AHEAD: u64 = 8;
+/// How many more items than slots a worker has that takes items ahead: one group forms while another one is
+/// written to the disk.
+const ITEMS_AHEAD: u64 = 2 * GROUP_SIZE;
 
 /// Called after each attempt.
 pub(crate) type Watcher = Box<dyn Fn(&Item, &Finished) + Send + Sync>;
@@ -120,8 +121,11 @@ pub(crate) struct Worker {
     /// Commands that keep running and wait for an item, by the position of their stage and their slot.
     processes: Mutex<BTreeMap<(usize, u64), Persistent>>,
     slots: Slots,
+    sync_groups: SyncGroups,
     /// Whether the last command was shorter than [`SHORT_COMMAND`].
     has_short_commands: AtomicBool,
+    /// Set for good after an error of the machine, because the threads for items ahead may have caused it.
+    has_had_error: AtomicBool,
     backoff: Mutex<Backoff>,
     /// Wakes the task that asks for work, because a command has ended or a pause is over.
     changed: Notify,
@@ -196,7 +200,9 @@ impl Worker {
             source,
             pipeline: NamedMutex::new("pipeline", Arc::new(pipeline)),
             slots: Slots::new(machine.slots),
+            sync_groups: SyncGroups::default(),
             has_short_commands: AtomicBool::new(false),
+            has_had_error: AtomicBool::new(false),
             machine,
             _lock: lock,
             executors,
@@ -381,12 +387,16 @@ impl Worker {
         }
     }
 
+    /// Whether the worker takes more items than it has slots, so that no slot waits for the disk.
+    fn is_ahead(&self) -> bool {
+        self.machine.takes_items_ahead
+            && self.has_short_commands.load(Relaxed)
+            && !self.has_had_error.load(Relaxed)
+    }
+
     /// How many items the worker may have while it can use this many slots.
     fn items_max(&self, usable_slots: u64) -> u64 {
-        let is_ahead = self.machine.takes_items_ahead
-            && usable_slots == self.machine.slots
-            && self.has_short_commands.load(Relaxed);
-        usable_slots.saturating_add(if is_ahead { ITEMS_AHEAD } else { 0 })
+        usable_slots.saturating_add(if self.is_ahead() { ITEMS_AHEAD } else { 0 })
     }
 
     /// The next request for items. Returns `None` if no further command may start.
@@ -614,6 +624,7 @@ impl Worker {
                 "this worker cannot run commands; trying again in 5 seconds"
             );
         }
+        self.has_had_error.store(true, Relaxed);
         lock(&self.backoff).fail(reason, Instant::now());
 
         // Waiting threads may hold the very processes and descriptors that commands lack.
@@ -658,6 +669,7 @@ impl Worker {
             folder,
             executors: &self.executors,
             slot: slot.number,
+            sync_groups: self.is_ahead().then_some(&self.sync_groups),
         };
 
         let process = lock(&self.processes).remove(&(work.stage, slot.number));

@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,7 @@ use queue::{Beat, Content, File, Item, Meta, ask};
 
 use super::bucket::BucketTarget;
 use super::publish::{publish, refuse};
+use super::sync_group::Member;
 use super::{Attempt, within};
 use crate::source::{Output, Source, is_held};
 
@@ -56,7 +57,12 @@ pub(super) fn take(
         .as_ref()
         .filter(|_| !attempt.item.partial && attempt.run.bucket.is_none());
     let target = target.map(|to| PathBuf::from(OsString::from_vec(decoded(to))));
-    if let Some(to) = target.as_ref().filter(|_| !paths.is_empty()) {
+    let target = target.filter(|_| !paths.is_empty());
+    let mut member = match attempt.sync_groups {
+        Some(groups) if target.is_some() => groups.join(),
+        _ => Member::alone(),
+    };
+    if let Some(to) = &target {
         ensure_lease(attempt, source)?;
         fs::create_dir_all(to)
             .with_context(|| format!("creating the folder {} failed", to.display()))?;
@@ -86,7 +92,9 @@ pub(super) fn take(
         let meta = meta(path)?;
         let content = match (&target, &bucket) {
             (_, Some(bucket)) => Content::Path(bucket.url(relative)?),
-            (Some(to), _) => Content::Path(publish(attempt, path, &within(to, &name)?)?),
+            (Some(to), _) => {
+                Content::Path(publish(attempt, &mut member, path, &within(to, &name)?)?)
+            }
             // Many small texts would make a large item.
             _ => match inline(path, size).filter(|_| size <= inline_budget) {
                 Some(text) => {
@@ -108,6 +116,10 @@ pub(super) fn take(
             meta,
         });
     }
+    member
+        .sync_folders()
+        .map_err(io::Error::from)
+        .context("syncing the folder of the results failed")?;
     Ok(files)
 }
 

@@ -19,6 +19,7 @@ use rustix::io::Errno;
 
 use super::Attempt;
 use super::partial::partial_name;
+use super::sync_group::Member;
 use crate::exec::is_not_offered;
 
 /// Attribute of a published file: the name of the submission, a line end, and the name of the submitted file.
@@ -63,7 +64,13 @@ fn may_replace(attempt: &Attempt<'_>, to: &Path) -> bool {
 }
 
 /// Moves an output to the folder of the results, in one step. Returns its encoded path.
-pub(super) fn publish(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<String> {
+/// The new name is on the disk after [`Member::sync_folders`].
+pub(super) fn publish(
+    attempt: &Attempt<'_>,
+    member: &mut Member,
+    from: &Path,
+    to: &Path,
+) -> Result<String> {
     let output = Open::open(from)?;
     note_origin(attempt, from);
     output.sync_all()?;
@@ -81,9 +88,7 @@ pub(super) fn publish(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<S
     } else {
         moved?;
     }
-    if let Some(folder) = to.parent() {
-        Open::open(folder)?.sync_all()?;
-    }
+    member.add(to);
     Ok(encoded(to.as_os_str().as_bytes()))
 }
 

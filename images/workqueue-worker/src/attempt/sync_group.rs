@@ -1,0 +1,198 @@
+//! Lets short commands write their results to the disk together.
+//!
+//! A result needs three syncs: of its file, of its folder, and of the queue's log. Together they take as much processor
+//! time as a short command. The attempts of a group sync their files at the same time and each folder once. They then
+//! report at the same time, so they also share the sync of the log.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use management::lock;
+use rustix::fs::{Mode, OFlags, fsync, open};
+use rustix::io::Errno;
+
+/// Most attempts in one group.
+pub(crate) const GROUP_SIZE: u64 = 16;
+/// Longest time for which an attempt waits for further members of its group.
+const GATHER_TIME_MAX: Duration = Duration::from_millis(40);
+
+/// Forms groups of the attempts that have results to publish.
+#[derive(Default)]
+pub(crate) struct SyncGroups {
+    latest: Mutex<Arc<Group>>,
+}
+
+/// An attempt that publishes its results. The group does not wait for a member that is dropped.
+pub(super) struct Member {
+    group: Arc<Group>,
+    /// Folders that have got new files.
+    folders: BTreeSet<PathBuf>,
+}
+
+#[derive(Default)]
+struct Group {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// Number of members that have not yet published all their results.
+    publishing: u64,
+    /// Whether further attempts must form a new group.
+    is_closed: bool,
+    folders: BTreeSet<PathBuf>,
+    /// Result of the sync of all folders.
+    synced: Option<Result<(), Errno>>,
+}
+
+// === impl SyncGroups ===
+
+impl SyncGroups {
+    /// Joins a group, and waits until the group is full or has waited long enough.
+    pub(super) fn join(&self) -> Member {
+        let (group, is_full) = self.enter();
+        if is_full {
+            group.changed.notify_all();
+        }
+
+        let is_open = |state: &mut State| !state.is_closed;
+        let waited = group
+            .changed
+            .wait_timeout_while(lock(&group.state), GATHER_TIME_MAX, is_open);
+        let (mut state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.is_closed = true;
+        drop(state);
+        if waited.timed_out() {
+            group.changed.notify_all();
+        }
+        Member::of(group)
+    }
+
+    /// Adds a member to the group that is open. Returns the group, and whether it is full.
+    fn enter(&self) -> (Arc<Group>, bool) {
+        let mut latest = lock(&self.latest);
+        loop {
+            let mut state = lock(&latest.state);
+            if !state.is_closed {
+                state.publishing += 1;
+                state.is_closed = state.publishing == GROUP_SIZE;
+                return (Arc::clone(&latest), state.is_closed);
+            }
+            drop(state);
+            *latest = Arc::default();
+        }
+    }
+}
+
+// === impl Member ===
+
+impl Member {
+    /// The only member of a group, which waits for no other attempt.
+    pub(super) fn alone() -> Self {
+        let group = Group::default();
+        lock(&group.state).publishing = 1;
+        Self::of(Arc::new(group))
+    }
+
+    fn of(group: Arc<Group>) -> Self {
+        Self {
+            group,
+            folders: BTreeSet::new(),
+        }
+    }
+
+    /// Notes that a file was moved to this path.
+    pub(super) fn add(&mut self, published: &Path) {
+        self.folders.extend(published.parent().map(Path::to_owned));
+    }
+
+    /// Waits until the names of all published files of the group are on the disk.
+    pub(super) fn sync_folders(self) -> Result<(), Errno> {
+        let group = Arc::clone(&self.group);
+        drop(self);
+
+        let mut state = lock(&group.state);
+        loop {
+            if let Some(synced) = state.synced {
+                return synced;
+            }
+            let woken = group.changed.wait(state);
+            state = woken.unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+}
+
+impl Drop for Member {
+    /// The last member syncs the folders of all.
+    fn drop(&mut self) {
+        let mut state = lock(&self.group.state);
+        state.folders.append(&mut self.folders);
+        state.publishing -= 1;
+        if state.publishing > 0 {
+            return;
+        }
+        state.synced = Some(state.folders.iter().try_for_each(|it| sync_folder(it)));
+        drop(state);
+        self.group.changed.notify_all();
+    }
+}
+
+fn sync_folder(folder: &Path) -> Result<(), Errno> {
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC;
+    fsync(open(folder, flags, Mode::empty())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::thread;
+
+    use management::lock;
+    use rustix::io::Errno;
+
+    use super::{GROUP_SIZE, Member, SyncGroups};
+
+    #[test]
+    fn a_full_group_takes_no_further_member() {
+        let groups = SyncGroups::default();
+        let (first, _) = groups.enter();
+        for count in 2..=GROUP_SIZE {
+            let (group, is_full) = groups.enter();
+            assert!(Arc::ptr_eq(&group, &first));
+            assert_eq!(is_full, count == GROUP_SIZE);
+        }
+        assert!(!Arc::ptr_eq(&groups.enter().0, &first));
+    }
+
+    #[test]
+    fn a_group_that_does_not_fill_up_syncs_too() {
+        let folder = tempfile::tempdir().unwrap();
+        let groups = SyncGroups::default();
+        for name in ["first", "second"] {
+            let mut member = groups.join();
+            member.add(&folder.path().join(name));
+            assert_eq!(member.sync_folders(), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_member_waits_for_the_last_one_and_learns_of_a_failed_sync() {
+        let folder = tempfile::tempdir().unwrap();
+        let groups = SyncGroups::default();
+        let [mut first, last] = [(); 2].map(|()| Member::of(groups.enter().0));
+        let group = Arc::clone(&last.group);
+
+        first.add(&folder.path().join("missing/result"));
+        let waiting = thread::spawn(|| first.sync_folders());
+        testing::wait::until("the first member has published", || {
+            lock(&group.state).publishing == 1
+        });
+        assert_eq!(lock(&group.state).synced, None);
+
+        drop(last);
+        assert_eq!(waiting.join().unwrap(), Err(Errno::NOENT));
+    }
+}
