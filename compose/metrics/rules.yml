@@ -1,7 +1,8 @@
 # yaml-language-server: $schema=../../schemas/jmx-rules.schema.json
 # Turns the JMX beans of the shop into metrics. The file has the format of jmx_exporter.
 hostPort: 127.0.0.1:9010
-includeObjectNames: ["shop:*", "java.lang:*"]
+# The metrics jvm_* and process_* need no rules: see docs/jvm-metrics.md.
+includeObjectNames: ["shop:*"]
 rules:
   # With attrNameSnakeCase, the attribute `Placed` is matched as `placed`.
   - pattern: shop<type=Orders, region=(.+)><>(placed|refused)
@@ -33,26 +34,3 @@ rules:
     help: Always 1. The label says whether the shop is open.
     value: "1"
     labels: {state: "$1"}
-
-  - pattern: java.lang<type=Memory><(Heap|NonHeap)MemoryUsage>used
-    name: jvm_memory_used_bytes
-    type: GAUGE
-    help: Memory in use, in bytes.
-    labels: {area: "$1"}
-
-  - pattern: java.lang<name=(.+), type=GarbageCollector><>CollectionCount
-    name: jvm_gc_collections_total
-    type: COUNTER
-    help: Number of garbage collections.
-    labels: {gc: "$1"}
-
-  - pattern: java.lang<type=Threading><>ThreadCount
-    name: jvm_threads
-    type: GAUGE
-    help: Number of running threads.
-
-  - pattern: java.lang<type=Runtime><>StartTime
-    name: jvm_start_time_seconds
-    type: GAUGE
-    help: When the JVM started, in seconds since 1970.
-    valueFactor: 0.001

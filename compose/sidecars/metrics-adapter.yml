@@ -12,6 +12,8 @@ services:
       METRICS_ADAPTER_EXIT_ON_NETWORK_LOSS: "true"
       METRICS_ADAPTER_WATCH_INTERVAL: 2s
       METRICS_ADAPTER_STATSD_LISTEN: ":8125,:9125"
+      # Each JVM that the adapter reads also gets the metrics of jmx_exporter's Java agent.
+      METRICS_ADAPTER_JVM_METRICS: "true"
       # The series must fit into the memory of the container.
       METRICS_ADAPTER_SERIES_BYTES_MAX: 64M
     restart: unless-stopped

@@ -14,6 +14,7 @@ mod names;
 mod native;
 mod number;
 mod protobuf;
+mod summary_parts;
 mod text;
 
 #[cfg(any(test, feature = "read"))]
@@ -108,7 +109,8 @@ pub struct Family {
     pub name: String,
     /// See [`Header::help`].
     pub help: String,
-    /// Counter, gauge or untyped.
+    /// Counter, gauge or untyped. A summary without quantiles is two families of the kind summary, whose names end in
+    /// `_count` and `_sum`; see [`Page::summary_part`].
     pub kind: Kind,
     /// Labels and value of each series.
     pub samples: Vec<(Labels, f64)>,

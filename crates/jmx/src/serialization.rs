@@ -26,7 +26,9 @@ mod tests;
 pub use graph::{Array, Graph, Item, Items, NodeId, Object, Slot, View};
 pub use input::Input;
 pub use reader::Reader;
-pub use writer::{push_header, push_null, push_object_name, push_string, push_strings};
+pub use writer::{
+    push_header, push_longs, push_null, push_object_name, push_parameter, push_string, push_strings,
+};
 
 /// Magic number and version at the beginning of every stream.
 pub const HEADER: [u8; 4] = [0xac, 0xed, 0x00, 0x05];

@@ -21,6 +21,7 @@ pub mod fake;
 mod info;
 mod login;
 pub mod methods;
+mod operations;
 mod pipeline;
 mod stream;
 #[cfg(test)]
@@ -38,6 +39,7 @@ use pipeline::Pipeline;
 use unreadable::Unreadable;
 
 pub use convert::value_of;
+pub use operations::Parameter;
 pub use stream::CancelFlag;
 
 /// Time limit for the call that closes a session.

@@ -5,6 +5,7 @@
 //! took too long.
 
 mod beans;
+mod details;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use jmx::{AttributeInfo, ObjectName, Value};
 
 use crate::jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
 use beans::Beans;
+use details::DetailsReader;
 
 /// A JVM that is scraped again and again.
 #[derive(Debug)]
@@ -28,6 +30,10 @@ pub struct Collector {
     session: Option<Session>,
     /// The process whose beans are known.
     process: Option<[u8; 4]>,
+    /// Present if the JVM metrics are turned on.
+    details: Option<DetailsReader>,
+    /// Process id of the JVM, if it is known to run in the same process namespace.
+    pid: Option<i32>,
 }
 
 // === impl Collector ===
@@ -45,6 +51,17 @@ impl Collector {
             beans: Beans::default(),
             session: None,
             process: None,
+            details: config.jvm_metrics.then(DetailsReader::default),
+            pid: None,
+        }
+    }
+
+    /// Names the process of the JVM, so that its resident memory can be read.
+    #[must_use]
+    pub fn with_pid(self, pid: i32) -> Self {
+        Self {
+            pid: Some(pid),
+            ..self
         }
     }
 
@@ -131,6 +148,11 @@ impl Collector {
                 scrape.bean(name, attributes);
             },
         )?;
+        if let Some(reader) = &mut self.details {
+            let mut details = reader.read(session, deadline);
+            details.resident_bytes = self.pid.and_then(details::resident_bytes);
+            scrape.jvm_details(&details);
+        }
         Ok(scrape.finish())
     }
 
@@ -160,6 +182,9 @@ impl Collector {
         if self.process != process {
             self.process = process;
             self.beans.clear();
+            if let Some(reader) = &mut self.details {
+                *reader = DetailsReader::default();
+            }
         }
     }
 }

@@ -59,6 +59,7 @@ use hashbrown::{HashMap, HashSet};
 
 pub use config::{JmxConfig, Naming};
 pub use explain::{Explained, Explanation, RuleHit};
+pub use jvm::{JvmDetails, NativeMemory, RuntimeProperties};
 pub use scrape::Scrape;
 pub use selection::Selection;
 

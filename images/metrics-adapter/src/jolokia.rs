@@ -15,7 +15,7 @@ use serde_json::{Map, Value as Json, json};
 use tracing::debug;
 
 use crate::config::Remote;
-use crate::jmx_rules::{JmxConfig, Rules, Selection};
+use crate::jmx_rules::{JmxConfig, JvmDetails, Rules, RuntimeProperties, Selection};
 use crate::pull::{Failure, HttpSource, Scraped};
 
 #[cfg(test)]
@@ -169,6 +169,10 @@ impl State {
     }
 
     fn apply(&mut self, beans: Beans) -> Vec<exposition::Family> {
+        let details = JvmDetails {
+            properties: runtime_properties(&beans).unwrap_or_default(),
+            ..JvmDetails::default()
+        };
         let mut scrape = self.rules.scrape();
         for (name, values) in beans {
             if !self.selection.wants_bean(&name) {
@@ -193,8 +197,19 @@ impl State {
                 pairs.iter().map(|(info, value)| (info, value)).collect();
             scrape.bean(&name, &pairs);
         }
+        scrape.jvm_details(&details);
         scrape.finish()
     }
+}
+
+fn runtime_properties(beans: &Beans) -> Option<RuntimeProperties> {
+    let (_, attributes) = beans
+        .iter()
+        .find(|(name, _)| name.as_str() == "java.lang:type=Runtime")?;
+    let (_, properties) = attributes
+        .iter()
+        .find(|(name, _)| name == "SystemProperties")?;
+    Some(RuntimeProperties::new(properties))
 }
 
 /// A request with a read for each pattern.

@@ -14,6 +14,8 @@ spec:
           restartPolicy: Always
           env:
             - {name: METRICS_ADAPTER_STATSD_LISTEN, value: ":8125,:9125"}
+            # Each JVM that the adapter reads also gets the metrics of jmx_exporter's Java agent.
+            - {name: METRICS_ADAPTER_JVM_METRICS, value: "true"}
             # The series must fit into the memory of the container.
             - {name: METRICS_ADAPTER_SERIES_BYTES_MAX, value: 64M}
             - {name: METRICS_ADAPTER_CONFIG, value: /etc/metrics-adapter/metrics-adapter.yml}

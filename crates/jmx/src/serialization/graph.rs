@@ -378,7 +378,7 @@ impl<'g> Array<'g> {
         }
     }
 
-    /// Elements of a `byte[]`.
+    /// Elements of a `byte[]`, or those of a `long[]` with the highest byte first.
     #[must_use]
     pub fn bytes(&self) -> &'g [u8] {
         &self.graph.bytes[self.bytes.from as usize..self.bytes.to as usize]

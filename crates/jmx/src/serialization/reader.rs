@@ -221,8 +221,9 @@ impl<'a, R: Read> Reader<'a, R> {
         if usize::try_from(count).is_ok_and(|count| count <= self.limits.elements) {
             let count = count as u32;
             let size = match self.graph.class_name(class).as_bytes() {
-                [b'[', b'B'] => {
-                    let bytes = self.bytes(count)?;
+                [b'[', code @ (b'B' | b'J')] => {
+                    let size = if *code == b'J' { 8 } else { 1 };
+                    let bytes = self.bytes(count.saturating_mul(size))?;
                     self.graph.nodes[id.0 as usize] = Node::Array {
                         class,
                         first: NONE,
@@ -233,7 +234,7 @@ impl<'a, R: Read> Reader<'a, R> {
                 [b'[', b'Z'] => 1,
                 [b'[', b'C' | b'S'] => 2,
                 [b'[', b'I' | b'F'] => 4,
-                [b'[', b'J' | b'D'] => 8,
+                [b'[', b'D'] => 8,
                 [b'[', b'L' | b'[', ..] => {
                     let stage = Stage::Elements(count);
                     self.push(Frame {

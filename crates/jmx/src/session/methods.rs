@@ -17,3 +17,5 @@ pub const GET_ATTRIBUTE: Method = Method::hashed(-1_089_783_104_982_388_203);
 pub const GET_ATTRIBUTES: Method = Method::hashed(6_285_293_806_596_348_999);
 /// `RMIConnection.getDefaultDomain`.
 pub const GET_DEFAULT_DOMAIN: Method = Method::hashed(6_047_668_923_998_658_472);
+/// `RMIConnection.invoke`.
+pub const INVOKE: Method = Method::hashed(1_434_350_937_885_235_744);

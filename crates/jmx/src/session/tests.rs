@@ -68,6 +68,12 @@ fn hashes_are_those_of_the_methods() {
         ),
         (methods::CLOSE, "close()V".to_owned()),
         (
+            methods::INVOKE,
+            format!(
+                "invoke({name}Ljava/lang/String;Ljava/rmi/MarshalledObject;[Ljava/lang/String;{subject})Ljava/lang/Object;"
+            ),
+        ),
+        (
             methods::QUERY_NAMES,
             format!("queryNames({name}Ljava/rmi/MarshalledObject;{subject})Ljava/util/Set;"),
         ),

@@ -49,6 +49,10 @@ pub struct Args {
     #[arg(long, value_name = "NAMING", default_value = "jmx_1.x",
           value_parser = ["jmx_0.20", "jmx_1.x"])]
     pub naming: String,
+    /// Show the metrics `jvm_*` and `process_*` of jmx_exporter's Java agent for each JVM that is
+    /// read. Without such an input, this has no effect
+    #[arg(long)]
+    pub jvm_metrics: bool,
     /// Most series that pushed metrics (statsd, Graphite) may have together
     #[arg(long, value_name = "COUNT", default_value_t = 200_000,
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]

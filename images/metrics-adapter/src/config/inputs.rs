@@ -104,7 +104,11 @@ fn rules(
     let path = keys.rules.map(|path| path.0);
     let rules = match &path {
         Some(path) => jmx::rules_file(path, args, env)?,
-        None => JmxConfig::parse(at.file(), "", env)?,
+        None => {
+            let mut rules = JmxConfig::parse(at.file(), "", env)?;
+            rules.jvm_metrics = args.jvm_metrics;
+            rules
+        }
     };
     Ok((path.unwrap_or_else(|| at.file().to_owned()), rules))
 }

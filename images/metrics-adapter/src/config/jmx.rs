@@ -117,6 +117,7 @@ pub(super) fn rules_file(
     if args.naming == "jmx_0.20" {
         rules.naming = Naming::V0;
     }
+    rules.jvm_metrics |= args.jvm_metrics && rules.follows_jvm_metrics_flag;
     Ok(rules)
 }
 

@@ -20,6 +20,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) fn explain(input: &PulledConfig, out: &mut impl Write) -> anyhow::Result<()> {
     let end = Instant::now() + PATIENCE.max(input.timeout.unwrap_or_default());
     let (target, config) = match &input.kind {
+        PulledKind::Jmx { target, .. } if target.host.is_empty() && target.stub.is_none() => {
+            anyhow::bail!(
+                "--explain needs a running JVM, but hostPort or jmxUrl is missing in the rules \
+                 file: add the address of the JVM's JMX port, such as `hostPort: localhost:9999`"
+            );
+        }
         PulledKind::Jmx { target, rules } => (target.clone(), rules),
         PulledKind::Attach { process, rules } => {
             let url = attach::attach(process, end)?.url;

@@ -1,8 +1,10 @@
 //! Binds the sockets of pushed inputs, sets their receive buffers, and reads how many datagrams the kernel dropped.
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -150,7 +152,7 @@ impl Datagrams {
         })
     }
 
-    /// Binds a unix datagram socket. An existing file is refused, because another process may use it.
+    /// Binds a unix datagram socket. A socket file that a crashed process has left is replaced.
     pub(super) fn unix(
         path: &Path,
         mode: u32,
@@ -159,12 +161,7 @@ impl Datagrams {
     ) -> anyhow::Result<Self> {
         let name = path.display().to_string();
         let doing = || format!("listening on unixgram {name}");
-        if path.symlink_metadata().is_ok() {
-            anyhow::bail!(
-                "listening on unixgram {name}: the file exists already; delete it if no other \
-                 process uses it"
-            );
-        }
+        remove_abandoned_socket(path).with_context(doing)?;
         let socket = Socket::new(Domain::UNIX, Type::DGRAM, None).with_context(doing)?;
         socket
             .bind(&SockAddr::unix(path).with_context(doing)?)
@@ -224,10 +221,36 @@ impl Drop for SocketFile {
             tracing::warn!(
                 file = %self.0.display(),
                 %error,
-                "deleting the socket file failed; delete it before the next start"
+                "deleting the socket file failed; the next start tries again"
             );
         }
     }
+}
+
+/// Deletes a socket file on which no process listens. Fails if the path has any other file.
+fn remove_abandoned_socket(path: &Path) -> anyhow::Result<()> {
+    let Ok(metadata) = path.symlink_metadata() else {
+        return Ok(());
+    };
+    if !metadata.file_type().is_socket() {
+        anyhow::bail!("the file exists already and is not a socket; delete it or use another path");
+    }
+
+    match UnixDatagram::unbound()?.connect(path) {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) => anyhow::bail!(
+            "the file exists already, and connecting to it failed: {error}; delete it if no other \
+             process uses it"
+        ),
+        Ok(()) => anyhow::bail!(
+            "the file exists already, and another process listens on it; stop that process or use \
+             another path"
+        ),
+    }
+    std::fs::remove_file(path).context("deleting the socket file of a former process failed")?;
+    tracing::info!(file = %path.display(), "replacing a socket file on which no process listens");
+    Ok(())
 }
 
 /// Reads from /proc how many datagrams the kernel has dropped for each UDP socket of `counts`.

@@ -80,6 +80,8 @@ pub struct JmxConfig {
     pub naming: Naming,
     /// `jvmMetrics`, ours: `jvm_*` and `process_*` as the Java agent has them.
     pub jvm_metrics: bool,
+    /// Whether the file leaves it to `--jvm-metrics` to turn these metrics on.
+    pub follows_jvm_metrics_flag: bool,
     /// Unknown keys, and references to groups that a pattern does not have. Each warning begins with a line number.
     pub warnings: Vec<String>,
     /// Patterns of the rules, compiled; of no use unless there is one for each rule.
@@ -131,6 +133,7 @@ impl Default for JmxConfig {
             http: HttpServerConfig::default(),
             naming: Naming::default(),
             jvm_metrics: false,
+            follows_jvm_metrics_flag: true,
             warnings: Vec::new(),
             patterns: Vec::new(),
         }
@@ -192,7 +195,8 @@ impl JmxConfig {
                 None => HttpServerConfig::default(),
             },
             naming: keys.naming.0,
-            jvm_metrics: keys.jvm_metrics,
+            jvm_metrics: keys.jvm_metrics.unwrap_or(false),
+            follows_jvm_metrics_flag: keys.jvm_metrics.is_none() && !keys.exclude_jvm_metrics,
             warnings: Vec::new(),
             patterns: Vec::new(),
         };

@@ -13,7 +13,7 @@ use super::config::{ExtraValue, MetricCustomizer, Naming};
 use super::engine::{Engine, MappedMetric, Outcome};
 use super::flatten::short;
 use super::flatten::{BeanText, Flattener, Scalar, ScalarPath, text};
-use super::jvm::{self, JvmFamilies};
+use super::jvm::{self, JvmDetails, JvmFamilies};
 use super::names::without_reserved_suffixes;
 use super::prefilter::ALPHABET;
 use super::{Rules, customizer};
@@ -107,6 +107,11 @@ impl<'a> Scrape<'a> {
         self.apply_rules(name, attributes);
     }
 
+    /// Adds the JVM metrics that no bean of this scrape provides. Must be called after the last bean.
+    pub fn jvm_details(&mut self, details: &JvmDetails) {
+        self.jvm.details(details, &mut self.rules.budget);
+    }
+
     /// Applies the rules to the attributes of a bean.
     fn apply_rules(&mut self, name: &ObjectName, attributes: &[(&AttributeInfo, &Value)]) {
         let Rules {
@@ -190,7 +195,7 @@ impl<'a> Scrape<'a> {
             &rules.engine,
             &mut rules.budget,
         );
-        self.jvm.finish(&mut families);
+        self.jvm.finish(&mut families, &mut rules.budget);
         drop(self.samples);
         // More is known than was visited: something has gone.
         let seen = rules.seen;

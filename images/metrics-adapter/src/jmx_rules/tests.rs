@@ -66,6 +66,7 @@ fn lines(families: &[Family]) -> Vec<String> {
     let kind = |kind| match kind {
         Kind::Counter => "counter",
         Kind::Gauge => "gauge",
+        Kind::Summary => "summary",
         _ => "untyped",
     };
     let line = |family: &Family| {

@@ -240,25 +240,26 @@ impl Attached {
     fn scrape(&mut self, end: Instant) -> Result<Scraped, Failure> {
         let mut collector = match self.collector.take() {
             Some(collector) => collector,
-            None => Collector::new(self.find(end)?, self.rules.clone()),
+            None => self.find(end)?,
         };
         let scraped = read(&mut collector, end)?;
         self.collector = Some(collector);
         Ok(scraped)
     }
 
-    fn find(&self, end: Instant) -> Result<Target, Failure> {
+    fn find(&self, end: Instant) -> Result<Collector, Failure> {
         let found = attach::attach(&self.process, end);
-        let url = found.map_err(|error| Failure(error.to_string()))?.url;
-        let target = Target::from_url(&url);
+        let found = found.map_err(|error| Failure(error.to_string()))?;
+        let target = Target::from_url(&found.url);
         let target = target.map_err(|error| {
             Failure(format!(
                 "the JVM gave an address for its management agent that cannot be used: {error}"
             ))
         })?;
-        Ok(Target {
+        let target = Target {
             given_up: self.given_up.clone(),
             ..target
-        })
+        };
+        Ok(Collector::new(target, self.rules.clone()).with_pid(found.pid))
     }
 }

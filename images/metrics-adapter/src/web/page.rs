@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, header};
-use exposition::{Family, Format, Page};
+use exposition::{Family, Format, Kind, Page};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use statsd::registry::Cursor;
@@ -191,7 +191,10 @@ async fn families<F: Borrow<Family>>(page: &mut Page, families: &[F]) -> Vec<Str
     let mut refused = Vec::new();
     for family in families.iter().map(Borrow::borrow) {
         let before = page.left_out();
-        page.family(family);
+        match family.kind {
+            Kind::Summary => page.summary_part(family, families),
+            _ => page.family(family),
+        }
         if page.left_out() > before && refused.len() < LOGGED_NAMES_MAX {
             refused.push(family.name.clone());
         }

@@ -74,3 +74,16 @@ fn the_beans_of_a_jvm_are_followed_to_their_samples() {
         assert!(stdout.contains(part), "{part} is not in\n{stdout}");
     }
 }
+
+#[test]
+fn rules_without_an_address_name_the_missing_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let rules = folder.path().join("rules.yml");
+    std::fs::write(&rules, "rules:\n- pattern: shop.*\n").unwrap();
+    let mut check = command(&["check", "--explain", "--rules"]);
+    let output = check.arg(&rules).output().unwrap();
+
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(stderr.contains("hostPort or jmxUrl is missing"), "{stderr}");
+}

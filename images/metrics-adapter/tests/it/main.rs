@@ -13,6 +13,7 @@ mod flood;
 mod hostile;
 mod jmx;
 mod jvm;
+mod jvm_metrics;
 mod management;
 mod offered;
 mod openmetrics;

@@ -31,6 +31,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.TreeMap;
+import java.util.concurrent.Phaser;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -85,8 +86,9 @@ import javax.rmi.ssl.SslRMIClientSocketFactory;
  *
  * <p>Prints {@code ready PORT} (0: not served by us) when everything is registered. Then obeys lines
  * on stdin and answers each with {@code ok LINE}: {@code gc}, {@code set N} (the counter of the live
- * bean), {@code cut} (close all connections), {@code restart-server} (same ports), {@code exit}. The
- * end of stdin is an exit too, so that it does not outlive the test.
+ * bean), {@code cut} (close all connections), {@code restart-server} (same ports), {@code
+ * deadlock}, {@code exit}. The end of stdin is an exit too,
+ * so that it does not outlive the test.
  */
 public final class Beans {
     private static final MBeanServer SERVER = ManagementFactory.getPlatformMBeanServer();
@@ -129,6 +131,9 @@ public final class Beans {
                 case "set":
                     live.counter.set(Long.parseLong(words[1]));
                     break;
+                case "deadlock":
+                    deadlock();
+                    break;
                 case "cut":
                     agent.cut();
                     break;
@@ -143,6 +148,29 @@ public final class Beans {
                     continue;
             }
             System.out.println("ok " + line);
+        }
+    }
+
+    /** Starts two threads that wait for each other's monitors, and returns when they do. */
+    private static void deadlock() throws InterruptedException {
+        Object[] monitors = {new Object(), new Object()};
+        Phaser bothLocked = new Phaser(2);
+        for (int i = 0; i < 2; i++) {
+            Object first = monitors[i];
+            Object second = monitors[1 - i];
+            Runnable lockBoth =
+                    () -> {
+                        synchronized (first) {
+                            bothLocked.arriveAndAwaitAdvance();
+                            synchronized (second) {
+                                System.out.println("no deadlock");
+                            }
+                        }
+                    };
+            new Thread(lockBoth).start();
+        }
+        while (ManagementFactory.getThreadMXBean().findMonitorDeadlockedThreads() == null) {
+            Thread.sleep(10);
         }
     }
 

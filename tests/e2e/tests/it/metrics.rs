@@ -50,7 +50,7 @@ fn prometheus_has_all_metrics(recipe: &Metrics) -> Result<()> {
 }
 
 fn a_jvm_that_died_or_froze_is_read_again(recipe: &Metrics) -> Result<()> {
-    const STARTED: &str = "jvm_start_time_seconds";
+    const STARTED: &str = "process_start_time_seconds{job=\"shop\"}";
     let first_start = recipe.await_number("the start of the JVM", STARTED, |it| it > 0.0)?;
     recipe.crash_jvm()?;
     recipe.await_number("another JVM", STARTED, |start| start > first_start)?;
@@ -171,7 +171,7 @@ fn beans_became_series(recipe: &Metrics) -> Result<()> {
         ),
         ("a row of a table", "shop_stock{good=\"tea\"}"),
         ("a text as a label", "shop_state{state=\"open\"}"),
-        ("a bean of the JVM", "jvm_memory_used_bytes{area=\"Heap\"}"),
+        ("a bean of the JVM", "jvm_memory_used_bytes{area=\"heap\"}"),
     ] {
         recipe.await_number(what, query, |value| value > 0.0)?;
     }

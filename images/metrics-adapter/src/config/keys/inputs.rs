@@ -60,7 +60,7 @@ pub(crate) struct ListenKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct StatsdKeys {
-    /// Unix datagram socket to create, such as `/run/statsd.sock`. The file must not exist yet.
+    /// Unix datagram socket to create, such as `/run/statsd.sock`. A socket file on which no process listens is replaced.
     pub(crate) unixgram: Option<FilePath>,
     /// Permissions of that socket, in octal.
     #[schemars(extend("default" = 755))]

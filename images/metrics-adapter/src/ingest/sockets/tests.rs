@@ -139,8 +139,38 @@ fn a_socket_file_is_made_with_its_mode_and_removed_at_the_end() {
         .send_to(b"a:1|c", &path)
         .unwrap();
     let second = Datagrams::unix(&path, 0o755, Protocol::Statsd, 0).unwrap_err();
-    assert!(second.to_string().contains("exists already"), "{second}");
+    assert!(
+        format!("{second:#}").contains("another process listens"),
+        "{second:#}"
+    );
     assert!(path.exists(), "the refused one must not remove it");
     drop(listener);
     assert!(!path.exists());
+}
+
+#[test]
+fn a_socket_file_without_a_listener_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("statsd.sock");
+    drop(UnixDatagram::bind(&path).unwrap());
+    assert!(path.exists());
+
+    let _listener = Datagrams::unix(&path, 0o755, Protocol::Statsd, 0).unwrap();
+    let sender = UnixDatagram::unbound().unwrap();
+    sender.send_to(b"a:1|c", &path).unwrap();
+}
+
+#[test]
+fn files_of_others_are_not_replaced_by_the_socket() {
+    let folder = tempfile::tempdir().unwrap();
+    let [file, link, stream] = ["file", "link", "stream"].map(|name| folder.path().join(name));
+    std::fs::write(&file, "data").unwrap();
+    std::os::unix::fs::symlink("missing", &link).unwrap();
+    let _server = std::os::unix::net::UnixListener::bind(&stream).unwrap();
+
+    for path in [file, link, stream] {
+        let error = Datagrams::unix(&path, 0o755, Protocol::Statsd, 0).unwrap_err();
+        assert!(format!("{error:#}").contains("exists already"), "{error:#}");
+        assert!(path.symlink_metadata().is_ok());
+    }
 }

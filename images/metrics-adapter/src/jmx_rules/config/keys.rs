@@ -71,9 +71,9 @@ pub(crate) struct RulesFileKeys {
     /// Version of `jmx_exporter` whose metric names are used. Not in `jmx_exporter`.
     #[serde(default)]
     pub(super) naming: NamingWord,
-    /// Show the metrics `jvm_*` and `process_*`, as the Java agent does. Not in `jmx_exporter`.
-    #[serde(default)]
-    pub(super) jvm_metrics: bool,
+    /// Show the metrics `jvm_*` and `process_*`, as the Java agent does. Without this key, they are shown if
+    /// `--jvm-metrics` is set and `excludeJvmMetrics` is not. Not in `jmx_exporter`.
+    pub(super) jvm_metrics: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]

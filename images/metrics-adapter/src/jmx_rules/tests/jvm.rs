@@ -38,7 +38,7 @@ fn platform_beans_become_the_metrics_of_the_agent() {
         twice("jvmMetrics: true\nrules: []", &beans),
         [
             r#"gauge jvm_buffer_pool_used_buffers{pool="direct"} 7"#,
-            r#"untyped jvm_gc_collection_seconds_sum{gc="G1"} 1.5"#,
+            r#"summary jvm_gc_collection_seconds_sum{gc="G1"} 1.5"#,
             r#"gauge jvm_memory_committed_bytes{area="heap"} 3"#,
             r#"gauge jvm_memory_init_bytes{area="heap"} 1"#,
             r#"gauge jvm_memory_max_bytes{area="heap"} 4"#,
@@ -92,4 +92,17 @@ fn platform_beans_are_read_whatever_the_file_includes() {
         Selection::new(&config("jvmMetrics: true")).queries(),
         [None]
     );
+}
+
+#[test]
+fn a_bean_that_imitates_one_of_the_jvm_adds_no_second_series() {
+    let beans = [
+        ("java.lang:type=Threading", vec![("ThreadCount", long(7))]),
+        (
+            "java.lang:type=Threading,x=y",
+            vec![("ThreadCount", long(8))],
+        ),
+    ];
+    let all = twice("jvmMetrics: true\nrules: []", &beans);
+    assert_eq!(all, ["gauge jvm_threads_current{} 7"]);
 }

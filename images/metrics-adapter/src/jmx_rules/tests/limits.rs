@@ -142,15 +142,15 @@ fn texts_of_a_family_are_cut() {
 
 #[test]
 fn texts_of_the_platform_are_cut_and_counted() {
-    let version = text(&"v".repeat(10_000));
-    let runtime = info("VmVersion");
+    let pool = "p".repeat(10_000);
+    let count = info("Count");
     let mut rules = limited("jvmMetrics: true\nrules: []", ANY, ANY, 50_000);
     let names: Vec<ObjectName> = (0..20)
-        .map(|n| ObjectName::parse(&format!("java.lang:type=Runtime,n={n}")).unwrap())
+        .map(|n| ObjectName::parse(&format!("java.nio:type=BufferPool,name={n}{pool}")).unwrap())
         .collect();
     let mut scrape = rules.scrape();
     for name in &names {
-        scrape.bean(name, &[(&runtime, &version)]);
+        scrape.bean(name, &[(&count, &long(1))]);
     }
     let families = scrape.finish();
     assert!(bytes(&families) < 50_000, "{}", bytes(&families));
