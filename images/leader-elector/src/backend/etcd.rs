@@ -8,6 +8,7 @@
 //! changes. So a lease may end late there, but never early.
 
 mod candidacy;
+mod expiry;
 mod follow;
 mod gateway;
 mod lease_id;
@@ -80,6 +81,7 @@ impl Etcd {
                     tokio::join!(
                         cache_to_follow.follow(),
                         cache_to_follow.check(),
+                        cache_to_follow.follow_expiries(),
                         cache_to_follow.delete_orphans()
                     )
                 })
@@ -111,9 +113,13 @@ impl Etcd {
             let Some(leader) = own_record else {
                 let is_waiting = state.queue.iter().any(|record| record.belongs_to(session));
                 if is_waiting || may_be_done {
-                    cache.revoke(session).await.map_err(change_failure)?;
+                    cache
+                        .leave(election, session)
+                        .await
+                        .map_err(change_failure)?;
                     return Ok(());
                 }
+                cache.release_removed_lease(claim, &state).await;
                 return Err(Failure::Lost(
                     state.leader.map(|leader| cache.keys.lease(&leader)),
                 ));
@@ -125,7 +131,7 @@ impl Etcd {
                 .await
             {
                 Ok(true) => {
-                    revoke_later(cache, &self.tasks, session);
+                    revoke_later(cache, &self.tasks, None, session);
                     return Ok(());
                 }
                 Ok(false) => {}

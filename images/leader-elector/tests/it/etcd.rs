@@ -1,6 +1,7 @@
 //! Tests with a real etcd.
 
 mod lease_ids;
+mod removed;
 mod upgrade;
 
 use std::sync::Arc;
@@ -205,30 +206,6 @@ fn a_waiting_candidate_gets_a_deleted_lease_when_it_would_have_expired() {
         assert!(matches!(result, Err(Failure::Held { .. })), "{result:?}");
         waiting.end().await.unwrap();
         assert!(Boottime::now() >= first.since + ttl, "two leaders at once");
-    });
-}
-
-#[test]
-fn a_lease_whose_etcd_lease_has_ended_is_handed_over_at_once() {
-    run::<Store>(async |place| {
-        let [a, b] = place.sidecars();
-        let ttl = Duration::from_secs(3600);
-        take(
-            &a,
-            Acquire {
-                ttl,
-                ..asks("e", "a", 1)
-            },
-        )
-        .await
-        .unwrap();
-        let waiting = waits(&b, asks("e", "b", 2));
-        wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
-        place
-            .server
-            .ask("/v3/lease/revoke", &json!({ "ID": "1" }))
-            .unwrap();
-        waiting.end().await.unwrap();
     });
 }
 

@@ -27,6 +27,7 @@ const DELETED_LEASE_PAUSE: Duration = Duration::from_millis(250);
 struct QueueGuard {
     cache: Arc<Cache>,
     tasks: TaskTracker,
+    election: Arc<str>,
     session: Option<Session>,
 }
 
@@ -65,6 +66,7 @@ impl Cache {
         let mut guard = QueueGuard {
             cache: Arc::clone(self),
             tasks: tasks.clone(),
+            election: Arc::clone(&acquire.election),
             session: None,
         };
         let mut may_be_done = false;
@@ -124,7 +126,9 @@ impl Cache {
                 WaitResult::Gone => {}
                 WaitResult::TimeIsUp => {
                     // This also ends the lease, if it was granted in the last moment.
-                    self.revoke(session).await.map_err(change_failure)?;
+                    self.leave(&acquire.election, session)
+                        .await
+                        .map_err(change_failure)?;
                     guard.session = None;
                     return Err(self.refusal(acquire).await);
                 }
@@ -133,8 +137,8 @@ impl Cache {
         Err(contended())
     }
 
-    /// Makes sure that no holder relies on a lease whose key an operator has deleted. Such a holder
-    /// still has its etcd lease, unlike one whose lease has expired.
+    /// Makes sure that no holder relies on a lease that an operator has revoked, or whose key an
+    /// operator has deleted.
     ///
     /// # Errors
     /// [`Failure::Held`] while the holder may still lead.
@@ -142,7 +146,10 @@ impl Cache {
         let Some(removed) = self.removed_leader(election) else {
             return Ok(());
         };
-        if self.has_lease(removed.record.lease_id).await == Ok(false) {
+        // After a deletion the holder still has its etcd lease, unlike after an expiry.
+        if Boottime::now() >= removed.ends_without_etcd_lease
+            && self.has_lease(removed.record.lease_id).await == Ok(false)
+        {
             return Ok(());
         }
         Err(Failure::Held {
@@ -310,6 +317,7 @@ impl Cache {
                     next_keep_alive = Instant::now() + keep_alive_pause;
                     match self.keep_session(session).await {
                         Ok(live_ids) if live_ids.is_empty() => return WaitResult::Gone,
+                        Ok(_) if self.has_lost_place(&acquire.election, session).await => return WaitResult::Gone,
                         Ok(_) => {}
                         Err(error) => {
                             self.acquire_log.note_failure(&acquire.election, &no_effect(error));
@@ -318,6 +326,19 @@ impl Cache {
                 }
             }
         }
+    }
+
+    /// Whether the key of a waiting candidate was deleted, although its etcd lease exists.
+    async fn has_lost_place(&self, election: &Arc<str>, session: Session) -> bool {
+        if self.queue_place(election, session) != QueuePlace::Unknown {
+            return false;
+        }
+        // The copy may be behind.
+        let Ok(state) = self.state(election).await else {
+            return false;
+        };
+        let mut records = state.leader.iter().chain(&state.queue);
+        !records.any(|record| record.belongs_to(session))
     }
 
     /// Logs why a change for a waiting candidate has failed. Its client is not told, and goes on
@@ -371,20 +392,30 @@ impl Cache {
 impl Drop for QueueGuard {
     fn drop(&mut self) {
         if let Some(session) = self.session {
-            revoke_later(&self.cache, &self.tasks, session);
+            let election = Arc::clone(&self.election);
+            revoke_later(&self.cache, &self.tasks, Some(election), session);
         }
     }
 }
 
 /// Ends an etcd lease without waiting for the answer. If this fails, the etcd lease expires by
-/// itself.
-pub(super) fn revoke_later(cache: &Arc<Cache>, tasks: &TaskTracker, session: Session) {
+/// itself. `election` is the election in which the session may still be a candidate.
+pub(super) fn revoke_later(
+    cache: &Arc<Cache>,
+    tasks: &TaskTracker,
+    election: Option<Arc<str>>,
+    session: Session,
+) {
     let cache = Arc::clone(cache);
     // Without a runtime the process is ending, and the etcd lease expires by itself.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         tasks.spawn_on(
             async move {
-                if let Err(error) = cache.revoke(session).await {
+                let result = match election {
+                    Some(election) => cache.leave(&election, session).await,
+                    None => cache.revoke(session).await,
+                };
+                if let Err(error) = result {
                     tracing::debug!(
                         error = error.text(),
                         "revoking an unused etcd lease failed; it will expire by itself"

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
+use super::expiry::Expiry;
 use super::gateway::{Error, Gateway, Repeat};
 use super::lines::Lines;
 use super::message::{EventKind, KeyValue, Range, Watched, encode};
@@ -53,6 +54,8 @@ pub(super) struct Cache {
 struct Inner {
     /// Revision of etcd up to which the copy is complete.
     revision: u64,
+    /// The last time at which the copy is known to have been complete.
+    complete_at: Boottime,
     elections: BTreeMap<Arc<str>, CachedElection>,
     /// The revision that has written each key. Checks compare these.
     keys: BTreeMap<Vec<u8>, u64>,
@@ -63,17 +66,21 @@ struct CachedElection {
     state: ElectionState,
     /// Revision of the last change of one of the election's keys.
     last_change: watch::Sender<u64>,
+    /// When the etcd lease of the holder expires.
+    expiry: Expiry,
     /// The last holder that has lost its key without resigning.
     removed_leader: Option<RemovedLeader>,
 }
 
-/// A holder whose key has vanished while candidates waited. A resignation would have granted the
-/// lease to one of them, so the etcd lease has ended or an operator has deleted the key.
+/// A holder whose key has vanished without a resignation: its etcd lease has expired or was revoked,
+/// or an operator has deleted the key.
 #[derive(Clone, Debug)]
 pub(super) struct RemovedLeader {
     pub(super) record: Record,
     /// When the holder stops leading at the latest, even if it is cut off.
     pub(super) ends: Boottime,
+    /// When the holder stops leading if its etcd lease is gone. After an expiry, this time has passed.
+    pub(super) ends_without_etcd_lease: Boottime,
 }
 
 /// Position of a candidate in an election.
@@ -139,8 +146,40 @@ impl Cache {
     /// The holder that has lost its key without resigning, until its lease would have expired.
     pub(super) fn removed_leader(&self, election: &str) -> Option<RemovedLeader> {
         let inner = lock(&self.inner);
-        let removed_leader = inner.elections.get(election)?.removed_leader.clone();
-        removed_leader.filter(|leader| Boottime::now() < leader.ends)
+        let election = inner.elections.get(election)?;
+        let removed = election.removed_leader.as_ref()?;
+        let may_lead =
+            Boottime::now() < removed.ends && !election.state.has_resigned(&removed.record);
+        may_lead.then(|| removed.clone())
+    }
+
+    /// The holders about whose etcd leases etcd should be asked, with their elections.
+    pub(super) fn holders_to_ask_about(&self) -> Vec<(Arc<str>, Record)> {
+        let now = Boottime::now();
+        let mut holders = Vec::new();
+        for (name, election) in &lock(&self.inner).elections {
+            if let Some(holder) = &election.state.leader
+                && election.expiry.is_due(now)
+            {
+                holders.push((Arc::clone(name), holder.clone()));
+            }
+        }
+        holders
+    }
+
+    /// Stores how long the etcd lease of a holder lasts, as the answer to a request of `sent_at` says.
+    pub(super) fn note_remaining(
+        &self,
+        election: &str,
+        holder: &Record,
+        sent_at: Boottime,
+        remaining: Option<Duration>,
+    ) {
+        if let Some(election) = lock(&self.inner).elections.get_mut(election)
+            && election.state.leader.as_ref() == Some(holder)
+        {
+            election.expiry.note(sent_at, Boottime::now(), remaining);
+        }
     }
 
     /// The holders and waiting candidates whose etcd leases may be forgotten, with their elections.
@@ -162,9 +201,10 @@ impl Cache {
         // With other tokens, the copy may be the newer one.
         if let Some(election) = inner.elections.get_mut(election)
             && election.state.tokens == state.tokens
-            && let Some(removed) = RemovedLeader::find(election.state.leader.as_ref(), state)
+            && state.leader.is_none()
+            && let Some(record) = election.state.leader.clone()
         {
-            election.removed_leader = Some(removed);
+            election.removed_leader = RemovedLeader::find(record, state, &election.expiry);
         }
     }
 
@@ -336,15 +376,11 @@ impl Cache {
         let mut inner = lock(&self.inner);
         inner.revision = revision;
         inner.keys = new_copy.keys;
+        let complete_at = std::mem::replace(&mut inner.complete_at, sent_at);
         let mut changed_elections = BTreeMap::new();
         for (name, election) in &mut inner.elections {
             let state = new_copy.elections.remove(name).unwrap_or_default().state;
-            if let Some(removed) = RemovedLeader::find(election.state.leader.as_ref(), &state) {
-                election.removed_leader = Some(removed);
-            }
-            if election.state != state {
-                election.state = state;
-            }
+            election.set_state(state, complete_at);
             changed_elections.insert(Arc::clone(name), revision);
         }
         for (name, election) in new_copy.elections {
@@ -396,6 +432,7 @@ impl Cache {
             match is_complete {
                 Ok(true) => {
                     differences = 0;
+                    lock(&self.inner).complete_at = sent_at;
                     self.views.confirm_all(sent_at);
                 }
                 Ok(false) => differences += 1,
@@ -434,18 +471,44 @@ impl Cache {
     }
 }
 
+// === impl CachedElection ===
+
+impl CachedElection {
+    /// Replaces the state, and notes if the holder has changed.
+    fn set_state(&mut self, state: ElectionState, complete_at: Boottime) {
+        let previous_leader = std::mem::replace(&mut self.state, state).leader;
+        self.note_holder(previous_leader, complete_at);
+    }
+
+    /// Compares the holder with the one before the last change of the state, which happened after
+    /// `complete_at`.
+    fn note_holder(&mut self, previous_leader: Option<Record>, complete_at: Boottime) {
+        if self.state.leader == previous_leader {
+            return;
+        }
+        if let Some(leader) = &self.state.leader {
+            self.expiry = Expiry::of_new_holder(complete_at, leader.ttl());
+        } else if let Some(record) = previous_leader {
+            self.removed_leader = RemovedLeader::find(record, &self.state, &self.expiry);
+        }
+    }
+}
+
 // === impl RemovedLeader ===
 
 impl RemovedLeader {
-    /// Returns the previous holder if the new state has waiting candidates but no holder.
-    fn find(previous_leader: Option<&Record>, state: &ElectionState) -> Option<Self> {
-        if state.leader.is_some() || state.queue.is_empty() {
+    /// Describes a holder that `state` does not have any longer. Returns `None` if it has resigned.
+    fn find(record: Record, state: &ElectionState, expiry: &Expiry) -> Option<Self> {
+        if state.has_resigned(&record) {
             return None;
         }
-        let record = previous_leader?.clone();
-        // No renewal is confirmed without the key, so the last one was sent before now.
-        let ends = Boottime::now() + Duration::from_millis(record.value.ttl_ms);
-        Some(Self { record, ends })
+        let now = Boottime::now();
+        Some(Self {
+            // No renewal is confirmed without the key, so the last one was sent before now.
+            ends: now + record.ttl(),
+            ends_without_etcd_lease: expiry.holder_deadline(now, record.ttl()),
+            record,
+        })
     }
 }
 
@@ -465,9 +528,7 @@ impl Inner {
         let election = self.elections.entry(Arc::clone(&name)).or_default();
         let previous_leader = election.state.leader.clone();
         election.state.apply(keys, key, new_value);
-        if let Some(removed) = RemovedLeader::find(previous_leader.as_ref(), &election.state) {
-            election.removed_leader = Some(removed);
-        }
+        election.note_holder(previous_leader, self.complete_at);
         Some(name)
     }
 }

@@ -94,6 +94,34 @@ impl Cache {
         Ok(())
     }
 
+    /// Ends a candidacy. If the lease was granted in the last moment, the next candidate need not wait
+    /// for its end.
+    pub(super) async fn leave(&self, election: &str, session: Session) -> Result<(), Error> {
+        // If this fails, the next candidate waits longer than it must.
+        let _ = self
+            .change(self.keys.leave(election, LeaseId::of(session)))
+            .await;
+        self.revoke(session).await
+    }
+
+    /// Ends the wait for a holder whose key an operator has removed, because that holder has resigned.
+    pub(super) async fn release_removed_lease(&self, claim: Claim<'_>, state: &ElectionState) {
+        self.note_removal(claim.election, state);
+        let Some(removed) = self.removed_leader(claim.election) else {
+            return;
+        };
+        let is_own = removed.record.belongs_to(claim.session)
+            && [0, removed.record.token].contains(&claim.token);
+        let is_last_holder =
+            state.leader.is_none() && state.tokens.highest() <= removed.record.token;
+        if is_own && is_last_holder {
+            // If this fails, the next candidate waits longer than it must.
+            let _ = self
+                .change(self.keys.mark_resigned(claim.election, state.tokens))
+                .await;
+        }
+    }
+
     /// Reads the state of an election.
     pub(super) async fn state(&self, election: &Arc<str>) -> Result<ElectionState, Error> {
         let (from, to) = self.keys.election(election);

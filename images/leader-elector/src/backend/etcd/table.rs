@@ -1,12 +1,14 @@
 //! How elections are written in etcd: keys, values, and the transactions on them.
 //!
-//! An election has four kinds of keys under its name:
+//! An election has five kinds of keys under its name:
 //!
 //! - `leader` names the holder. etcd deletes it when the holder's etcd lease ends.
 //! - `queue/ID` is a waiting candidate. etcd deletes it when the etcd lease with this id ends.
 //! - `token` is the token of the last grant. Every grant compares its revision and writes it, so that two
 //!   sidecars never grant the election at once.
 //! - `highest-token` is the highest token.
+//! - `resigned` is written when a holder gives up its lease without a successor. Only its revision matters: a holder
+//!   whose key vanishes without this mark may still rely on its lease.
 //!
 //! Values are JSON. The member `format` is the number of their format. Values without it have format 1, such as
 //! tokens, which are plain numbers. A version that changes the format of any key writes an object with a higher
@@ -36,6 +38,7 @@ const FORMAT: u64 = 1;
 const LEADER: &str = "leader";
 const TOKEN: &str = "token";
 const HIGHEST_TOKEN: &str = "highest-token";
+const RESIGNED: &str = "resigned";
 const QUEUE: &str = "queue/";
 
 /// The prefix of all keys, and the lowest token.
@@ -54,6 +57,7 @@ pub(super) enum Key {
     Queue(LeaseId),
     Token,
     HighestToken,
+    Resigned,
 }
 
 /// The record of a holder or of a waiting candidate.
@@ -108,6 +112,8 @@ pub(super) struct ElectionState {
     /// Waiting candidates. The first one gets the lease next.
     pub(super) queue: Vec<Record>,
     pub(super) tokens: GrantedTokens,
+    /// Revision of etcd that has written the key `resigned`, or 0.
+    resigned_revision: u64,
     /// Why keys of this election cannot be read, if a newer version has written them in another format.
     newer_keys: BTreeMap<Key, Error>,
 }
@@ -137,6 +143,7 @@ impl Keys {
             Key::Queue(id) => self.of(election, &format!("{QUEUE}{:016x}", id.bits())),
             Key::Token => self.of(election, TOKEN),
             Key::HighestToken => self.of(election, HIGHEST_TOKEN),
+            Key::Resigned => self.of(election, RESIGNED),
         }
     }
 
@@ -162,6 +169,7 @@ impl Keys {
             LEADER => Key::Leader,
             TOKEN => Key::Token,
             HIGHEST_TOKEN => Key::HighestToken,
+            RESIGNED => Key::Resigned,
             _ => {
                 let bits = u64::from_str_radix(rest.strip_prefix(QUEUE)?, 16).ok()?;
                 Key::Queue(LeaseId::from_bits(bits))
@@ -176,7 +184,7 @@ impl Keys {
             holder: record.value.holder.as_str().into(),
             session: record.session,
             token: record.token,
-            ttl: Duration::from_millis(record.value.ttl_ms),
+            ttl: record.ttl(),
             metadata: record.value.metadata.as_deref().map(Into::into),
         }
     }
@@ -253,7 +261,7 @@ impl Keys {
             None => {
                 let queue = self.of(election, QUEUE);
                 compare.push(compare_absent(&queue, Some(&end_of(&queue))));
-                vec![delete(&leader)]
+                vec![self.put_resigned(election), delete(&leader)]
             }
         };
         json!({ "compare": compare, "success": success, "failure": [] })
@@ -291,6 +299,34 @@ impl Keys {
             "success": [delete(&key)],
             "failure": [],
         })
+    }
+
+    /// Takes a candidate out of the queue. If it has become the holder, marks its lease as resigned.
+    pub(super) fn leave(&self, election: &str, lease_id: LeaseId) -> Value {
+        let is_holder = json!({
+            "key": encode(self.of(election, LEADER).as_bytes()),
+            "target": "LEASE",
+            "result": "EQUAL",
+            "lease": lease_id.to_string(),
+        });
+        json!({
+            "compare": [is_holder],
+            "success": [self.put_resigned(election)],
+            "failure": [delete(&self.name(election, &Key::Queue(lease_id)))],
+        })
+    }
+
+    /// Marks the last lease as resigned. Does nothing if a lease was granted since `tokens` was read.
+    pub(super) fn mark_resigned(&self, election: &str, tokens: GrantedTokens) -> Value {
+        json!({
+            "compare": [compare_revision(&self.of(election, TOKEN), tokens.revision)],
+            "success": [self.put_resigned(election)],
+            "failure": [],
+        })
+    }
+
+    fn put_resigned(&self, election: &str) -> Value {
+        json!({ "request_put": { "key": encode(self.of(election, RESIGNED).as_bytes()) } })
     }
 
     fn grant(&self, election: &str, value: &RecordValue, lease_id: LeaseId) -> Vec<Value> {
@@ -414,6 +450,10 @@ impl Record {
         })
     }
 
+    pub(super) fn ttl(&self) -> Duration {
+        Duration::from_millis(self.value.ttl_ms)
+    }
+
     /// Whether this is the record of a session, even if an earlier version has dropped the session.
     pub(super) fn belongs_to(&self, session: Session) -> bool {
         self.session == session || self.lease_id == LeaseId::of(session)
@@ -486,6 +526,7 @@ impl ElectionState {
             Key::Leader => self.leader = new_value.and_then(read_record),
             Key::Token => self.tokens.set_last(keys, new_value),
             Key::HighestToken => self.tokens.set_highest(new_value),
+            Key::Resigned => self.resigned_revision = new_value.map_or(0, |kv| kv.mod_revision),
             Key::Queue(_) => {
                 self.queue.retain(|waiting| waiting.key != key);
                 self.queue.extend(new_value.and_then(read_record));
@@ -500,6 +541,11 @@ impl ElectionState {
     /// A newer version has written one of them in another format.
     pub(super) fn check_format(&self) -> Result<(), Error> {
         self.newer_keys.values().next().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Whether a holder has given up its lease.
+    pub(super) fn has_resigned(&self, holder: &Record) -> bool {
+        self.resigned_revision > holder.revision
     }
 
     /// Chooses the candidate that gets the lease when `session` resigns: `successor` if it waits,

@@ -1,0 +1,138 @@
+//! Tells an etcd lease that has expired from one that an operator has revoked.
+//!
+//! A watch shows both as a deleted key, but the holder of a revoked lease still relies on its
+//! deadline. So each sidecar asks etcd now and then how long the lease of each holder lasts. A lease
+//! that ends earlier was revoked. The answers only give a lower bound, so an expiry is not taken for a
+//! revocation, however late they come.
+
+use std::time::Duration;
+
+use raft_leases::Boottime;
+use tokio::time::sleep;
+
+use super::follow::Cache;
+use super::gateway::Error;
+
+/// etcd rounds the remaining time of a lease down to whole seconds.
+const RESOLUTION: Duration = Duration::from_secs(1);
+/// Shortest pause between two questions about one lease.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// Pause after each question, which limits the load on etcd.
+const QUESTION_PAUSE: Duration = Duration::from_millis(5);
+
+/// What this sidecar knows about the expiry of a holder's etcd lease.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Expiry {
+    /// The lease does not expire before this time, as etcd has said.
+    earliest: Option<Boottime>,
+    /// Stands for `earliest` until etcd has answered.
+    assumed: Boottime,
+    /// When etcd first said that the lease does not exist. The watch may tell that later.
+    missing_since: Option<Boottime>,
+}
+
+impl Expiry {
+    /// The expiry of a lease that was granted after `since`.
+    pub(super) fn of_new_holder(since: Boottime, ttl: Duration) -> Self {
+        Self {
+            assumed: since + ttl,
+            ..Self::default()
+        }
+    }
+
+    /// Whether etcd should be asked. Near the expiry it is asked in each round, which shows the expiry
+    /// more exactly than whole seconds do.
+    pub(super) fn is_due(&self, now: Boottime) -> bool {
+        let is_near = self.earliest.is_none_or(|it| it <= now + RESOLUTION);
+        is_near && self.missing_since.is_none()
+    }
+
+    /// Stores an answer of etcd: the remaining time of the lease, or `None` if it does not exist.
+    pub(super) fn note(&mut self, sent_at: Boottime, now: Boottime, remaining: Option<Duration>) {
+        match remaining {
+            Some(remaining) => self.earliest = self.earliest.max(Some(sent_at + remaining)),
+            None => self.missing_since = self.missing_since.or(Some(now)),
+        }
+    }
+
+    /// Until when the holder may rely on a lease that is found to be gone `now`.
+    pub(super) fn holder_deadline(&self, now: Boottime, ttl: Duration) -> Boottime {
+        let ended_at = self.missing_since.unwrap_or(now);
+        let was_revoked = ended_at < self.earliest.unwrap_or(self.assumed);
+        if was_revoked {
+            // The holder may have renewed the lease just before.
+            return ended_at + ttl;
+        }
+        ended_at
+    }
+}
+
+impl Cache {
+    /// Asks etcd about the lease of each holder shortly before it could expire, again and again.
+    pub(super) async fn follow_expiries(&self) {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            for (election, holder) in self.holders_to_ask_about() {
+                let sent_at = Boottime::now();
+                let remaining = match self.time_to_live(holder.lease_id).await {
+                    Ok(lease) if lease.granted_ttl > 0 => Some(Duration::from_secs(lease.ttl)),
+                    Ok(_) | Err(Error::NoLease) => None,
+                    // The check of the copy reports that etcd does not answer.
+                    Err(_) => break,
+                };
+                self.note_remaining(&election, &holder, sent_at, remaining);
+                sleep(QUESTION_PAUSE).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TTL: Duration = Duration::from_secs(5);
+
+    fn at(millis: u64) -> Boottime {
+        Boottime(Duration::from_millis(millis))
+    }
+
+    /// Follows a lease that was last renewed at `renewed_at`, until it is gone at `gone_at`.
+    fn holder_deadline(renewed_at: u64, gone_at: u64) -> Boottime {
+        let mut expiry = Expiry::of_new_holder(at(0), TTL);
+        for now in (100..gone_at).step_by(100).map(at) {
+            let last_renewal = if now < at(renewed_at) { 0 } else { renewed_at };
+            let remaining = (at(last_renewal) + TTL).since(now);
+            if expiry.is_due(now) {
+                expiry.note(now, now, Some(Duration::from_secs(remaining.as_secs())));
+            }
+        }
+        expiry.holder_deadline(at(gone_at), TTL)
+    }
+
+    #[test]
+    fn a_lease_that_is_revoked_at_any_time_is_waited_for() {
+        for renewed_at in (0..4000).step_by(130) {
+            for gone_at in (renewed_at + 1..renewed_at + 4500).step_by(70) {
+                let deadline = holder_deadline(renewed_at, gone_at);
+                assert!(deadline >= at(renewed_at + 4500), "{renewed_at} {gone_at}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_expired_lease_is_not_waited_for() {
+        for renewed_at in (0..4000).step_by(130) {
+            let gone_at = renewed_at + 5000;
+            assert!(holder_deadline(renewed_at, gone_at) <= at(gone_at));
+        }
+    }
+
+    #[test]
+    fn a_late_watch_does_not_hide_a_revocation() {
+        let mut expiry = Expiry::of_new_holder(at(0), TTL);
+        expiry.note(at(100), at(100), Some(Duration::from_secs(4)));
+        expiry.note(at(3100), at(3100), None);
+        assert_eq!(expiry.holder_deadline(at(6000), TTL), at(8100));
+    }
+}
