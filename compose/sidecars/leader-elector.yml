@@ -5,6 +5,7 @@
 #     command: ["--id", "a", "--backend", "etcd", "--etcd-endpoints", "http://etcd:2379"]
 #
 # Each instance needs an --id of its own.
+# leader-elector-install.yml shows how a program such as cron runs only in the instance that leads.
 services:
   leader-elector:
     image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}

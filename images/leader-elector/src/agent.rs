@@ -16,6 +16,7 @@ mod leases;
 mod loss;
 mod observer;
 mod queries;
+mod resignation;
 mod shutdown;
 mod transfer;
 mod watcher;
@@ -29,6 +30,7 @@ use management::NamedMutex;
 use raft_leases::Boottime;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
@@ -42,6 +44,7 @@ pub use transfer::{Transfer, TransferError, TransferRefusal, TransferStart};
 
 use crate::backend::{AcquireLog, Backend, Claim, Consistency, Failure, Grant, Lease};
 use observer::Observers;
+use resignation::AwaitedResignations;
 
 /// Longest sleep until the next deadline, because timers stop while the machine sleeps.
 const SLEEP_MAX: Duration = Duration::from_millis(500);
@@ -90,6 +93,7 @@ pub struct Agent {
     leases: NamedMutex<Leases>,
     /// Transfers in progress, by election. If both are locked, this is locked before `leases`.
     transfers: Mutex<HashMap<Arc<str>, Arc<Transfer>>>,
+    awaited_resignations: AwaitedResignations,
     observers: Observers,
     counters: Counters,
     acquire_log: Arc<AcquireLog>,
@@ -119,6 +123,7 @@ impl Agent {
             config,
             leases: NamedMutex::new("leases", Leases::default()),
             transfers: Mutex::default(),
+            awaited_resignations: AwaitedResignations::default(),
             observers: Observers::default(),
             counters: Counters::default(),
             new_deadline: Notify::new(),
@@ -293,8 +298,10 @@ impl Agent {
             self.report_resignation(election, token);
         }
 
-        // The transfer stops waiting afterwards, even if the application disconnects in the meantime.
+        // A transfer or a withdrawal stops waiting afterwards, even if the application disconnects in the meantime.
         let _transfer_guard = transfer.as_ref().map(|it| it.resigned.drop_guard_ref());
+        let awaited_resignation = self.awaited_resignations.take(claim);
+        let _withdrawal_guard = awaited_resignation.map(CancellationToken::drop_guard);
         match self.backend.resign(claim, successor).await {
             // The backend does not know the lease any longer, which is what the caller wants.
             Err(Failure::Lost(_)) if is_repeated || was_held => Ok(()),

@@ -66,6 +66,8 @@ pub struct ApiConfig {
     pub token: Option<WatchedFile<Secret>>,
     /// Whether every request is answered with the leader's name, so that leases cannot be acquired.
     pub names_only: bool,
+    /// Whether the sidecar itself is a candidate in its elections (`--mode auto`).
+    pub is_automatic: bool,
     /// Whether `/readyz` fails without a quorum.
     pub ready_needs_quorum: bool,
     /// Decides about `/healthz`, together with [`Agent::liveness`].
@@ -106,6 +108,7 @@ impl Default for ApiConfig {
     fn default() -> Self {
         Self {
             token: None,
+            is_automatic: false,
             names_only: false,
             ready_needs_quorum: false,
             live: Arc::new(|| Ok(())),

@@ -5,12 +5,20 @@ mod offline;
 mod status;
 mod work;
 
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
+use clap::ArgMatches;
 use management::settings::ProcessEnvironment;
-use management::{Builder, Chart, Critical, Listener, Loaded, Subcommand, docs};
+use management::{
+    Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, Subcommand, docs,
+};
+use supervision::own_program;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -22,7 +30,8 @@ use crate::backend::etcd::Etcd;
 use crate::backend::kubernetes::Kubernetes;
 use crate::backend::single::Single;
 use crate::campaign;
-use crate::config::{self, Args, BackendConfig, Config};
+use crate::config::{self, Args, BackendConfig, Config, ExecConfig};
+use crate::exec::{self, EarlySignal, supervisor};
 use crate::leader_label::LeaderLabel;
 use crate::metrics::{self, Parts};
 use group::Group;
@@ -55,21 +64,47 @@ enum LeaseStore {
 
 /// The whole program.
 pub fn main() -> ExitCode {
-    management::main(&IMAGE, config::load, |loaded| dispatch(&loaded))
+    let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
+    if let [first, command @ ..] = arguments.as_slice()
+        && first == supervisor::NAME
+    {
+        return supervisor::main(command);
+    }
+
+    let early_signal = EarlySignal::default();
+    management::main(
+        &IMAGE,
+        || load(&early_signal),
+        |loaded| dispatch(&loaded, &early_signal),
+    )
 }
 
-fn dispatch(loaded: &Loaded<Args>) -> anyhow::Result<ExitCode> {
-    if let Subcommand::Other(_, matches) = &loaded.subcommand {
-        return docs::run(matches, |text| {
-            let text = docs::readme(
-                text,
-                &IMAGE,
-                &config::command(),
-                &api::admin::endpoints(),
-                &metrics::declared(),
-            )?;
-            docs::splice(&text, "calls", &api::table::markdown())
-        });
+/// Reads the configuration. `management` holds back the signals of process 1 only until this returns.
+fn load(early_signal: &EarlySignal) -> Result<Invocation<Args>, LoadError> {
+    let invocation = config::load()?;
+    if let Invocation::Program(loaded) = &invocation
+        && matches!(&loaded.subcommand, Subcommand::Other(name, _) if name == "exec")
+    {
+        early_signal.catch();
+    }
+    Ok(invocation)
+}
+
+fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result<ExitCode> {
+    if let Subcommand::Other(name, matches) = &loaded.subcommand {
+        return match name.as_str() {
+            "exec" => {
+                let config = ExecConfig::load(
+                    &loaded.args,
+                    &loaded.effective,
+                    matches,
+                    &ProcessEnvironment,
+                )?;
+                exec::main(&config, &loaded.shared, early_signal)
+            }
+            "install" => install(matches),
+            _ => write_docs(matches),
+        };
     }
     let config = Config::load(&loaded.args, &loaded.effective, &ProcessEnvironment)?;
     offline::check_files(&config)?;
@@ -77,6 +112,29 @@ fn dispatch(loaded: &Loaded<Args>) -> anyhow::Result<ExitCode> {
         Subcommand::Check(_) => offline::summarize(loaded, &config),
         _ => run(loaded, config),
     }
+}
+
+/// Copies this program into a folder, and prints the path of the copy.
+fn install(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let folder = matches
+        .get_one::<PathBuf>("folder")
+        .context("missing argument DIR")?;
+    let path = own_program::install(IMAGE.name, folder)?;
+    writeln!(std::io::stdout(), "{}", path.display())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn write_docs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    docs::run(matches, |text| {
+        let text = docs::readme(
+            text,
+            &IMAGE,
+            &config::command(),
+            &api::admin::endpoints(),
+            &metrics::declared(),
+        )?;
+        docs::splice(&text, "calls", &api::table::markdown())
+    })
 }
 
 /// Serves until the process is asked to stop.
@@ -105,6 +163,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     let api_config = ApiConfig {
         token: config.api.token.clone(),
         loopback: http.ip().is_loopback(),
+        is_automatic: config.campaign.is_some(),
         names_only: config.api.names_only,
         ready_needs_quorum: config.api.ready_needs_quorum,
         live: Arc::new(move || handle_of_check.live()),

@@ -9,6 +9,7 @@ pub mod args;
 mod generated;
 
 mod backend;
+mod exec;
 mod files;
 mod label;
 mod original;
@@ -32,6 +33,7 @@ use crate::campaign::CampaignConfig;
 pub use args::{Args, BackendKind, Mode};
 use args::{OnLost, Storage};
 pub use backend::{BackendConfig, EtcdConfig, KubernetesConfig};
+pub(crate) use exec::ExecConfig;
 pub use label::LabelConfig;
 pub use original::translate;
 pub use raft::{DiscoveryConfig, PeerAuth, PeerConfig, RaftConfig, TlsFiles};
@@ -115,10 +117,13 @@ pub fn is_lease_name(text: &str) -> bool {
     backend::is_dns_name(text)
 }
 
-/// The command line, with the subcommand `docs` for the tables of the README.
+/// The command line, with `exec`, `install`, and `docs` for the tables of the README.
 #[must_use]
 pub fn command() -> Command {
-    management::command::<Args>(&IMAGE).subcommand(management::docs::subcommand())
+    management::command::<Args>(&IMAGE)
+        .subcommand(exec::exec_subcommand())
+        .subcommand(exec::install_subcommand())
+        .subcommand(management::docs::subcommand())
 }
 
 // === impl Config ===

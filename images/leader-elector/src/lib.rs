@@ -16,6 +16,7 @@
 //! - [`campaign`]: automatic mode
 //! - `leader_label`: the label on the leader's pod
 //! - [`api`]: the HTTP API
+//! - `exec`: a client of the API that runs a command while it leads
 //! - [`app`]: starts all of them
 
 #![expect(
@@ -39,6 +40,7 @@ mod leader_label;
 
 pub mod api;
 mod ctl;
+mod exec;
 
 mod metrics;
 

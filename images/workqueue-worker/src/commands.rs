@@ -13,17 +13,17 @@ mod watch;
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use queue::ask::Ask;
 use queue::pipeline::{Kind, Pipeline, Scope};
 use queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, State, ask};
 use serde_json::{Value, json};
+use supervision::own_program;
 use tokio::time::sleep;
 use tracing::info;
 
@@ -32,7 +32,7 @@ use crate::attempt::Finished;
 use crate::client::Client;
 use crate::config::Args;
 use crate::tokens::Tokens;
-use crate::{IMAGE, own_program, print};
+use crate::{IMAGE, print};
 
 pub(crate) use transfer::{export, import};
 
@@ -193,30 +193,7 @@ pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
     let folder = matches
         .get_one::<PathBuf>("folder")
         .context("missing argument DIR")?;
-    fs::create_dir_all(folder)
-        .with_context(|| format!("creating the folder {} failed", folder.display()))?;
-    let path = folder.join(IMAGE.name);
-    let part = folder.join(format!(".{}.{}", IMAGE.name, std::process::id()));
-    let copy = || {
-        fs::copy(own_program::path(), &part)?;
-        fs::set_permissions(&part, fs::Permissions::from_mode(0o555))?;
-        fs::rename(&part, &path)
-    };
-    copy().with_context(|| format!("copying this program to {} failed", path.display()))?;
-    let tried = Command::new(&path).arg("--version").output();
-    let tried = tried.with_context(|| {
-        format!(
-            "the program was copied to {}, but cannot be started there; is the volume mounted with \
-             noexec?",
-            path.display()
-        )
-    })?;
-    ensure!(
-        tried.status.success(),
-        "the program was copied to {}, but failed when it was tried there: {}",
-        path.display(),
-        tried.status
-    );
+    let path = own_program::install(IMAGE.name, folder)?;
     print::result(path.display())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -23,7 +23,6 @@ mod blobs;
 mod bucket;
 mod exec;
 mod local;
-mod own_program;
 mod rows;
 mod source;
 mod walk;

@@ -5,6 +5,7 @@
 #
 # The application asks localhost:4040, and the leases are Lease objects of Kubernetes.
 # For further settings, put the file leader-elector.yml into a ConfigMap named leader-elector.
+# The component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [account.yaml, role.yaml]

@@ -45,6 +45,8 @@ pub struct Withdrawal {
     pub held_lease: HeldLease,
     /// Whether the approaching end of the lease was announced before.
     pub was_announced: bool,
+    /// Whether the lease must stay until the application has resigned or the deadline has passed.
+    pub awaits_resignation: bool,
 }
 
 /// Effects of a granted or renewed lease.
@@ -95,6 +97,8 @@ struct Entry {
     last_version: Option<u64>,
     /// Whether the approaching end was announced.
     is_announced: bool,
+    /// Whether the application has sent `await_resign`.
+    awaits_resignation: bool,
 }
 
 /// The deadline of a lease whose last renewal was sent after `since`.
@@ -160,6 +164,7 @@ impl Leases {
             held_lease: held_lease.clone(),
             last_version: None,
             is_announced: false,
+            awaits_resignation: false,
         };
         self.entries.insert(Arc::clone(election), entry);
         Confirmation {
@@ -206,7 +211,20 @@ impl Leases {
             election: Arc::clone(election),
             held_lease: entry.held_lease.clone(),
             was_announced: std::mem::replace(&mut entry.is_announced, true),
+            awaits_resignation: entry.awaits_resignation,
         })
+    }
+
+    /// Makes a later withdrawal wait for the application. Returns false if the sidecar does not hold
+    /// the lease, or is already withdrawing it.
+    pub fn await_resignation(&mut self, election: &Arc<str>, session: Session, token: u64) -> bool {
+        if !self.holds(election, session, token) || self.is_withdrawn(election, session) {
+            return false;
+        }
+        if let Some(entry) = self.entries.get_mut(election) {
+            entry.awaits_resignation = true;
+        }
+        true
     }
 
     /// Whether the lease of a session is being withdrawn.

@@ -9,6 +9,7 @@ use raft_leases::Boottime;
 use tokio::sync::watch;
 use tracing::warn;
 
+use super::transfer::sleep_until;
 use super::{Action, Agent, HeldLease, Loss, Withdrawal};
 use crate::backend::{Claim, Failure};
 
@@ -111,7 +112,14 @@ impl Agent {
         let withdrawal = self.leases().withdraw(election, claim.session, claim.token);
         let Some(withdrawal) = withdrawal else { return };
 
-        self.stop_application(&withdrawal).await;
+        if withdrawal.awaits_resignation {
+            let resignation = self.awaited_resignations.expect(claim);
+            self.stop_application(&withdrawal).await;
+            let deadline = sleep_until(withdrawal.held_lease.deadline);
+            resignation.run_until_cancelled(deadline).await;
+        } else {
+            self.stop_application(&withdrawal).await;
+        }
         if let Err(failure) = self.resign(claim, None).await {
             warn!(
                 election = &**election,

@@ -320,7 +320,7 @@ fn not_holder(view: &View) -> TransferRefusal {
     }
 }
 
-async fn sleep_until(deadline: Boottime) {
+pub(super) async fn sleep_until(deadline: Boottime) {
     while Boottime::now() < deadline {
         sleep(deadline.since(Boottime::now()).min(SLEEP_MAX)).await;
     }

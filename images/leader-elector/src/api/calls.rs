@@ -79,16 +79,23 @@ impl Api {
 
     async fn renew(&self, scope: Scope, body: Body) -> Answer {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
+        let mut await_resign = false;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
-            let RenewBody { session, token } = parse(bytes)?;
-            Ok((session.0, token))
+            let body: RenewBody = parse(bytes)?;
+            await_resign = body.await_resign;
+            Ok((body.session.0, body.token))
         })?;
         let claim = Claim {
             election: &election,
             session,
             token,
         };
-        match self.agent.renew(claim).await {
+        let result = if await_resign {
+            self.agent.renew_awaiting_resignation(claim).await
+        } else {
+            self.agent.renew(claim).await
+        };
+        match result {
             Ok(held_lease) => Ok(lease_response(&election, &held_lease)),
             Err(failure) => Err(not_renewed(&self.agent, claim, failure)),
         }
@@ -112,15 +119,39 @@ impl Api {
         let election = self.election(scope);
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let body: AcquireBody = parse(&bytes)?;
+        let await_resign = body.await_resign;
+        if await_resign {
+            self.check_await_resign(&election, parts)?;
+        }
         let ttl_min = self.agent.config().ttl_min;
         let (candidacy, wait) = body.candidacy(Arc::clone(&election), ttl_min)?;
         // An application that asks for leadership was restarted, so the liveness check can pass again.
         self.agent.application_lives();
         if !wants_events(&parts.headers) {
             let held_lease = self.agent.acquire(candidacy).await?;
+            if await_resign {
+                self.agent.await_resignation(&election, &held_lease)?;
+            }
             return Ok(lease_response(&election, &held_lease));
         }
         self.bind(candidacy, wait, parts).await
+    }
+
+    /// Refuses `await_resign` where the sidecar renews leases in place of the application.
+    fn check_await_resign(&self, election: &Arc<str>, parts: &Parts) -> Result<(), Problem> {
+        if self.config.is_automatic && self.agent.config().elections.contains(election) {
+            return Err(Problem::invalid(format!(
+                "this sidecar runs with --mode auto and takes the lease of {election} itself; for \
+                 exec and await_resign, start it with --mode managed or use another election"
+            )));
+        }
+        if wants_events(&parts.headers) {
+            return Err(Problem::invalid(
+                "await_resign needs an application that renews its lease; leave out the header \
+                 Accept: text/event-stream",
+            ));
+        }
+        Ok(())
     }
 
     /// Binds a lease to the connection. If the result is known at once, the response has its status.

@@ -43,6 +43,10 @@ pub struct AcquireBody {
     request_id: Option<Box<str>>,
     /// The session of an earlier answer, to go on with its lease.
     session: Option<SessionText>,
+    /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
+    /// has resigned or its deadline has passed.
+    #[serde(default)]
+    pub await_resign: bool,
 }
 
 /// The body of `renew`.
@@ -54,6 +58,10 @@ pub struct RenewBody {
     pub session: SessionText,
     /// The token of the lease. 0 stands for any token of the session.
     pub token: u64,
+    /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
+    /// has resigned or its deadline has passed.
+    #[serde(default)]
+    pub await_resign: bool,
 }
 
 /// One of several renewals.
@@ -121,6 +129,7 @@ impl AcquireBody {
             metadata,
             request_id,
             session,
+            await_resign: _,
         } = self;
         check_holder(holder.as_deref())?;
         let ttl = ttl_ms.map(Duration::from_millis);

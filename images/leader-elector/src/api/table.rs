@@ -47,7 +47,7 @@ pub(super) const CALLS: &[Row] = &[
             "200 with the lease: the application leads",
             Handler::Named(|name| Call::Acquire(Scope::Named(name))),
         ),
-        with: "{holder?, ttl_ms?, wait_ms?, metadata?, request_id?, session?}",
+        with: "{holder?, ttl_ms?, wait_ms?, metadata?, request_id?, session?, await_resign?}",
         otherwise: "409 `held`: another candidate leads; 409 `duplicate_id`: one with the same name leads; \
                     409 `lost`: the given `session` has ended; 422 `invalid`; 503 `no_quorum`; 504 `unknown`",
     },
@@ -69,7 +69,7 @@ pub(super) const CALLS: &[Row] = &[
             "200 with the renewed lease",
             Handler::Named(|name| Call::Renew(Scope::Named(name))),
         ),
-        with: "{session, token}",
+        with: "{session, token, await_resign?}",
         otherwise: "409 `lost`: stop leading; 503 `not_renewed`: try again within the `valid_for_ms` that is \
                     left",
     },

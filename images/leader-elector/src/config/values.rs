@@ -103,10 +103,11 @@ pub(super) fn host_port(text: &str) -> Option<(&str, u16)> {
 /// Reads the address of the API: `4040`, `:4040`, `0.0.0.0:4040` or `host:port`. The last three
 /// have the same meaning as for the Kubernetes leader-elector. A port alone means the loopback
 /// interface.
-pub(super) fn api(flags: &Flags<'_>) -> Result<ApiConfig, ConfigError> {
+/// The address of `--http` as host:port, and whether only this machine can reach it.
+pub(super) fn api_address(flags: &Flags<'_>) -> Result<(String, bool), ConfigError> {
     let text = flags.args.http.trim();
     let invalid = || flags.invalid_value("http", text, "a port, :port or host:port");
-    let (listen, loopback) = if let Ok(port) = text.parse::<u16>() {
+    let address = if let Ok(port) = text.parse::<u16>() {
         (format!("{}:{port}", Ipv4Addr::LOCALHOST), true)
     } else if let Some(port) = text.strip_prefix(':') {
         let port: u16 = port.parse().map_err(|_| invalid())?;
@@ -121,6 +122,11 @@ pub(super) fn api(flags: &Flags<'_>) -> Result<ApiConfig, ConfigError> {
             Err(_) => (format!("{host}:{port}"), false),
         }
     };
+    Ok(address)
+}
+
+pub(super) fn api(flags: &Flags<'_>) -> Result<ApiConfig, ConfigError> {
+    let (listen, loopback) = api_address(flags)?;
     let token = match &flags.args.http_token_file {
         Some(path) => Some(files::watched_secret(flags, "http-token-file", path)?),
         None if loopback || flags.args.http_names_only => None,

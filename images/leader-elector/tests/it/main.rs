@@ -13,6 +13,7 @@ mod config;
 mod conformance;
 mod elsewhere;
 mod etcd;
+mod exec;
 mod group;
 mod kubernetes;
 mod limits;

@@ -9,7 +9,7 @@ use std::io::{self, PipeReader, Read};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -17,11 +17,12 @@ use management::lock;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
+use supervision::{descendants, own_program};
 
 use super::memory::{self, MeasuredItem};
 use super::supervisor::{self, Notice};
 use super::{Ended, NotStarted, Spawn, order, own_variables, timespec};
-use crate::own_program;
+use crate::IMAGE;
 
 /// How long a supervisor may take to end the processes of its command, before it is killed itself.
 const CLEAN_UP_MAX: Duration = Duration::from_secs(1);
@@ -176,8 +177,8 @@ impl SupervisorProcess {
     /// Starts a supervisor, which gets none of the variables that configure this program.
     fn start() -> io::Result<Self> {
         let (socket, supervisor_socket) = UnixStream::pair()?;
-        let mut command = Command::new(own_program::path());
-        command.arg0(own_program::name()).arg(supervisor::NAME);
+        let mut command = own_program::command(IMAGE.name);
+        command.arg(supervisor::NAME);
         for name in own_variables() {
             command.env_remove(name);
         }
@@ -186,7 +187,7 @@ impl SupervisorProcess {
         // Ctrl-C on a terminal is for the worker, which then decides about its commands.
         command.process_group(0);
 
-        // The lock keeps `bury` from taking the new supervisor for an orphan.
+        // The lock keeps `kill_and_reap` from taking the new supervisor for an orphan.
         let mut supervisors = lock(&SUPERVISORS);
         let child = command.spawn()?;
         supervisors.push(Pid::from_child(&child));
@@ -203,7 +204,7 @@ impl SupervisorProcess {
         supervisors.retain(|&pid| pid != Pid::from_child(&child));
         if status.code().is_none() {
             // A supervisor that was killed leaves its processes to this one.
-            supervisor::bury(&supervisors);
+            descendants::kill_and_reap(&supervisors);
         }
         Ok(status)
     }

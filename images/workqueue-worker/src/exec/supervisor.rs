@@ -28,11 +28,11 @@ use queue::Usage;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
-    set_child_subreaper, waitid, waitpid,
+    Pid, Signal, WaitId, getpid, kill_process_group, set_child_subreaper, waitid,
 };
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::SIGCHLD;
+use supervision::descendants::{PEEK, has_children, kill_and_reap};
 use wait4::{ResUse, Wait4};
 
 use super::record::{Exit, ExitReport};
@@ -65,10 +65,6 @@ const SHORTAGES: [Errno; 6] = [
     Errno::DQUOT,
 ];
 
-/// Options with which `waitid` says whether a child has ended, without waiting for it or removing it.
-const PEEK: WaitIdOptions = WaitIdOptions::EXITED
-    .union(WaitIdOptions::NOHANG)
-    .union(WaitIdOptions::NOWAIT);
 /// Longest time between two looks at a command. It matters only if the worker was started with `SIGCHLD` blocked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -221,7 +217,7 @@ impl Supervisor {
         // Until the command is waited for, no other process can get the number of its group.
         let _ = kill_process_group(command, Signal::KILL);
         let ended = child.wait4();
-        bury(&[]);
+        kill_and_reap(&[]);
 
         let Ok(ended) = ended else {
             return Notice::Ended {
@@ -337,38 +333,6 @@ pub(crate) fn adopt_orphans() -> Result<()> {
         }
         result => result.context("prctl(PR_SET_CHILD_SUBREAPER) failed"),
     }
-}
-
-/// Kills all child processes, except for the ones in `spared`.
-pub(super) fn bury(spared: &[Pid]) {
-    // Usually there are no children. Reading all of `/proc` takes longer than many commands.
-    while has_children() {
-        // When a child ends, its own children become children of this process.
-        let left: Vec<Pid> = children().filter(|pid| !spared.contains(pid)).collect();
-        if left.is_empty() {
-            return;
-        }
-        for pid in left {
-            let _ = kill_process(pid, Signal::KILL);
-            let _ = waitpid(Some(pid), WaitOptions::empty());
-        }
-    }
-}
-
-fn has_children() -> bool {
-    !matches!(waitid(WaitId::All, PEEK), Err(Errno::CHILD))
-}
-
-fn children() -> impl Iterator<Item = Pid> {
-    let us = getpid().as_raw_nonzero().to_string();
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    processes.filter_map(move |process| {
-        let stat = std::fs::read_to_string(process.path().join("stat")).ok()?;
-        // The name of the program stands in parentheses, and may have any characters.
-        let parent = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?;
-        let pid = process.file_name().to_str()?.parse().ok()?;
-        Pid::from_raw(pid).filter(|_| parent == us)
-    })
 }
 
 fn code(status: ExitStatus) -> u8 {

@@ -179,6 +179,43 @@ fn each_workload_has_its_own_election_and_program() {
 }
 
 #[test]
+fn leader_exec_wraps_the_command_of_labelled_workloads() {
+    if !has_kubectl() {
+        return;
+    }
+    let components = ["leader-elector", "leader-exec"];
+    let kustomization = json!({
+        "resources": ["workloads.yaml"],
+        "components": components.map(|it| format!("patterns/kubernetes/components/{it}")),
+    });
+    let mut pod = bare_pod();
+    pod["containers"][0]["command"] = json!(["cron", "-f"]);
+    let mut pod_with_volume = pod.clone();
+    pod_with_volume["containers"][0]["volumeMounts"] =
+        json!([{"name": "own", "mountPath": "/own"}]);
+    let workloads = [
+        workload("Deployment", "bare", &components, &pod),
+        workload("Deployment", "with-volume", &components, &pod_with_volume),
+        workload("Deployment", "unlabelled", &components[..1], &pod),
+    ];
+    let objects = build_beside_patterns(&kustomization, &workloads);
+
+    for (name, mount_count) in [("bare", 1), ("with-volume", 2)] {
+        let workload = find(&objects, "Deployment", name);
+        let app = container(workload, "app");
+        let program = "/leader-exec/leader-elector";
+        assert_eq!(app["command"], json!([program, "exec", "--", "cron", "-f"]));
+        let mounts: Vec<&Value> = items(&app["volumeMounts"]).collect();
+        assert_eq!(mounts.len(), mount_count);
+        assert!(mounts.iter().any(|it| it["mountPath"] == "/leader-exec"));
+        let install = container(workload, "leader-exec");
+        assert_eq!(install["args"], json!(["install", "/leader-exec"]));
+    }
+    let unlabelled = find(&objects, "Deployment", "unlabelled");
+    assert_eq!(container(unlabelled, "app"), pod["containers"][0]);
+}
+
+#[test]
 fn the_blocks_for_helm_are_what_the_components_add() {
     if !has_kubectl() {
         return;

@@ -1,0 +1,99 @@
+//! Finds and ends the processes below this one.
+//!
+//! The caller should be a child subreaper (`PR_SET_CHILD_SUBREAPER`). The kernel then makes it the parent of every
+//! descendant whose parent ends, so that daemons are found too.
+
+use std::collections::HashMap;
+
+use rustix::io::Errno;
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, waitid, waitpid,
+};
+
+/// Options of `waitid` that look for an ended child, but neither wait for it nor reap it.
+pub const PEEK: WaitIdOptions = WaitIdOptions::EXITED
+    .union(WaitIdOptions::NOHANG)
+    .union(WaitIdOptions::NOWAIT);
+
+/// Kills all descendants and waits for their end. The children in `spared` stay, with their own descendants.
+pub fn kill_and_reap(spared: &[Pid]) {
+    loop {
+        // When a child ends, its own children become children of this process.
+        let mut victims = children();
+        victims.retain(|pid| !spared.contains(pid));
+        if victims.is_empty() {
+            return;
+        }
+        for pid in victims {
+            let _ = kill_process(pid, Signal::KILL);
+            let _ = waitpid(Some(pid), WaitOptions::empty());
+        }
+    }
+}
+
+/// Sends a signal to all descendants, parents first, except for the children in `spared` and their descendants.
+pub fn signal(signal: Signal, spared: &[Pid]) {
+    if !has_children() {
+        return;
+    }
+    let mut children_by_parent = children_by_parent();
+    let mut targets = children_by_parent.remove(&getpid()).unwrap_or_default();
+    targets.retain(|pid| !spared.contains(pid));
+    while let Some(pid) = targets.pop() {
+        // The process may have ended just now.
+        let _ = kill_process(pid, signal);
+        targets.extend(children_by_parent.remove(&pid).unwrap_or_default());
+    }
+}
+
+/// Whether this process has a child. A child that has ended counts until it is reaped.
+#[must_use]
+pub fn has_children() -> bool {
+    !matches!(waitid(WaitId::All, PEEK), Err(Errno::CHILD))
+}
+
+/// The children of this process.
+#[must_use]
+pub fn children() -> Vec<Pid> {
+    // Usually there are no children. Reading all of `/proc` takes longer than many commands.
+    if !has_children() {
+        return Vec::new();
+    }
+    children_by_parent().remove(&getpid()).unwrap_or_default()
+}
+
+fn children_by_parent() -> HashMap<Pid, Vec<Pid>> {
+    let mut children_by_parent: HashMap<Pid, Vec<Pid>> = HashMap::new();
+    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+        if let Some(pid) = entry.file_name().to_str().and_then(parse_pid)
+            && let Ok(stat) = std::fs::read(entry.path().join("stat"))
+            && let Some(parent) = parent_in(&stat)
+        {
+            children_by_parent.entry(parent).or_default().push(pid);
+        }
+    }
+    children_by_parent
+}
+
+/// Reads the parent from the content of `/proc/PID/stat`.
+fn parent_in(stat: &[u8]) -> Option<Pid> {
+    // The name of the program stands in parentheses, and may have any bytes.
+    let stat = String::from_utf8_lossy(stat);
+    let (_, fields) = stat.rsplit_once(')')?;
+    parse_pid(fields.split_whitespace().nth(1)?)
+}
+
+fn parse_pid(text: &str) -> Option<Pid> {
+    Pid::from_raw(text.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parent_is_found_whatever_the_name_of_the_program_is() {
+        assert_eq!(parent_in(b"7 (a) S 1 \xff) S 42 7 7"), Pid::from_raw(42));
+        assert_eq!(parent_in(b"1 (init) S 0 1 1"), None);
+    }
+}

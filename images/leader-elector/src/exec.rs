@@ -1,0 +1,163 @@
+//! `leader-elector exec`: runs a command only while this instance leads.
+//!
+//! This process asks the [`sidecar`] for the lease and renews it. For each lease it starts a [`supervisor`], which
+//! starts the command. Both processes know the [`deadlines`] and adopt orphans, so each of them can end all processes
+//! of the command when the other one is killed or frozen.
+
+mod channel;
+mod deadlines;
+mod program;
+mod sidecar;
+mod signals;
+pub(crate) mod supervisor;
+mod term;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use management::{Builder, LoggedReasons, SharedArgs, blocking, logging};
+use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::IMAGE;
+use crate::config::ExecConfig;
+use program::StartFailure;
+use sidecar::{Lease, RequestError, Sidecar};
+pub(crate) use signals::EarlySignal;
+use signals::{Event, Signals};
+use term::{Outcome, Term};
+
+/// Exit code after a lost lease: `EX_TEMPFAIL` of sysexits.h.
+const LEASE_LOST: u8 = 75;
+/// Exit code if the sidecar refuses the request, as for any wrong configuration.
+const REFUSED: u8 = 2;
+/// Pause before the next request for a lease, after a failure or a loss.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// Runs the subcommand, and returns the exit code of this process.
+pub(crate) fn main(
+    config: &ExecConfig,
+    shared: &SharedArgs,
+    early_signal: &EarlySignal,
+) -> Result<ExitCode> {
+    // Threads inherit the blocked signals, so this comes before the thread of the log.
+    signals::block().context("blocking signals failed")?;
+    if let Some(exit_code) = early_signal.exit_code() {
+        return Ok(exit_code.into());
+    }
+    // The builder installs the log. It is never started, because `exec` opens no port.
+    let _builder = Builder::new(IMAGE, shared)?;
+
+    if let Err(failure) = program::check(config) {
+        return Ok(report(failure).into());
+    }
+    adopt_orphans()?;
+    let runtime = blocking::runtime(1).context("starting the runtime failed")?;
+    let exit_code = runtime.block_on(run(config));
+    // A DNS lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    exit_code.map(ExitCode::from)
+}
+
+/// Makes sure that this process can find all processes of a command.
+fn adopt_orphans() -> Result<()> {
+    let own_entry = std::fs::read_link("/proc/self").unwrap_or_default();
+    ensure!(
+        own_entry.as_os_str() == std::process::id().to_string().as_str(),
+        "exec needs /proc to find the processes of its command; mount /proc for this PID namespace"
+    );
+    set_child_subreaper(Some(getpid())).context(
+        "exec needs prctl(PR_SET_CHILD_SUBREAPER) to find the daemons that its command starts",
+    )
+}
+
+/// Runs the command once for each lease, until it ends by itself or this process must end.
+async fn run(config: &ExecConfig) -> Result<u8> {
+    let sidecar = Sidecar::new(config)?;
+    let mut signals = Signals::new().context("receiving signals failed")?;
+    let mut pause = Duration::ZERO;
+    loop {
+        let lease = tokio::select! {
+            biased;
+            exit_code = wait_for_stop(&mut signals) => return exit_code,
+            result = wait_for_lease(&sidecar, pause) => match result {
+                Ok(lease) => lease,
+                Err(refusal) => {
+                    logging::last_words(IMAGE.name, &refusal);
+                    return Ok(REFUSED);
+                }
+            },
+        };
+
+        let outcome = match Term::start(config, &lease) {
+            Ok(term) => term.run(&sidecar, &lease, &mut signals).await,
+            Err(error) => Err(error),
+        };
+        // No process of the command is left, so the next leader need not wait for the deadline.
+        sidecar.resign(&lease).await;
+
+        match outcome? {
+            Outcome::Ended(exit_code) => {
+                info!(exit_code, "the command has ended");
+                return Ok(exit_code);
+            }
+            Outcome::NotStarted(failure) => return Ok(report(failure)),
+            Outcome::Lost if config.exit_on_loss => {
+                warn!("the command was ended with its lease; exiting, as --exit-on-loss demands");
+                return Ok(LEASE_LOST);
+            }
+            Outcome::Lost => warn!("the command was ended with its lease; waiting to lead again"),
+        }
+        pause = RETRY_PAUSE;
+    }
+}
+
+/// Waits for a signal that ends this process while no command runs, and returns the exit code.
+async fn wait_for_stop(signals: &mut Signals) -> Result<u8> {
+    loop {
+        // Process 1 of a container inherits all orphans.
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        if let Event::Signal(signal) = signals.next().await?
+            && signal.asks_to_stop
+        {
+            return Ok(program::exit_code_of_signal(signal.number));
+        }
+    }
+}
+
+/// Asks for the lease after `pause`, until the sidecar grants it. Fails if the sidecar never will.
+async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Lease> {
+    info!(sidecar = sidecar.address(), "waiting for the lease");
+    let mut logged_reasons = LoggedReasons::default();
+    loop {
+        sleep(pause).await;
+        pause = RETRY_PAUSE;
+        match sidecar.acquire().await {
+            Ok(lease) => return Ok(lease),
+            Err(RequestError::Held) => {}
+            Err(RequestError::Refused(reason)) => {
+                anyhow::bail!(
+                    "the sidecar at {} gives no lease: {reason}",
+                    sidecar.address()
+                )
+            }
+            Err(error) => {
+                let reason = error.to_string();
+                if logged_reasons.is_new(&reason) {
+                    warn!(
+                        reason,
+                        "asking the sidecar for the lease failed; trying again"
+                    );
+                }
+            }
+        }
+    }
+}
+
+/// Says why the command cannot be started, and returns the exit code.
+fn report(failure: StartFailure) -> u8 {
+    logging::last_words(IMAGE.name, &anyhow::Error::msg(failure.reason));
+    failure.exit_code
+}

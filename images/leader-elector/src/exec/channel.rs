@@ -1,0 +1,121 @@
+//! The messages between `exec` and its supervisor. No call waits, because the other process may be frozen.
+
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+use rustix::io::Errno;
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recv, recvmsg, sendmsg, socketpair,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::deadlines::Deadlines;
+use super::program::StartFailure;
+
+const MESSAGE_BYTES_MAX: usize = 8 * 1024;
+const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
+
+/// A message from `exec` to the supervisor.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// The lease was renewed.
+    Extend(Deadlines),
+    /// End the command, first with `SIGTERM`.
+    Stop,
+    /// Pass a signal on to the command.
+    Signal { number: i32, is_from_terminal: bool },
+}
+
+/// A message from the supervisor to `exec`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Report {
+    NotStarted(StartFailure),
+    /// The supervisor holds these deadlines.
+    Extended(Deadlines),
+    /// All processes of the command have got `SIGTERM`.
+    Terminated,
+    /// The first process of the command has ended. Others may still run.
+    Exited {
+        exit_code: u8,
+        by_itself: bool,
+    },
+    /// No process of the command is left.
+    Finished,
+}
+
+/// The result of looking for a message.
+pub(super) enum Received<T> {
+    Message(T),
+    Nothing,
+    /// The other process has ended, and all its messages were read.
+    Closed,
+}
+
+/// Creates the sockets of `exec` and of the supervisor. The first message is already on its way: the deadlines, and
+/// the standard input for the command, because that of the supervisor is its socket.
+pub(super) fn open(deadlines: Deadlines, stdin: BorrowedFd<'_>) -> io::Result<(OwnedFd, OwnedFd)> {
+    let (own_socket, supervisor_socket) = socketpair(
+        AddressFamily::UNIX,
+        SocketType::SEQPACKET,
+        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+        None,
+    )?;
+    let files = [stdin];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&files));
+    let text = serde_json::to_vec(&deadlines)?;
+    sendmsg(
+        &own_socket,
+        &[IoSlice::new(&text)],
+        &mut control,
+        SEND_FLAGS,
+    )?;
+    Ok((own_socket, supervisor_socket))
+}
+
+/// Reads the first message, which [`open`] has sent.
+pub(super) fn accept(socket: impl AsFd) -> io::Result<(Deadlines, OwnedFd)> {
+    let mut text = [0; MESSAGE_BYTES_MAX];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
+    let message = recvmsg(
+        socket,
+        &mut [IoSliceMut::new(&mut text)],
+        &mut control,
+        flags,
+    )?;
+
+    let stdin = match control.drain().next() {
+        Some(RecvAncillaryMessage::ScmRights(mut files)) => files.next(),
+        _ => None,
+    };
+    let deadlines = serde_json::from_slice(&text[..message.bytes])?;
+    Ok((deadlines, stdin.ok_or(Errno::BADMSG)?))
+}
+
+/// Sends a message. It is dropped if the other process has ended or has stopped reading; the deadlines cover both.
+pub(super) fn send(socket: impl AsFd, message: &impl Serialize) {
+    if let Ok(text) = serde_json::to_vec(message) {
+        let _ = rustix::net::send(socket, &text, SEND_FLAGS);
+    }
+}
+
+pub(super) fn receive<T: DeserializeOwned>(socket: impl AsFd) -> Received<T> {
+    let mut text = [0; MESSAGE_BYTES_MAX];
+    loop {
+        return match recv(&socket, &mut text, RecvFlags::DONTWAIT) {
+            // A process that ends with unread messages causes one reset. Its own last messages follow.
+            Err(Errno::CONNRESET | Errno::INTR) => continue,
+            Err(Errno::AGAIN) => Received::Nothing,
+            Err(_) | Ok((0, _)) => Received::Closed,
+            Ok((length, _)) => {
+                serde_json::from_slice(&text[..length]).map_or(Received::Closed, Received::Message)
+            }
+        };
+    }
+}

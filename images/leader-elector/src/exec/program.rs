@@ -1,0 +1,91 @@
+//! Looks for the program of a command, and chooses exit codes as a shell does.
+
+use std::ffi::OsStr;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use rustix::process::WaitStatus;
+use serde::{Deserialize, Serialize};
+
+use crate::config::ExecConfig;
+
+/// Exit code of a command that `SIGKILL` has ended.
+pub(super) const KILLED: u8 = 128 + 9;
+const NOT_FOUND: u8 = 127;
+const NOT_EXECUTABLE: u8 = 126;
+/// Where the C library looks for programs if `PATH` is not set.
+const DEFAULT_SEARCH_PATH: &str = "/bin:/usr/bin";
+
+/// Why a command cannot be started.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StartFailure {
+    pub(super) exit_code: u8,
+    pub(super) reason: String,
+}
+
+impl StartFailure {
+    pub(super) fn new(program: &OsStr, error: &io::Error) -> Self {
+        let exit_code = match error.kind() {
+            ErrorKind::NotFound => NOT_FOUND,
+            _ => NOT_EXECUTABLE,
+        };
+        let program = program.to_string_lossy();
+        Self {
+            exit_code,
+            reason: format!("the program {program:.500} cannot be started: {error}"),
+        }
+    }
+}
+
+/// Makes sure that the program exists and is executable. Otherwise a follower would show a mistake only when the
+/// leader has failed.
+pub(super) fn check(config: &ExecConfig) -> Result<(), StartFailure> {
+    let program = config.command.first().cloned().unwrap_or_default();
+    let result = if program.as_bytes().contains(&b'/') {
+        check_file(Path::new(&program))
+    } else {
+        let search_path = config.search_path.as_deref();
+        search(
+            &program,
+            search_path.unwrap_or(DEFAULT_SEARCH_PATH.as_ref()),
+        )
+    };
+    result.map_err(|error| StartFailure::new(&program, &error.into()))
+}
+
+fn search(program: &OsStr, search_path: &OsStr) -> Result<(), Errno> {
+    let mut error = Errno::NOENT;
+    for folder in std::env::split_paths(search_path) {
+        let path = folder.join(program);
+        match check_file(&path) {
+            Ok(()) => return Ok(()),
+            Err(refusal) if path.is_file() => error = refusal,
+            Err(_) => {}
+        }
+    }
+    Err(error)
+}
+
+fn check_file(path: &Path) -> Result<(), Errno> {
+    if path.is_dir() {
+        return Err(Errno::ISDIR);
+    }
+    access(path, Access::EXEC_OK)
+}
+
+/// The exit code that a shell reports for an ended process.
+pub(super) fn exit_code(status: WaitStatus) -> u8 {
+    if let Some(signal) = status.terminating_signal() {
+        return exit_code_of_signal(signal);
+    }
+    let code = status.exit_status();
+    code.and_then(|code| u8::try_from(code).ok())
+        .unwrap_or(KILLED)
+}
+
+pub(super) fn exit_code_of_signal(signal: i32) -> u8 {
+    u8::try_from(128 + signal).unwrap_or(KILLED)
+}

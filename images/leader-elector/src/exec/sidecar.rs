@@ -1,0 +1,209 @@
+//! The requests of `exec` to its sidecar.
+
+use std::time::Duration;
+
+use management::duration::millis;
+use raft_leases::Boottime;
+use reqwest::StatusCode;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tracing::warn;
+
+use crate::config::ExecConfig;
+
+/// How long one request waits in the queue of the election. This is the most that the API allows.
+const QUEUE_STAY: Duration = Duration::from_hours(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A resignation may take as long as the lease lasts, but within these limits.
+const RESIGN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const RESIGN_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
+
+/// A client of the sidecar's API.
+pub(super) struct Sidecar<'c> {
+    config: &'c ExecConfig,
+    client: reqwest::Client,
+}
+
+/// A lease that this process holds.
+pub(super) struct Lease {
+    pub(super) election: String,
+    pub(super) token: u64,
+    pub(super) ttl: Duration,
+    session: String,
+    /// When the lease ends at the earliest. Each renewal moves this.
+    end: watch::Sender<Boottime>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("another candidate leads")]
+    Held,
+    #[error("the lease has ended")]
+    Lost,
+    /// The same request would be refused again.
+    #[error("{0}")]
+    Refused(String),
+    /// A later request may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// The answer to `acquire` and `renew`.
+#[derive(Deserialize)]
+struct Grant {
+    election: String,
+    session: String,
+    token: u64,
+    ttl_ms: u64,
+    valid_for_ms: u64,
+}
+
+/// An error of the API.
+#[derive(Deserialize)]
+struct Problem {
+    error: String,
+    message: String,
+}
+
+// === impl Lease ===
+
+impl Lease {
+    /// When the lease ends at the earliest.
+    pub(super) fn end(&self) -> Boottime {
+        *self.end.borrow()
+    }
+
+    /// Notifies of each renewal.
+    pub(super) fn watch_end(&self) -> watch::Receiver<Boottime> {
+        self.end.subscribe()
+    }
+
+    fn path(&self, call: &str) -> String {
+        format!("/v1/elections/{}/{call}", self.election)
+    }
+}
+
+// === impl Sidecar ===
+
+impl<'c> Sidecar<'c> {
+    pub(super) fn new(config: &'c ExecConfig) -> anyhow::Result<Self> {
+        let builder = http_client::builder(&["http:"]).connect_timeout(CONNECT_TIMEOUT);
+        let client = http_client::build(builder)?;
+        Ok(Self { config, client })
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.config.sidecar
+    }
+
+    /// Waits for the lease. The candidate leaves the queue when this future is dropped.
+    pub(super) async fn acquire(&self) -> Result<Lease, RequestError> {
+        let path = match &self.config.election {
+            Some(election) => format!("/v1/elections/{election}/acquire"),
+            None => "/becomeLeader".to_owned(),
+        };
+        let body = json!({
+            "holder": self.config.holder,
+            "ttl_ms": self.config.ttl.map(millis),
+            "wait_ms": millis(QUEUE_STAY),
+            "await_resign": true,
+        });
+        let grant: Grant = self
+            .post(&path, &body, QUEUE_STAY + CONNECT_TIMEOUT)
+            .await?;
+        let lease = Lease {
+            election: grant.election,
+            token: grant.token,
+            ttl: Duration::from_millis(grant.ttl_ms),
+            session: grant.session,
+            end: watch::Sender::new(Boottime::now()),
+        };
+
+        // The answer has been on its way for an unknown part of the wait, so only a renewal tells when the lease ends.
+        if let Err(error) = self.renew(&lease).await {
+            self.resign(&lease).await;
+            return Err(error);
+        }
+        Ok(lease)
+    }
+
+    /// Renews a lease. Its time counts from before the request, so a late answer never makes it look longer.
+    pub(super) async fn renew(&self, lease: &Lease) -> Result<(), RequestError> {
+        let body = json!({ "session": lease.session, "token": lease.token, "await_resign": true });
+        let sent_at = Boottime::now();
+        let grant: Grant = self.post(&lease.path("renew"), &body, lease.ttl).await?;
+        let end = sent_at + Duration::from_millis(grant.valid_for_ms);
+        lease.end.send_replace(end.max(lease.end()));
+        Ok(())
+    }
+
+    /// Gives a lease up. If that fails, the lease expires.
+    pub(super) async fn resign(&self, lease: &Lease) {
+        let body = json!({ "session": lease.session, "token": lease.token });
+        let remaining = lease.end().since(Boottime::now());
+        let timeout = remaining.clamp(RESIGN_TIMEOUT_MIN, RESIGN_TIMEOUT_MAX);
+        match self.post(&lease.path("resign"), &body, timeout).await {
+            Ok(IgnoredAny) | Err(RequestError::Lost) => {}
+            Err(error) => warn!(%error, "giving up the lease failed; the lease will expire"),
+        }
+    }
+
+    async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &Value,
+        timeout: Duration,
+    ) -> Result<T, RequestError> {
+        let url = format!("http://{}{path}", self.address());
+        let mut request = self.client.post(url).json(body).timeout(timeout);
+        if let Some(token) = &self.config.token {
+            request = request.bearer_auth(token.last_valid().expose());
+        }
+        let response = request.send().await.map_err(http_client::Error::from)?;
+        let status = response.status();
+        let body = http_client::body(response, ANSWER_BYTES_MAX).await?;
+
+        if status != StatusCode::OK {
+            return Err(RequestError::of_answer(status, &body));
+        }
+        serde_json::from_slice(&body).map_err(|_| {
+            RequestError::Refused(
+                "its answer is not a lease; --http must name the API of a leader-elector that runs \
+                 without --http-names-only"
+                    .to_owned(),
+            )
+        })
+    }
+}
+
+// === impl RequestError ===
+
+impl RequestError {
+    fn of_answer(status: StatusCode, body: &[u8]) -> Self {
+        let Ok(Problem { error, message }) = serde_json::from_slice(body) else {
+            let reason = format!("it answers {status}; is --http the API of a leader-elector?");
+            return if status.is_server_error() {
+                Self::Unavailable(reason)
+            } else {
+                Self::Refused(reason)
+            };
+        };
+        match error.as_str() {
+            "held" => Self::Held,
+            "lost" | "not_holder" => Self::Lost,
+            "bad_request" | "forbidden" | "invalid" | "not_found" | "unauthorized" => {
+                Self::Refused(message)
+            }
+            _ => Self::Unavailable(message),
+        }
+    }
+}
+
+impl From<http_client::Error> for RequestError {
+    fn from(error: http_client::Error) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}

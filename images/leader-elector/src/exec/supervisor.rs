@@ -1,0 +1,212 @@
+//! Runs between `exec` and its command, and ends all processes of the command before the lease ends.
+//!
+//! `exec` starts `leader-elector supervise COMMAND` with a [`channel`] as its standard input. The supervisor needs no
+//! message to end the command in time, and writes no log, because a full pipe would block it.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, Signal as NixSignal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::{self, getpgid, getpgrp};
+use process_wrap::std::{CommandWrap, ResetSigmask};
+use raft_leases::Boottime;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
+};
+use rustix_libc_wrappers::process::SignalExt;
+use supervision::descendants;
+
+use super::channel::{self, Order, Received, Report};
+use super::deadlines::Deadlines;
+use super::program::{self, StartFailure};
+
+/// First argument of a process that is a supervisor.
+pub(crate) const NAME: &str = "supervise";
+/// Longest sleep until a deadline, because timers stop while the machine sleeps.
+pub(super) const SLEEP_MAX: Duration = Duration::from_millis(250);
+
+struct Supervisor {
+    /// The first process of the command, until it is reaped.
+    command: Option<Pid>,
+    /// The process group of `exec`, in which the command starts.
+    exec_group: unistd::Pid,
+    deadlines: Deadlines,
+    /// Whether the processes have got `SIGTERM`. The deadlines are final then.
+    is_stopping: bool,
+    is_exec_alive: bool,
+    child_signals: SignalFd,
+}
+
+/// Runs a command until all its processes have ended.
+pub(crate) fn main(command: &[OsString]) -> ExitCode {
+    match supervise(command) {
+        Ok(()) => {
+            report(&Report::Finished);
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            let program = command.first().cloned().unwrap_or_default();
+            report(&Report::NotStarted(StartFailure::new(&program, &error)));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Fails only before the command has started.
+fn supervise(command: &[OsString]) -> io::Result<()> {
+    let (deadlines, stdin) = channel::accept(io::stdin())?;
+    set_child_subreaper(Some(getpid()))?;
+    // The kernel would name this process `exe`, after the link through which it was started.
+    let _ = rustix::thread::set_name(c"supervise");
+    let sigchld = SigSet::from(NixSignal::SIGCHLD);
+    sigchld.thread_block()?;
+    let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
+    let child_signals = SignalFd::with_flags(&sigchld, flags)?;
+
+    if Boottime::now() >= deadlines.terminate_at() {
+        return Ok(());
+    }
+    let exec_group = getpgrp();
+    let command = start(command, stdin)?;
+    // The command stays in the process group of `exec`, where it can use the terminal. The supervisor leaves, so that
+    // no signal to that group kills or stops it together with `exec`. Only the leader of a group is refused.
+    let _ = setsid();
+
+    let supervisor = Supervisor {
+        command,
+        exec_group,
+        deadlines,
+        is_stopping: false,
+        is_exec_alive: true,
+        child_signals,
+    };
+    supervisor.run();
+    Ok(())
+}
+
+fn start(words: &[OsString], stdin: OwnedFd) -> io::Result<Option<Pid>> {
+    let (program, arguments) = words.split_first().ok_or(io::ErrorKind::NotFound)?;
+    let mut command = CommandWrap::with_new(program, |command| {
+        command.args(arguments).stdin(stdin);
+    });
+    let child = command.wrap(ResetSigmask).spawn()?;
+    Ok(Pid::from_raw(child.id().cast_signed()))
+}
+
+fn report(report: &Report) {
+    channel::send(io::stdin(), report);
+}
+
+// === impl Supervisor ===
+
+impl Supervisor {
+    fn run(mut self) {
+        loop {
+            self.reap();
+            if !descendants::has_children() {
+                return;
+            }
+            self.follow_orders();
+
+            let now = Boottime::now();
+            if self.command.is_none() || now >= self.deadlines.terminate_at() {
+                self.stop();
+            }
+            if now >= self.deadlines.kill_at() {
+                descendants::signal(Signal::KILL, &[]);
+                descendants::kill_and_reap(&[]);
+                self.command = None;
+                continue;
+            }
+            self.sleep();
+        }
+    }
+
+    /// Reaps the processes that have ended, and reports the end of the command.
+    fn reap(&mut self) {
+        // The signal is taken first, so that a later end wakes this process again.
+        let _ = self.child_signals.read_signal();
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if self.command == Some(pid) {
+                self.command = None;
+                report(&Report::Exited {
+                    exit_code: program::exit_code(status),
+                    by_itself: !self.is_stopping,
+                });
+            }
+        }
+    }
+
+    fn follow_orders(&mut self) {
+        while self.is_exec_alive {
+            match channel::receive(io::stdin()) {
+                Received::Nothing => return,
+                Received::Closed => {
+                    self.is_exec_alive = false;
+                    self.stop();
+                }
+                Received::Message(Order::Stop) => self.stop(),
+                Received::Message(Order::Extend(_)) if self.is_stopping => {}
+                Received::Message(Order::Extend(deadlines)) => {
+                    self.deadlines = deadlines;
+                    report(&Report::Extended(deadlines));
+                }
+                Received::Message(Order::Signal {
+                    number,
+                    is_from_terminal,
+                }) => {
+                    self.pass_on(number, is_from_terminal);
+                }
+            }
+        }
+    }
+
+    fn pass_on(&self, number: i32, is_from_terminal: bool) {
+        let Some(command) = self.command else { return };
+        let group = getpgid(Some(unistd::Pid::from_raw(command.as_raw_pid())));
+        if is_from_terminal && group == Ok(self.exec_group) {
+            // The command has got this signal too, and many programs take a second Ctrl-C as an order to abort.
+            return;
+        }
+        if let Some(signal) = Signal::from_raw(number) {
+            let _ = kill_process(command, signal);
+        }
+    }
+
+    /// Sends `SIGTERM` to all processes of the command, unless they have got it.
+    fn stop(&mut self) {
+        if self.is_stopping {
+            return;
+        }
+        self.is_stopping = true;
+        self.deadlines = self.deadlines.stopping(Boottime::now());
+        descendants::signal(Signal::TERM, &[]);
+        report(&Report::Terminated);
+    }
+
+    /// Sleeps until a process ends, an order arrives or a deadline is reached.
+    fn sleep(&self) {
+        let wake_at = if self.is_stopping {
+            self.deadlines.kill_at()
+        } else {
+            self.deadlines.terminate_at()
+        };
+        let pause = wake_at.since(Boottime::now()).min(SLEEP_MAX);
+
+        let socket = io::stdin();
+        let mut sources = vec![PollFd::new(&self.child_signals, PollFlags::IN)];
+        if self.is_exec_alive {
+            sources.push(PollFd::new(&socket, PollFlags::IN));
+        }
+        // After an interruption, the caller looks at everything again.
+        let _ = poll(
+            &mut sources,
+            Some(&Timespec::try_from(pause).unwrap_or_default()),
+        );
+    }
+}

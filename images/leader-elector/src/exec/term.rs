@@ -1,0 +1,336 @@
+//! One run of the command under one lease, as `exec` sees it.
+//!
+//! Usually the supervisor ends the command. `exec` holds the same deadlines, and sends the signals itself if the
+//! supervisor does not. A renewal counts only when the supervisor has confirmed it, so a command never goes on for long
+//! with only one of its two guards.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use management::{LoggedReasons, duration};
+use raft_leases::Boottime;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
+use supervision::{descendants, own_program};
+use tokio::io::Interest;
+use tokio::net::UnixDatagram;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::channel::{self, Order, Received, Report};
+use super::deadlines::Deadlines;
+use super::program::{KILLED, StartFailure};
+use super::sidecar::{Lease, RequestError, Sidecar};
+use super::signals::{Event, PassedSignal, Signals};
+use super::supervisor::{self, SLEEP_MAX};
+use crate::IMAGE;
+use crate::config::ExecConfig;
+
+/// The variable in which the command gets its fencing token.
+const TOKEN_VARIABLE: &str = "LEADER_TOKEN";
+/// Number of renewals in a time to live. `SIGTERM` comes well before the end of the lease, so they are more frequent
+/// than the sidecar advises.
+const RENEWALS_PER_TTL: u32 = 5;
+/// Pause before a failed renewal is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The supervisor gets this part of `--kill-after` to send `SIGTERM`, before `exec` does it.
+const TAKEOVER_PARTS: u32 = 4;
+
+/// How a term has ended. No process of the command is left.
+pub(super) enum Outcome {
+    /// The command has ended with this exit code, by itself or after a request to stop.
+    Ended(u8),
+    NotStarted(StartFailure),
+    /// The command was ended, because its lease was lost or its supervisor failed.
+    Lost,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Running,
+    /// The supervisor was told to send `SIGTERM`.
+    StopOrdered,
+    /// The processes of the command have got `SIGTERM`.
+    Terminated,
+    /// No process of the command is left.
+    Finished,
+}
+
+/// A command that runs. All its processes have ended when this is dropped.
+pub(super) struct Term {
+    socket: UnixDatagram,
+    /// The supervisor, until it is reaped.
+    supervisor: Option<Pid>,
+    /// Children that this process had before the command, for example from the entry script of a container.
+    other_children: Vec<Pid>,
+    kill_after: Option<Duration>,
+    deadlines: Deadlines,
+    phase: Phase,
+    /// Whether the supervisor has closed its socket.
+    is_closed: bool,
+    is_asked_to_stop: bool,
+    outcome: Outcome,
+}
+
+impl Term {
+    /// Starts the supervisor, which starts the command.
+    pub(super) fn start(config: &ExecConfig, lease: &Lease) -> Result<Self> {
+        let deadlines = Deadlines::new(lease.end(), lease.ttl, config.kill_after);
+        if config.kill_after > Some(deadlines.kill_after()) {
+            warn!(
+                used = duration::format(deadlines.kill_after()),
+                "--kill-after is cut to half of the lease's time to live; set a longer --ttl"
+            );
+        }
+        let (socket, supervisor_socket) = channel::open(deadlines, io::stdin().as_fd())
+            .context("creating the socket for the supervisor process failed")?;
+        let socket = UnixDatagram::from_std(socket.into())?;
+
+        let other_children = descendants::children();
+        let supervisor = own_program::command(IMAGE.name)
+            .arg(supervisor::NAME)
+            .args(&config.command)
+            .env(TOKEN_VARIABLE, lease.token.to_string())
+            .stdin(supervisor_socket)
+            .spawn()
+            .context("starting the supervisor process failed")?;
+        info!(
+            election = lease.election,
+            token = lease.token,
+            "this instance leads; starting the command"
+        );
+        Ok(Self {
+            socket,
+            supervisor: Some(Pid::from_child(&supervisor)),
+            other_children,
+            kill_after: config.kill_after,
+            deadlines,
+            phase: Phase::Running,
+            is_closed: false,
+            is_asked_to_stop: false,
+            outcome: Outcome::Lost,
+        })
+    }
+
+    /// Renews the lease and passes signals on, until all processes of the command have ended.
+    pub(super) async fn run(
+        mut self,
+        sidecar: &Sidecar<'_>,
+        lease: &Lease,
+        signals: &mut Signals,
+    ) -> Result<Outcome> {
+        let mut lease_ends = lease.watch_end();
+        let mut renewals = pin!(renew_until_lost(sidecar, lease));
+        loop {
+            self.read_reports();
+            self.reap();
+            self.enforce_deadlines();
+            if self.phase == Phase::Finished {
+                return Ok(self.take_outcome());
+            }
+
+            let is_running = self.phase == Phase::Running;
+            let pause = self.next_deadline().since(Boottime::now()).min(SLEEP_MAX);
+            tokio::select! {
+                () = sleep(pause) => {}
+                report = next_report(&self.socket), if !self.is_closed => self.note(report?),
+                event = signals.next() => {
+                    if let Event::Signal(signal) = event? {
+                        self.pass_on(&signal);
+                    }
+                }
+                () = &mut renewals, if is_running => self.stop("the sidecar has ended the lease"),
+                _ = lease_ends.changed() => self.extend(&lease_ends, lease.ttl),
+            }
+        }
+    }
+
+    fn extend(&self, lease_ends: &watch::Receiver<Boottime>, ttl: Duration) {
+        let deadlines = Deadlines::new(*lease_ends.borrow(), ttl, self.kill_after);
+        channel::send(&self.socket, &Order::Extend(deadlines));
+    }
+
+    fn pass_on(&mut self, signal: &PassedSignal) {
+        self.is_asked_to_stop |= signal.asks_to_stop;
+        let order = Order::Signal {
+            number: signal.number,
+            is_from_terminal: signal.is_from_terminal,
+        };
+        channel::send(&self.socket, &order);
+    }
+
+    fn read_reports(&mut self) {
+        while !self.is_closed {
+            match channel::receive(&self.socket) {
+                Received::Message(report) => self.note(Some(report)),
+                Received::Nothing => return,
+                Received::Closed => self.note(None),
+            }
+        }
+    }
+
+    /// Acts on a report, or on the end of the supervisor.
+    fn note(&mut self, report: Option<Report>) {
+        let Some(report) = report else {
+            self.is_closed = true;
+            return self.stop("the supervisor process was killed");
+        };
+        match report {
+            Report::Extended(deadlines) if self.phase == Phase::Running => {
+                self.deadlines = deadlines
+            }
+            Report::Extended(_) => {}
+            Report::Terminated => {
+                if matches!(self.outcome, Outcome::Lost) {
+                    self.stop("the lease was not renewed in time");
+                }
+                self.deadlines = self.deadlines.stopping(Boottime::now());
+                self.phase = Phase::Terminated;
+            }
+            Report::Exited {
+                exit_code,
+                by_itself,
+            } => {
+                // The supervisor does not know of a `SIGTERM` that this process has sent in its place.
+                let was_ended = !by_itself || self.phase == Phase::Terminated;
+                if !was_ended || self.is_asked_to_stop {
+                    self.outcome = Outcome::Ended(exit_code);
+                }
+            }
+            Report::NotStarted(failure) => {
+                self.outcome = Outcome::NotStarted(failure);
+                self.phase = Phase::Finished;
+            }
+            Report::Finished => self.phase = Phase::Finished,
+        }
+    }
+
+    fn reap(&mut self) {
+        while let Ok(Some((pid, _))) = wait(WaitOptions::NOHANG) {
+            self.other_children.retain(|other| *other != pid);
+            self.supervisor.take_if(|supervisor| *supervisor == pid);
+        }
+        // The last reports may have arrived just before the end of the supervisor.
+        self.read_reports();
+        if self.supervisor.is_none() && !self.has_processes() {
+            self.phase = Phase::Finished;
+        }
+    }
+
+    /// Whether the supervisor or a process of the command is left.
+    fn has_processes(&self) -> bool {
+        if self.other_children.is_empty() {
+            return descendants::has_children();
+        }
+        let children = descendants::children();
+        children
+            .iter()
+            .any(|pid| !self.other_children.contains(pid))
+    }
+
+    /// Tells the supervisor to end the command, unless it is ending.
+    fn stop(&mut self, reason: &str) {
+        if self.phase != Phase::Running {
+            return;
+        }
+        warn!(reason, "stopping the command");
+        self.phase = Phase::StopOrdered;
+        self.deadlines = self.deadlines.stopping(Boottime::now());
+        channel::send(&self.socket, &Order::Stop);
+    }
+
+    /// When this process must act next.
+    fn next_deadline(&self) -> Boottime {
+        let terminate_at = self.deadlines.terminate_at();
+        match self.phase {
+            Phase::Running => terminate_at,
+            Phase::StopOrdered if self.is_closed => terminate_at,
+            Phase::StopOrdered => terminate_at + self.deadlines.kill_after() / TAKEOVER_PARTS,
+            Phase::Terminated | Phase::Finished => self.deadlines.kill_at(),
+        }
+    }
+
+    fn enforce_deadlines(&mut self) {
+        while Boottime::now() >= self.next_deadline() {
+            match self.phase {
+                Phase::Running => self.stop(
+                    "the lease was not renewed in time, or the supervisor process does not answer",
+                ),
+                Phase::StopOrdered => {
+                    // The supervisor has blocked this signal.
+                    descendants::signal(Signal::TERM, &self.other_children);
+                    self.phase = Phase::Terminated;
+                }
+                Phase::Terminated => self.kill(),
+                Phase::Finished => return,
+            }
+        }
+    }
+
+    /// Kills the supervisor and all processes of the command, and waits for their end.
+    fn kill(&mut self) {
+        descendants::signal(Signal::KILL, &self.other_children);
+        while self.has_processes() {
+            descendants::kill_and_reap(&self.other_children);
+        }
+        self.supervisor = None;
+        self.phase = Phase::Finished;
+    }
+
+    fn take_outcome(&mut self) -> Outcome {
+        match std::mem::replace(&mut self.outcome, Outcome::Lost) {
+            Outcome::Lost if self.is_asked_to_stop => Outcome::Ended(KILLED),
+            outcome => outcome,
+        }
+    }
+}
+
+impl Drop for Term {
+    fn drop(&mut self) {
+        if self.phase != Phase::Finished {
+            self.kill();
+        }
+        if let Some(supervisor) = self.supervisor {
+            // The supervisor has nothing left to do, but may be frozen.
+            let _ = kill_process(supervisor, Signal::KILL);
+            let _ = waitpid(Some(supervisor), WaitOptions::empty());
+        }
+    }
+}
+
+/// Waits for a report. Returns `None` when the supervisor has ended.
+async fn next_report(socket: &UnixDatagram) -> io::Result<Option<Report>> {
+    let receive = || match channel::receive(socket) {
+        Received::Message(report) => Ok(Some(report)),
+        Received::Closed => Ok(None),
+        Received::Nothing => Err(io::ErrorKind::WouldBlock.into()),
+    };
+    socket.async_io(Interest::READABLE, receive).await
+}
+
+/// Renews the lease again and again. Returns when the sidecar says that the lease has ended.
+async fn renew_until_lost(sidecar: &Sidecar<'_>, lease: &Lease) {
+    let mut logged_reasons = LoggedReasons::default();
+    let mut next_renewal = Boottime::now() + lease.ttl / RENEWALS_PER_TTL;
+    loop {
+        sleep(next_renewal.since(Boottime::now())).await;
+        next_renewal = Boottime::now() + lease.ttl / RENEWALS_PER_TTL;
+        match sidecar.renew(lease).await {
+            Ok(()) => logged_reasons.clear(),
+            Err(RequestError::Lost) => return,
+            Err(error) => {
+                let reason = error.to_string();
+                if logged_reasons.is_new(&reason) {
+                    warn!(
+                        reason,
+                        "renewing the lease failed; trying again while the lease lasts"
+                    );
+                }
+                next_renewal = Boottime::now() + RETRY_PAUSE;
+            }
+        }
+    }
+}
