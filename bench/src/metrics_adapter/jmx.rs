@@ -79,9 +79,9 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     }
 
     let scrapes = bench.scaled(SCRAPES);
-    warm(bench, image, attributes_min, scrapes, &mut all[0])?;
+    warm(bench, image, &jvm, attributes_min, scrapes, &mut all[0])?;
     if other.is_image {
-        warm(bench, other, attributes_min, scrapes, &mut all[1])?;
+        warm(bench, other, &jvm, attributes_min, scrapes, &mut all[1])?;
     } else {
         let with_cache = jvm.client(bench, WARM + scrapes, true)?;
         add_client_figures(&with_cache, attributes_min, &mut all[1])?;
@@ -126,6 +126,17 @@ fn add_section(report: &mut Report, beans: usize, peer: &str, all: &[Figures; 3]
         }
     }
 
+    section.note(
+        "metrics-adapter asks the JVM once for the names of its beans, and once for the values of \
+         each bean, without waiting for the answers in between. If the JVM has a single core, the \
+         CPU time that it needs for these answers is the least time that a scrape can take.",
+    );
+    let mut row = vec!["CPU of the JVM in a warm scrape, ms".to_owned()];
+    row.extend(all.iter().map(|figures| figures.summary("jvm", 1)));
+    row.push("-".to_owned());
+    println!("jmx: {}", row.join(", "));
+    section.row(row);
+
     let resident = all[0].median("resident");
     report.at_most("JMX: resident memory, MB", RESIDENT_MB_MAX, resident, " MB");
     report.add(section);
@@ -153,10 +164,12 @@ fn first_page(bench: &Bench, program: &Program, attributes_min: usize) -> Result
     }
 }
 
-/// Measures scrapes of metrics-adapter after warm-up, and its resident memory.
+/// Measures scrapes of metrics-adapter after warm-up, the CPU time that they cost the JVM, and the
+/// resident memory of metrics-adapter.
 fn warm(
     bench: &Bench,
     program: &Program,
+    jvm: &Beans,
     attributes_min: usize,
     scrapes: usize,
     figures: &mut Figures,
@@ -168,7 +181,11 @@ fn warm(
         } else {
             &mut *figures
         };
+        let jvm_cpu_before = usage::cpu(jvm.child.pid())?;
         let page = String::from_utf8(timed(&adapter, TEXT, counted)?)?;
+        let jvm_cpu = usage::cpu(jvm.child.pid())?.saturating_sub(jvm_cpu_before);
+        counted.add("jvm", jvm_cpu.as_secs_f64() * 1e3);
+
         let found = count(&page, "load_");
         ensure!(found == attributes_min, "{found} attributes on the page");
     }
