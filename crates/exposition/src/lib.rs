@@ -25,6 +25,8 @@ mod tests;
 pub use labels::Labels;
 pub use native::NativeHistogram;
 
+use std::time::Duration;
+
 use names::Names;
 
 /// How a page is written.
@@ -190,6 +192,13 @@ impl Page {
     /// family may have the same.
     #[inline]
     pub fn sample(&mut self, labels: &str, value: &Value<'_>) {
+        self.sample_since(labels, value, None);
+    }
+
+    /// Like [`Page::sample`], with the time since 1970 at which a counter, summary or histogram began at zero. Only
+    /// protobuf shows it: in the text formats it would be a further series.
+    #[inline]
+    pub fn sample_since(&mut self, labels: &str, value: &Value<'_>, created: Option<Duration>) {
         if self.open.state != State::Written {
             self.open();
         }
@@ -207,7 +216,7 @@ impl Page {
         if *state != State::Written || !fits {
             self.left_out += 1;
         } else if self.format == Format::Protobuf {
-            self.protobuf.sample(*kind, labels, value);
+            self.protobuf.sample(*kind, labels, value, created);
         } else {
             let open_metrics = self.format == Format::OpenMetrics;
             let mut writer = text::Writer {

@@ -1,6 +1,8 @@
 //! Writes the delimited protobuf format. Field numbers are those of the published `metrics.proto`; repeated numbers are
 //! packed, which every decoder takes.
 
+use std::time::Duration;
+
 use super::native::Spans;
 use super::{Kind, NativeHistogram, Value, number};
 use crate::labels;
@@ -15,6 +17,7 @@ pub(super) struct Writer {
     family: Vec<u8>,
     metric: Vec<u8>,
     part: Vec<u8>,
+    timestamp: Vec<u8>,
     spans: Spans,
 }
 
@@ -39,7 +42,13 @@ impl Writer {
     }
 
     /// Adds one series.
-    pub(super) fn sample(&mut self, kind: Kind, labels: &str, value: &Value<'_>) {
+    pub(super) fn sample(
+        &mut self,
+        kind: Kind,
+        labels: &str,
+        value: &Value<'_>,
+        created: Option<Duration>,
+    ) {
         self.metric.clear();
         for (name, value) in labels::pairs(labels) {
             self.part.clear();
@@ -96,8 +105,25 @@ impl Writer {
                 7
             }
         };
+        if let Some(created) = created {
+            self.created_timestamp(kind, created);
+        }
         bytes(&mut self.metric, field, &self.part);
         bytes(&mut self.family, 4, &self.metric);
+    }
+
+    /// Adds the field `created_timestamp` to the value, if its kind has one.
+    fn created_timestamp(&mut self, kind: Kind, created: Duration) {
+        let field = match kind {
+            Kind::Counter => 3,
+            Kind::Summary => 4,
+            Kind::Histogram => 15,
+            Kind::Gauge | Kind::Untyped => return,
+        };
+        self.timestamp.clear();
+        integer(&mut self.timestamp, 1, created.as_secs());
+        integer(&mut self.timestamp, 2, created.subsec_nanos().into());
+        bytes(&mut self.part, field, &self.timestamp);
     }
 
     /// Moves the family onto the page.

@@ -7,6 +7,7 @@ mod text;
 pub use round_trip::round_trip;
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use super::{Format, Kind};
 
@@ -23,6 +24,8 @@ pub struct ReadFamily {
     pub samples: Vec<Sample>,
     /// Native histograms by their labels.
     pub natives: Vec<(Pairs, Native)>,
+    /// The `created_timestamp` of each series that has one, as the time since 1970.
+    pub created: Vec<Duration>,
 }
 
 /// Names and values of labels.

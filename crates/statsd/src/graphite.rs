@@ -9,7 +9,8 @@
 
 use std::borrow::Cow;
 
-use crate::{Tag, escape, number};
+use crate::tags::tag_name;
+use crate::{Tag, number};
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ pub const PATH_BYTES_MAX: usize = 4096;
 pub struct Graphite<'a> {
     /// Path without tags, not escaped, not mapped; never empty.
     pub name: &'a str,
-    /// Tags in their order, with escaped names. If two have the same name, the last one wins.
+    /// Tags in their order. If two have the same name, the last one wins.
     pub tags: Vec<Tag<'a>>,
     /// Tags that were none: no `=`, or nothing before or after it.
     pub bad_tags: usize,
@@ -93,7 +94,7 @@ pub fn parse(line: &[u8]) -> Result<Option<Graphite<'_>>, Reason> {
     for part in parts {
         match part.split_once('=') {
             Some((key, value)) if !key.is_empty() && !value.is_empty() => {
-                tags.push((escape(key), value));
+                tags.push((tag_name(key), value));
             }
             _ => bad_tags += 1,
         }

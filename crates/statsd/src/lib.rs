@@ -50,6 +50,7 @@ mod tests;
 pub use number::number;
 pub use tags::escape;
 
+use mapping::SignedGauges;
 use samples::Reader;
 use tags::TagReader;
 
@@ -66,7 +67,8 @@ pub struct Dialects {
     pub signalfx: bool,
 }
 
-/// Name (escaped, a copy only where that changed it) and value (as it came) of a tag.
+/// Name and value of a tag. The name is escaped, unless it has characters outside ASCII: [`mapping::NonAsciiNames`]
+/// escapes those.
 pub type Tag<'a> = (Cow<'a, str>, &'a str);
 
 /// The effect of a sample.
@@ -135,7 +137,7 @@ pub struct Sample<'a> {
     pub action: Action,
     /// The member of a set; the value's text otherwise.
     pub text: &'a str,
-    /// Tags in their order, with escaped names. If two have the same name, the last one wins.
+    /// Tags in their order. If two have the same name, the last one wins.
     pub tags: &'a [Tag<'a>],
     /// Name, tags and type are those of the sample before it (packed values): so is the series.
     pub again: bool,
@@ -201,6 +203,8 @@ pub enum Repeat {
     },
     /// Sets, or shifts when the value has a sign.
     Gauge,
+    /// Sets, whatever the sign. The parser never returns this; a mapping can ask for it.
+    AbsoluteGauge,
     /// Observes `value / divisor`, `weight` times.
     Observe {
         /// 1000 for `ms`, else 1. Not a factor: 9 × 0.001 is not the double next to 0.009.
@@ -213,6 +217,15 @@ pub enum Repeat {
 // === impl Action ===
 
 impl Action {
+    /// Returns the effect with the meaning that a mapping gives the sign of a gauge.
+    #[must_use]
+    pub fn with(self, signed_gauges: SignedGauges) -> Self {
+        match self {
+            Self::Shift { value } if signed_gauges == SignedGauges::Set => Self::Set { value },
+            other => other,
+        }
+    }
+
     /// Type under which the sample is counted.
     #[must_use]
     pub fn kind(self) -> EventKind {
@@ -285,7 +298,7 @@ impl Repeat {
     pub fn kind(self) -> EventKind {
         match self {
             Self::Count { .. } => EventKind::Counter,
-            Self::Gauge | Self::Never => EventKind::Gauge,
+            Self::Gauge | Self::AbsoluteGauge | Self::Never => EventKind::Gauge,
             Self::Observe { .. } => EventKind::Observer,
         }
     }
@@ -315,7 +328,7 @@ impl Repeat {
                 value: finite(value / rate)?,
             }),
             Self::Gauge if matches!(text.first(), Some(b'+' | b'-')) => Ok(Action::Shift { value }),
-            Self::Gauge => Ok(Action::Set { value }),
+            Self::Gauge | Self::AbsoluteGauge => Ok(Action::Set { value }),
             Self::Observe { divisor, weight } => Ok(Action::Observe {
                 value: finite(value / divisor)?,
                 weight,

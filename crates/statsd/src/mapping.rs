@@ -29,6 +29,7 @@ use crate::registry::{HistogramOptions, SummaryOptions};
 mod file;
 mod glob;
 mod lint;
+mod names;
 mod pattern;
 mod template;
 
@@ -36,6 +37,7 @@ mod template;
 mod tests;
 
 use glob::{Glob, Globs};
+pub use names::NonAsciiNames;
 use template::Template;
 
 /// A mapping file, checked and compiled.
@@ -113,6 +115,22 @@ pub struct Settings {
     pub honor_labels: bool,
     /// Applied to every value, after milliseconds have become seconds.
     pub scale: Option<f64>,
+    /// What a sign before the value of a gauge means.
+    pub signed_gauges: SignedGauges,
+    /// What becomes of characters outside ASCII in names of metrics and tags.
+    pub non_ascii_names: NonAsciiNames,
+    /// Names of the tags and labels that are removed, in the form of a [`crate::Tag`]. Series that differ only in them are added up.
+    pub drop_labels: Vec<String>,
+}
+
+/// `signed_gauges`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SignedGauges {
+    /// `-5` subtracts 5, as in the original statsd.
+    #[default]
+    Shift,
+    /// `-5` is the new value, as in DogStatsD.
+    Set,
 }
 
 /// `observer_type`.
@@ -195,6 +213,9 @@ impl Default for Settings {
             ttl: Duration::ZERO,
             honor_labels: false,
             scale: None,
+            signed_gauges: SignedGauges::default(),
+            non_ascii_names: NonAsciiNames::default(),
+            drop_labels: Vec::new(),
         }
     }
 }

@@ -22,6 +22,7 @@ mod cardinality;
 mod cell;
 mod expiry;
 mod families;
+mod gauge_sum;
 mod histogram;
 mod intern;
 mod page;
@@ -43,6 +44,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 
 use cell::Cell;
 use families::{Families, Family};
+pub use gauge_sum::{GaugeChange, SavedPart};
 pub use page::Cursor;
 pub use saved::{CopyCursor, NativeBuckets, SavedSeries, SavedValue};
 pub use spec::{
@@ -80,8 +82,13 @@ pub struct Registry {
     has_ttl: bool,
     /// Whether a series was ever restored. Before that, new lines need not look for restored families.
     has_restored: bool,
-    /// Numbers families and series in the order of their making; never repeats.
+    /// Numbers families and series in the order of their making; never repeats. [`Registry::set_wall_time`] raises it
+    /// to the nanoseconds since 1970, so the number of a series is also its creation time and needs no further memory.
     serial: u64,
+    /// Whether [`Registry::set_wall_time`] was ever called.
+    has_wall_time: bool,
+    /// The last number when a series was restored. Series up to it may have begun at an unknown time.
+    restored: u64,
     /// The last number when the mapping in force came.
     remapped: u64,
     /// The help that was given last: mostly it is the same for all.
@@ -134,6 +141,8 @@ impl Registry {
             has_ttl: false,
             has_restored: false,
             serial: 0,
+            has_wall_time: false,
+            restored: 0,
             remapped: 0,
             help: Arc::default(),
             label_bytes: 0,
@@ -151,6 +160,14 @@ impl Registry {
     /// decides.
     pub fn remap(&mut self) {
         self.remapped = self.serial;
+    }
+
+    /// Sets the time since 1970 that new series get as their creation time.
+    pub fn set_wall_time(&mut self, since_1970: Duration) {
+        if let Ok(nanos) = i64::try_from(since_1970.as_nanos()) {
+            self.serial = self.serial.max(nanos.unsigned_abs());
+            self.has_wall_time = true;
+        }
     }
 
     /// Whether the series is still there.
@@ -182,8 +199,10 @@ impl Registry {
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
-        if let Cell::Gauge(cell) = &mut slot.cell {
-            *cell = value;
+        match &mut slot.cell {
+            Cell::Gauge(cell) => *cell = value,
+            Cell::GaugeSum(_) => self.change_unnamed_part(id, GaugeChange::Set(value), now),
+            _ => {}
         }
         true
     }
@@ -194,10 +213,10 @@ impl Registry {
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
-        if let Cell::Gauge(value) = &mut slot.cell
-            && by.is_finite()
-        {
-            *value = saturating_add(*value, by);
+        match &mut slot.cell {
+            Cell::Gauge(value) if by.is_finite() => *value = saturating_add(*value, by),
+            Cell::GaugeSum(_) => self.change_unnamed_part(id, GaugeChange::Shift(by), now),
+            _ => {}
         }
         true
     }

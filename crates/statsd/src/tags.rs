@@ -57,11 +57,20 @@ impl<'a> TagReader<'a> {
             };
             match tag.split_once(separator) {
                 Some((key, value)) if !key.is_empty() && !value.is_empty() => {
-                    self.tags.push((escape(key), value));
+                    self.tags.push((tag_name(key), value));
                 }
                 _ => self.bad += 1,
             }
         }
+    }
+}
+
+/// Escapes the name of a tag, unless it has characters outside ASCII: the mapping decides about those.
+pub(crate) fn tag_name(name: &str) -> Cow<'_, str> {
+    if name.is_ascii() {
+        escape(name)
+    } else {
+        Cow::Borrowed(name)
     }
 }
 

@@ -120,6 +120,7 @@ struct Locked<'a> {
     core: MutexGuard<'a, Core>,
     registry: MutexGuard<'a, Registry>,
     now: Seconds,
+    unix_now: Duration,
 }
 
 // === impl Ingest ===
@@ -265,11 +266,16 @@ impl Ingest {
         #[cfg(test)]
         HELD.set(true);
         // After a panic, some counters may be wrong, but all data is valid.
-        let registry = self.registry.lock();
+        let mut registry = self.registry.lock();
+        let unix_now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        registry.set_wall_time(unix_now);
         Locked {
             core: self.core(),
             registry,
             now: self.now(),
+            unix_now,
         }
     }
 
@@ -388,11 +394,9 @@ impl Locked<'_> {
         match protocol {
             Protocol::Statsd => self.core.datagram(&mut self.registry, lines, self.now),
             Protocol::Graphite => {
-                let unix = SystemTime::now()
-                    .duration_since(UNIX_EPOCH)
-                    .unwrap_or_default();
+                let unix_now = self.unix_now.as_secs();
                 self.core
-                    .graphite(&mut self.registry, lines, self.now, unix.as_secs());
+                    .graphite(&mut self.registry, lines, self.now, unix_now);
             }
         }
     }

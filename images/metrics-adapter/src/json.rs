@@ -7,6 +7,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::ops::Not;
 use std::sync::Arc;
@@ -94,28 +95,35 @@ pub fn families(
 ) -> Result<Vec<Family>, Failure> {
     let mut found: BTreeMap<String, (String, BTreeMap<Labels, f64>)> = BTreeMap::new();
     let left_out = numbers(document, prefix, &mut |path, value| {
-        let (name, help, labels, scale) = match mapping.find(path, MetricType::Gauge) {
+        let mapped = mapping.find(path, MetricType::Gauge);
+        let (name, labels, settings) = match &mapped {
             Some(mapped) if mapped.rule.action == Action::Drop => return,
-            Some(mapped) => {
-                let settings = &mapped.rule.settings;
-                let labels = mapped
-                    .labels
-                    .iter()
-                    .filter(|(name, _)| !name.starts_with("__"));
-                let labels = Labels::new(labels.map(|(name, value)| (*name, value.as_str())));
-                (mapped.name, settings.help.clone(), labels, settings.scale)
-            }
+            Some(mapped) => (&*mapped.name, &mapped.labels[..], &mapped.rule.settings),
             None if strict => return,
-            None => (path.to_owned(), None, Labels::default(), None),
+            None => (path, &[][..], &mapping.unmapped),
         };
-        let name = escape(&name).into_owned();
-        if !name.is_empty() {
-            let help = || (help.unwrap_or_else(|| HELP.to_owned()), BTreeMap::new());
-            let (_, samples) = found.entry(name).or_insert_with(help);
-            // If two numbers get the same name and labels, the first one is used.
-            samples
-                .entry(labels)
-                .or_insert(value * scale.unwrap_or(1.0));
+        let name = settings.non_ascii_names.escape(name, escape).into_owned();
+        if name.is_empty() {
+            return;
+        }
+        let (dropped, kept): (Vec<_>, Vec<_>) = labels
+            .iter()
+            .filter(|(name, _)| !name.starts_with("__"))
+            .map(|(name, value)| (*name, value.as_str()))
+            .partition(|(name, _)| settings.drop_labels.iter().any(|label| label == name));
+
+        let help = settings.help.as_deref().unwrap_or(HELP);
+        let (_, samples) = found
+            .entry(name)
+            .or_insert_with(|| (help.to_owned(), BTreeMap::new()));
+        let value = value * settings.scale.unwrap_or(1.0);
+        // If two numbers get the same name and labels, the first one is used, unless they are to be added up.
+        match samples.entry(Labels::new(kept)) {
+            Entry::Vacant(entry) => {
+                entry.insert(value);
+            }
+            Entry::Occupied(mut sum) if !dropped.is_empty() => *sum.get_mut() += value,
+            Entry::Occupied(_) => {}
         }
     })
     .map_err(|error| Failure(format!("the answer is not valid JSON: {error}")))?;

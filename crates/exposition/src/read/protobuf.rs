@@ -1,5 +1,7 @@
 //! Delimited protobuf.
 
+use std::time::Duration;
+
 use super::{Kind, Native, Pairs, ReadFamily, Sample};
 use crate::number;
 
@@ -89,6 +91,20 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
     if number != expected_field {
         return Err(format!("unexpected field {number} in a {:?}", family.kind));
     }
+    let created_field = match family.kind {
+        Kind::Counter => Some(3),
+        Kind::Summary => Some(4),
+        Kind::Histogram => Some(15),
+        Kind::Gauge | Kind::Untyped => None,
+    };
+    each(bytes, |number, field| {
+        if let Field::Bytes(bytes) = field
+            && Some(number) == created_field
+        {
+            family.created.push(timestamp(bytes)?);
+        }
+        Ok(())
+    })?;
     let mut push = |suffix: &str, extra_label: Option<(&str, f64)>, value: f64| {
         let mut labels = labels.clone();
         labels.extend(extra_label.map(|(name, value)| (name.to_owned(), format_number(value))));
@@ -110,6 +126,7 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
                     push("", Some(("quantile", quantile)), value);
                     Ok(())
                 }
+                (4, Field::Bytes(_)) => Ok(()),
                 _ => Err(format!("unexpected field {number} of a summary")),
             })?;
             push("_sum", None, sum);
@@ -131,7 +148,12 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
             }
         }
         Kind::Counter | Kind::Gauge | Kind::Untyped => {
-            let [value, _] = doubles(bytes)?;
+            let mut value = 0.0;
+            each(bytes, |number, field| match (number, field) {
+                (1, Field::Double(found)) => set(&mut value, found),
+                (3, Field::Bytes(_)) if created_field.is_some() => Ok(()),
+                _ => Err(format!("unexpected field {number} of a number")),
+            })?;
             push("", None, value);
         }
     }
@@ -181,6 +203,7 @@ fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
                 }
                 counts[side].extend(values.iter().map(|bytes| f64::from_le_bytes(*bytes)));
             }
+            (15, Field::Bytes(_)) => {}
             _ => return Err(format!("unexpected field {number} of a histogram")),
         }
         Ok(())
@@ -251,6 +274,19 @@ fn join(spans: &[(i32, u64)], counts: &[f64]) -> Result<Vec<(i32, f64)>, String>
     } else {
         Ok(buckets)
     }
+}
+
+fn timestamp(bytes: &[u8]) -> Result<Duration, String> {
+    let mut time = Duration::ZERO;
+    each(bytes, |number, field| {
+        time = time.saturating_add(match (number, field) {
+            (1, Field::Integer(seconds)) => Duration::from_secs(seconds),
+            (2, Field::Integer(nanos @ ..1_000_000_000)) => Duration::from_nanos(nanos),
+            _ => return Err(format!("unexpected field {number} of a timestamp")),
+        });
+        Ok(())
+    })?;
+    Ok(time)
 }
 
 /// Reads a message of up to two doubles.

@@ -9,12 +9,13 @@ use super::glob::{Glob, Globs};
 use super::lint::Warning;
 use super::template::Template;
 use super::{Mapping, MatchType, Matcher, Observer, Rule, Settings, lint, pattern};
+use crate::tags::tag_name;
 
 mod keys;
 mod numbers;
 mod options;
 
-use keys::{DefaultsKeys, FileKeys, RuleKeys};
+use keys::{DefaultsKeys, DropLabels, FileKeys, NonAsciiNamesWord, RuleKeys, SignedGaugesWord};
 use options::{Options, ttl};
 
 /// With a file, histograms have native buckets too, unless it says otherwise.
@@ -81,6 +82,12 @@ impl Defaults {
         self.observer = keys.observer_type.or(keys.timer_type).map(|word| word.0);
         self.settings.observer = self.observer.unwrap_or_default();
         self.settings.ttl = ttl(keys.ttl, at, warnings);
+        apply_own_keys(
+            &mut self.settings,
+            keys.signed_gauges,
+            keys.non_ascii_names,
+            keys.drop_labels,
+        );
         let options = Options {
             quantiles: keys.quantiles,
             buckets: keys.buckets,
@@ -206,7 +213,35 @@ fn rule_settings(
     settings.help = keys.help.filter(|help| !help.is_empty());
     settings.honor_labels = keys.honor_labels;
     settings.scale = keys.scale.map(|scale| scale.0);
+    apply_own_keys(
+        &mut settings,
+        keys.signed_gauges,
+        keys.non_ascii_names,
+        keys.drop_labels,
+    );
     Ok(settings)
+}
+
+/// Applies the keys that `statsd_exporter` does not have. A missing key keeps the inherited setting.
+fn apply_own_keys(
+    settings: &mut Settings,
+    signed_gauges: Option<SignedGaugesWord>,
+    non_ascii_names: Option<NonAsciiNamesWord>,
+    drop_labels: Option<DropLabels>,
+) {
+    if let Some(word) = signed_gauges {
+        settings.signed_gauges = word.0;
+    }
+    if let Some(word) = non_ascii_names {
+        settings.non_ascii_names = word.0;
+    }
+    if let Some(names) = drop_labels {
+        settings.drop_labels = names
+            .0
+            .iter()
+            .map(|name| tag_name(name).into_owned())
+            .collect();
+    }
 }
 
 /// Whether a text is accepted as the name of a label. Names of one letter are refused, as `statsd_exporter` does.

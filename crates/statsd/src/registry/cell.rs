@@ -5,6 +5,7 @@ use std::sync::Arc;
 use exposition::Kind;
 
 use super::cardinality::{self, Cardinality};
+use super::gauge_sum::GaugeSum;
 use super::histogram::{self, Histogram};
 use super::summary::{self, Summary};
 use super::{HistogramOptions, Shape, SummaryOptions};
@@ -17,6 +18,8 @@ pub(super) enum Cell {
     Free,
     Counter(f64),
     Gauge(f64),
+    /// A gauge whose labels were dropped; it belongs to a family of gauges.
+    GaugeSum(Box<GaugeSum>),
     Summary(Box<Summary>),
     Histogram(Box<Histogram>),
     Set(Box<Cardinality>),
@@ -92,6 +95,7 @@ impl Cell {
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Free | Self::Counter(_) | Self::Gauge(_) => 0,
+            Self::GaugeSum(sum) => sum.bytes(),
             Self::Summary(summary) => size_of::<Summary>() + summary.bytes(),
             Self::Histogram(histogram) => size_of::<Histogram>() + histogram.bytes(),
             Self::Set(set) => size_of::<Cardinality>() + set.bytes(),
@@ -101,7 +105,7 @@ impl Cell {
     /// Bytes on the heap that it may always have, whatever the limit says.
     pub(super) fn reserved(&self) -> usize {
         match self {
-            Self::Free | Self::Counter(_) | Self::Gauge(_) => 0,
+            Self::Free | Self::Counter(_) | Self::Gauge(_) | Self::GaugeSum(_) => 0,
             Self::Summary(summary) => size_of::<Summary>() + summary.reserved(),
             Self::Histogram(histogram) => size_of::<Histogram>() + histogram.reserved(),
             Self::Set(_) => size_of::<Cardinality>() + cardinality::BYTES_MAX,
@@ -122,6 +126,7 @@ impl Cell {
     pub(super) fn cost(&self) -> usize {
         match self {
             Self::Free | Self::Counter(_) | Self::Gauge(_) => 1,
+            Self::GaugeSum(sum) => 1 + sum.len() / 8,
             Self::Summary(_) => 30,
             Self::Histogram(histogram) => 2 + histogram.counts().len() / 2,
             Self::Set(_) => 10,

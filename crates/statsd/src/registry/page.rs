@@ -1,11 +1,13 @@
 //! Writes the series on a page, in slices.
 
+use std::time::Duration;
+
 use exposition::{Header, Page, Value};
 
 use super::cell::Cell;
 use super::families::Family;
 use super::summary::Scratch;
-use super::{Registry, Seconds};
+use super::{Registry, Seconds, Slot};
 
 /// Where a page that is written in slices goes on.
 #[derive(Debug, Default)]
@@ -71,7 +73,7 @@ impl Registry {
                     return false;
                 }
                 let slot = &self.slots[member as usize];
-                write_cell(page, &slot.labels, &slot.cell, scratch, now);
+                write_series(page, slot, self.created(slot), scratch, now);
                 budget = budget.saturating_sub(slot.cell.cost());
                 last_written = slot.serial;
             }
@@ -83,6 +85,18 @@ impl Registry {
             .map(|family| LastWritten::new(family, None))
             .or(before);
         true
+    }
+
+    /// Returns when a series began at zero. A restored series has no such time: with the time of the restore,
+    /// Prometheus would count its whole value again.
+    fn created(&self, slot: &Slot) -> Option<Duration> {
+        // Summaries and histograms begin again when their options change.
+        let serial = match &slot.cell {
+            Cell::Summary(summary) => summary.serial,
+            Cell::Histogram(histogram) => histogram.serial,
+            _ => slot.serial,
+        };
+        (self.has_wall_time && serial > self.restored).then(|| Duration::from_nanos(serial))
     }
 }
 
@@ -98,23 +112,31 @@ impl LastWritten {
     }
 }
 
-fn write_cell(page: &mut Page, labels: &str, cell: &Cell, scratch: &mut Scratch, now: Seconds) {
-    match cell {
+fn write_series(
+    page: &mut Page,
+    slot: &Slot,
+    created: Option<Duration>,
+    scratch: &mut Scratch,
+    now: Seconds,
+) {
+    let labels = &slot.labels;
+    match &slot.cell {
         Cell::Free => {}
-        Cell::Counter(value) | Cell::Gauge(value) => page.sample(labels, &Value::Number(*value)),
+        Cell::Counter(value) | Cell::Gauge(value) => {
+            page.sample_since(labels, &Value::Number(*value), created);
+        }
+        Cell::GaugeSum(sum) => page.sample(labels, &Value::Number(sum.value(now))),
         Cell::Set(set) => page.sample(labels, &Value::Number(set.value(now))),
         Cell::Summary(summary) => {
             let sum = summary.sum();
             let count = summary.count();
             let quantiles = summary.quantiles(now, scratch);
-            page.sample(
-                labels,
-                &Value::Summary {
-                    quantiles,
-                    sum,
-                    count,
-                },
-            );
+            let value = Value::Summary {
+                quantiles,
+                sum,
+                count,
+            };
+            page.sample_since(labels, &value, created);
         }
         Cell::Histogram(histogram) => {
             let value = Value::Histogram {
@@ -123,7 +145,7 @@ fn write_cell(page: &mut Page, labels: &str, cell: &Cell, scratch: &mut Scratch,
                 sum: histogram.sum(),
                 native: histogram.native(),
             };
-            page.sample(labels, &value);
+            page.sample_since(labels, &value, created);
         }
     }
 }

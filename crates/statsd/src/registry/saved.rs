@@ -8,6 +8,7 @@ use exposition::labels::{is_name, pairs};
 
 use super::cell::{Cell, Stored};
 use super::families::Family;
+use super::gauge_sum::{GaugeSum, SavedPart};
 use super::{
     HistogramOptions, Overflow, Refused, Registry, Seconds, Shape, Slot, Spec, SummaryOptions,
     histogram,
@@ -35,6 +36,8 @@ pub enum SavedValue {
     Counter(f64),
     /// The value of a gauge.
     Gauge(f64),
+    /// A gauge that is the sum of several whose labels were dropped.
+    GaugeSum(Vec<SavedPart>),
     /// A set. Its members are not saved.
     Set,
     /// A summary. The observations from which its quantiles are computed are not saved.
@@ -122,6 +125,11 @@ impl Registry {
     /// # Errors
     /// A limit is reached, or a metric that has received values has the name with another type.
     pub fn restore(&mut self, saved: &SavedSeries, now: Seconds) -> Result<(), Refused> {
+        if let SavedValue::GaugeSum(parts) = &saved.value
+            && !self.has_room(GaugeSum::bytes_for(parts.iter().map(|part| &*part.name)), 0)
+        {
+            return Err(Refused::Limit);
+        }
         let shape = saved.value.shape();
         let labels: Vec<(&str, &str)> = saved
             .labels
@@ -166,16 +174,20 @@ impl Registry {
         if !self.reset_cell(index, shape, now) {
             return Err(Refused::Limit);
         }
-        self.fill_cell(index, &saved.value);
+        self.fill_cell(index, &saved.value, now);
+        self.restored = self.serial;
         Ok(())
     }
 
     /// Puts a saved value into an empty cell of its type.
-    fn fill_cell(&mut self, index: u32, value: &SavedValue) {
+    fn fill_cell(&mut self, index: u32, value: &SavedValue, now: Seconds) {
         let may_grow = self.has_room(value.native_bytes_max(), 0);
         match (&mut self.slots[index as usize].cell, value) {
             (Cell::Counter(cell), SavedValue::Counter(value))
             | (Cell::Gauge(cell), SavedValue::Gauge(value)) => *cell = *value,
+            (cell @ Cell::Gauge(_), SavedValue::GaugeSum(parts)) => {
+                *cell = Cell::GaugeSum(Box::new(GaugeSum::restore(parts, now)));
+            }
             (Cell::Summary(summary), SavedValue::Summary { sum, count, .. }) => {
                 summary.set_totals(*sum, *count);
             }
@@ -237,7 +249,7 @@ impl SavedSeries {
                 .map(|(name, value)| (name.to_owned(), value.into_owned()))
                 .collect(),
             expires_in,
-            value: SavedValue::of(&slot.cell)?,
+            value: SavedValue::of(&slot.cell, now)?,
         })
     }
 
@@ -262,7 +274,7 @@ impl SavedSeries {
             "the name of the metric is invalid",
         )?;
         match &self.value {
-            SavedValue::Gauge(_) | SavedValue::Set => Ok(()),
+            SavedValue::Gauge(_) | SavedValue::GaugeSum(_) | SavedValue::Set => Ok(()),
             SavedValue::Counter(value) => check_count(*value),
             SavedValue::Summary { sum, count, .. } => {
                 require(sum.is_finite(), "the sum is not finite")?;
@@ -299,11 +311,12 @@ impl SavedSeries {
 // === impl SavedValue ===
 
 impl SavedValue {
-    fn of(cell: &Cell) -> Option<Self> {
+    fn of(cell: &Cell, now: Seconds) -> Option<Self> {
         Some(match cell {
             Cell::Free => return None,
             Cell::Counter(value) => Self::Counter(*value),
             Cell::Gauge(value) => Self::Gauge(*value),
+            Cell::GaugeSum(sum) => Self::GaugeSum(sum.save(now)),
             Cell::Set(_) => Self::Set,
             Cell::Summary(summary) => Self::Summary {
                 options: (*summary.options).clone(),
@@ -322,7 +335,7 @@ impl SavedValue {
     fn shape(&self) -> Shape<'_> {
         match self {
             Self::Counter(_) => Shape::Counter,
-            Self::Gauge(_) => Shape::Gauge,
+            Self::Gauge(_) | Self::GaugeSum(_) => Shape::Gauge,
             Self::Set => Shape::Set,
             Self::Summary { options, .. } => Shape::Summary(options),
             Self::Histogram { options, .. } => Shape::Histogram(options),

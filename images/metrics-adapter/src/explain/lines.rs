@@ -80,7 +80,10 @@ impl ExplainingSink<'_> {
 
 impl Sink for ExplainingSink<'_> {
     fn sample(&mut self, sample: &Sample<'_>) {
-        let mut text = format!("sample: {}: {}", sample.name, sample.action);
+        let found = self.mapping.find(sample.name, sample.action.kind().into());
+        let settings = found.map_or(&self.mapping.unmapped, |found| &found.rule.settings);
+        let action = sample.action.with(settings.signed_gauges);
+        let mut text = format!("sample: {}: {action}", sample.name);
         if sample.action == Action::Insert {
             text += &format!(" {:?}", sample.text);
         }

@@ -4,19 +4,22 @@
 //! addition ([`Core::line`]); only a new one is parsed, mapped, escaped and given a series.
 //! Everything is counted alike on both ways.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use memchr::memchr;
-use statsd::mapping::{self, Mapping, Observer};
-use statsd::registry::{Refused, Registry, Seconds, SeriesId, Shape, Spec, whole_seconds};
+use statsd::mapping::{self, Mapping, Observer, SignedGauges};
+use statsd::registry::{
+    GaugeChange, Refused, Registry, Seconds, SeriesId, Shape, Spec, whole_seconds,
+};
 use statsd::{Action, Dialects, EventKind, Reason, Repeat, Sample, Sink, Tag};
 
 use super::cache::{Cache, Effect, ExpectedLine, Key, Target};
 use super::counters::{CacheCounters, Counters};
+use labels::{SeriesLabels, is_replaced};
 
 mod graphite;
+mod labels;
 #[cfg(test)]
 mod tests;
 
@@ -58,8 +61,8 @@ struct UncachedLineSink<'a> {
     now: Seconds,
     /// The effect of the last sample, without its value.
     taken: Option<SharedSample>,
-    /// A sample came to nothing.
-    refused: bool,
+    /// A sample came to nothing, or changed a part of a sum of gauges, which the cache cannot address.
+    is_uncacheable: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +72,8 @@ struct SharedSample {
     ttl: u32,
     mapped: bool,
     tagged: bool,
+    replaced: bool,
+    signed_gauges: SignedGauges,
 }
 
 /// Change of a series by a sample, with the scale of the rule applied.
@@ -192,6 +197,11 @@ impl Core {
         counters.renewed - std::mem::replace(&mut self.renewed, counters.renewed)
     }
 
+    /// Whether characters outside ASCII have become `_` in any name.
+    pub(super) fn has_replaced_non_ascii(&self) -> bool {
+        self.counters.non_ascii_replaced > 0
+    }
+
     /// Counts a batch of datagrams.
     pub(super) fn begin(&mut self) {
         self.counters.batches += 1;
@@ -228,10 +238,10 @@ impl Core {
             registry,
             now,
             taken: None,
-            refused: false,
+            is_uncacheable: false,
         };
         let repeat = statsd::parse(line, self.dialects, &mut take);
-        if take.refused || repeat == Repeat::Never {
+        if take.is_uncacheable || repeat == Repeat::Never {
             return None;
         }
         let SharedSample {
@@ -240,13 +250,20 @@ impl Core {
             ttl,
             mapped,
             tagged,
+            replaced,
+            signed_gauges,
         } = take.taken?;
+        let repeat = match repeat {
+            Repeat::Gauge if signed_gauges == SignedGauges::Set => Repeat::AbsoluteGauge,
+            other => other,
+        };
         let effect = Effect {
             repeat,
             scale,
             ttl,
             mapped,
             tagged,
+            replaced,
         };
         Some((target, effect))
     }
@@ -329,6 +346,9 @@ fn count(counters: &mut Counters, target: Target, effect: &Effect, samples: u64)
     } else {
         counters.events_unmapped += samples;
     }
+    if effect.replaced {
+        counters.non_ascii_replaced += samples;
+    }
     counters.events[effect.repeat.kind() as usize] += samples;
 }
 
@@ -341,7 +361,7 @@ impl Sink for UncachedLineSink<'_> {
 
     fn sample(&mut self, sample: &Sample<'_>) {
         self.taken = self.event(sample.action.kind(), sample);
-        self.refused |= self.taken.is_none();
+        self.is_uncacheable |= self.taken.is_none();
     }
 
     fn refused(&mut self, reason: Reason) {
@@ -391,7 +411,7 @@ impl UncachedLineSink<'_> {
         let (name, labels, mapped) = match &found {
             None => {
                 self.counters.events_unmapped += 1;
-                (statsd::escape(sample.name), &[][..], false)
+                (sample.name, &[][..], false)
             }
             Some(found) if found.rule.action == mapping::Action::Drop => {
                 self.counters.events_dropped += 1;
@@ -401,6 +421,8 @@ impl UncachedLineSink<'_> {
                     ttl,
                     mapped: true,
                     tagged,
+                    replaced: false,
+                    signed_gauges: settings.signed_gauges,
                 });
             }
             Some(found) if found.name.is_empty() => {
@@ -409,10 +431,10 @@ impl UncachedLineSink<'_> {
             }
             Some(found) => {
                 self.counters.events_mapped += 1;
-                (statsd::escape(&found.name), &found.labels[..], true)
+                (found.name.as_str(), &found.labels[..], true)
             }
         };
-        let change = match Change::new(sample.action, scale) {
+        let change = match Change::new(sample.action.with(settings.signed_gauges), scale) {
             Ok(change) => change,
             Err(InvalidChange::Negative) => {
                 self.counters.illegal_negative_counter += 1;
@@ -423,9 +445,15 @@ impl UncachedLineSink<'_> {
                 return None;
             }
         };
-        let labels = merge(sample.tags, labels, settings.honor_labels);
+        let drop_labels = match kind {
+            // The sum of two statuses has no meaning.
+            EventKind::Check => &[][..],
+            _ => &settings.drop_labels,
+        };
+        let labels = SeriesLabels::new(sample.tags, labels, settings, drop_labels);
+        let replaced = labels.has_replaced || is_replaced(name, settings);
         let spec = Spec {
-            name: &name,
+            name: &settings.non_ascii_names.escape(name, statsd::escape),
             help: settings.help.as_deref().unwrap_or(HELP),
             shape: match (change, settings.observer) {
                 (Change::Add(_), _) => Shape::Counter,
@@ -434,11 +462,26 @@ impl UncachedLineSink<'_> {
                 (Change::Observe(..), Observer::Histogram) => Shape::Histogram(&settings.histogram),
                 (Change::Insert, _) => Shape::Set,
             },
-            labels: &labels,
+            labels: &labels.pairs(),
             ttl: settings.ttl,
         };
         let id = intern(self.counters, self.registry, kind, &spec, self.now)?;
-        change.apply(sample.text, self.registry, id, self.now);
+        match change.of_gauge() {
+            Some(change) if !labels.dropped.is_empty() => {
+                self.is_uncacheable = true;
+                let changed = self
+                    .registry
+                    .change_part(id, &labels.dropped, change, self.now);
+                if changed.is_err() {
+                    self.counters.events_over_limit += 1;
+                    return None;
+                }
+            }
+            _ => {
+                change.apply(sample.text, self.registry, id, self.now);
+            }
+        }
+        self.counters.non_ascii_replaced += u64::from(replaced);
         self.counters.events[kind as usize] += 1;
         Some(SharedSample {
             target: Target::Series(id),
@@ -446,6 +489,8 @@ impl UncachedLineSink<'_> {
             ttl,
             mapped,
             tagged,
+            replaced,
+            signed_gauges: settings.signed_gauges,
         })
     }
 }
@@ -470,6 +515,14 @@ impl Change {
             Action::Observe { value, weight } => Self::Observe(finite(value * scale)?, weight),
             Action::Insert => Self::Insert,
         })
+    }
+
+    fn of_gauge(self) -> Option<GaugeChange> {
+        match self {
+            Self::Set(value) => Some(GaugeChange::Set(value)),
+            Self::Shift(by) => Some(GaugeChange::Shift(by)),
+            Self::Add(_) | Self::Observe(..) | Self::Insert => None,
+        }
     }
 
     /// False when the series has gone.
@@ -518,22 +571,4 @@ fn cut(line: &[u8]) -> Option<(Key<'_>, &[u8])> {
         },
         &line[colon + 1..bar],
     ))
-}
-
-/// If two labels have the same name, the registry uses the last one.
-fn merge<'a>(
-    tags: &'a [Tag<'a>],
-    labels: &'a [(&'a str, String)],
-    honor_labels: bool,
-) -> Cow<'a, [(&'a str, &'a str)]> {
-    if tags.is_empty() && labels.is_empty() {
-        return Cow::Borrowed(&[]);
-    }
-    let tags = tags.iter().map(|(name, value)| (&**name, *value));
-    let labels = labels.iter().map(|(name, value)| (*name, value.as_str()));
-    Cow::Owned(if honor_labels {
-        labels.chain(tags).collect()
-    } else {
-        tags.chain(labels).collect()
-    })
 }

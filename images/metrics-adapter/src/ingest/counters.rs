@@ -58,6 +58,8 @@ pub struct Counters {
     pub empty_metric_name: u64,
     /// Events refused because a limit of the registry was met.
     pub events_over_limit: u64,
+    /// Events in whose name or tag names characters outside ASCII became `_`.
+    pub non_ascii_replaced: u64,
     /// Events whose name is of another kind. At most [`CONFLICT_NAMES_MAX`] names; further ones
     /// are counted under [`CONFLICT_REST`].
     pub conflicts: Vec<Conflict>,

@@ -56,6 +56,7 @@ pub(super) struct Reader {
     /// Listeners that could not take a connection, for want of descriptors perhaps: they hear of it no
     /// more.
     failed: Vec<Token>,
+    has_logged_non_ascii: bool,
 }
 
 /// Logs now and then that datagrams were lost.
@@ -132,6 +133,7 @@ impl Reader {
             relay,
             ready: VecDeque::new(),
             failed: Vec::new(),
+            has_logged_non_ascii: false,
         })
     }
 
@@ -327,6 +329,14 @@ impl Reader {
                 series = renewed,
                 "summaries and histograms start again at zero: the new mapping changes their \
                  buckets or quantiles"
+            );
+        }
+        if !self.has_logged_non_ascii && ingest.core().has_replaced_non_ascii() {
+            self.has_logged_non_ascii = true;
+            tracing::warn!(
+                "characters outside ASCII in names of metrics or tags become `_`, so different \
+                 metrics may be mixed; to keep them apart, set `non_ascii_names: encode` under \
+                 `defaults` in the mapping file"
             );
         }
         self.relay.tick();

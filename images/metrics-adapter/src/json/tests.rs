@@ -136,3 +136,19 @@ fn rules_name_and_label_and_drop() {
         [queue, "up (Number from a JSON document) {} 1"]
     );
 }
+
+#[test]
+fn a_mapping_adds_up_numbers_and_encodes_names() {
+    let text = "
+defaults: {non_ascii_names: encode, drop_labels: [node]}
+mappings: [{match: nodes.*.jobs, name: jobs, labels: {node: $1}}]";
+    let mapping = Mapping::parse("map.yml".as_ref(), text).unwrap();
+    let document = r#"{"nodes": {"a": {"jobs": 2}, "b": {"jobs": 3}}, "ä": 1, "ö": 7}"#;
+
+    let families = families(document.as_bytes(), "", &mapping, false).unwrap();
+    let found: Vec<_> = families
+        .iter()
+        .map(|it| (&*it.name, it.samples[0].1))
+        .collect();
+    assert_eq!(found, [("jobs", 5.0), ("u00e4_", 1.0), ("u00f6_", 7.0)]);
+}

@@ -247,6 +247,12 @@ fn series(counters: &ingest::Counters, registry: &registry::Counters, all: &mut 
         counters.events_over_limit,
     );
     all.counter(
+        "metrics_adapter_non_ascii_replaced_total",
+        "Values of statsd and Graphite metrics in whose name or tag names characters outside ASCII \
+         became `_`, so that different metrics may be mixed",
+        counters.non_ascii_replaced,
+    );
+    all.counter(
         "metrics_adapter_labels_renamed_total",
         "Labels of statsd and Graphite metrics renamed to exported_..., because Prometheus \
          reserves their name",

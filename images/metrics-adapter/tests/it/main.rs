@@ -7,6 +7,7 @@ mod behaviour;
 mod cli;
 mod collector;
 mod config_errors;
+mod created;
 mod explain;
 mod facts;
 mod flood;

@@ -6,13 +6,14 @@ use settings::values::{Deferred, Entries, List};
 use settings::{scalar, words};
 
 use super::numbers::{Bound, Count, Finite, GoDuration, Share};
-use crate::mapping::{Action, MatchType, MetricType, Observer};
+use crate::mapping::{Action, MatchType, MetricType, NonAsciiNames, Observer, SignedGauges};
 
 const NAME: &str =
     "a name of letters, digits, `_`, `$1` and `${1}` that does not begin with a digit";
 
 // The memory of every series grows with the limits of lists and counts.
 pub(super) type Buckets = List<Bound, 1000>;
+pub(super) type DropLabels = List<String, 100>;
 pub(super) type Quantiles = List<QuantileKeys, 100>;
 
 /// A mapping file of `statsd_exporter`, as metrics-adapter reads it.
@@ -48,6 +49,15 @@ pub(super) struct DefaultsKeys {
     pub(super) buckets: Option<Buckets>,
     /// Old place of `summary_options.quantiles`.
     pub(super) quantiles: Option<Quantiles>,
+    /// Whether a gauge with a sign, such as `-5`, is changed by that amount (`shift`, the default) or gets that value
+    /// (`set`, as DogStatsD clients mean it). Not in `statsd_exporter`.
+    pub(super) signed_gauges: Option<SignedGaugesWord>,
+    /// Whether a character outside ASCII in the name of a metric or tag becomes `_` (`replace`, the default) or its
+    /// code point, such as `u00f6_` (`encode`). Not in `statsd_exporter`.
+    pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
+    /// Tags and labels to remove. Series that differ only in them are added up. The list of a rule replaces that of
+    /// the defaults. Not in `statsd_exporter`.
+    pub(super) drop_labels: Option<DropLabels>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -88,6 +98,15 @@ pub(super) struct RuleKeys {
     pub(super) buckets: Option<Buckets>,
     /// Old place of `summary_options.quantiles`.
     pub(super) quantiles: Option<Quantiles>,
+    /// Whether a gauge with a sign, such as `-5`, is changed by that amount (`shift`, the default) or gets that value
+    /// (`set`, as DogStatsD clients mean it). Not in `statsd_exporter`.
+    pub(super) signed_gauges: Option<SignedGaugesWord>,
+    /// Whether a character outside ASCII in the name of a metric or tag becomes `_` (`replace`, the default) or its
+    /// code point, such as `u00f6_` (`encode`). Not in `statsd_exporter`.
+    pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
+    /// Tags and labels to remove. Series that differ only in them are added up. The list of a rule replaces that of
+    /// the defaults. Not in `statsd_exporter`.
+    pub(super) drop_labels: Option<DropLabels>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -141,6 +160,14 @@ words!(
 words!(
     pub(super) MetricTypeWord(MetricType),
     [("counter", MetricType::Counter), ("gauge", MetricType::Gauge), ("observer", MetricType::Observer)]
+);
+words!(
+    pub(super) SignedGaugesWord(SignedGauges),
+    [("shift", SignedGauges::Shift), ("set", SignedGauges::Set)]
+);
+words!(
+    pub(super) NonAsciiNamesWord(NonAsciiNames),
+    [("replace", NonAsciiNames::Replace), ("encode", NonAsciiNames::Encode)]
 );
 
 fn name_template(text: &str) -> Result<String, String> {

@@ -22,6 +22,8 @@ pub(in crate::ingest) struct Effect {
     pub(in crate::ingest) mapped: bool,
     /// The series has at least one label.
     pub(in crate::ingest) tagged: bool,
+    /// Characters outside ASCII became `_` in the name of the metric or of a label.
+    pub(in crate::ingest) replaced: bool,
 }
 
 /// Different effects, each at a position that stays the same while a line has it.
@@ -102,8 +104,10 @@ impl Effect {
             Repeat::Count { rate } => (1, rate, 0.0),
             Repeat::Gauge => (2, 0.0, 0.0),
             Repeat::Observe { divisor, weight } => (3, divisor, weight),
+            Repeat::AbsoluteGauge => (4, 0.0, 0.0),
         };
-        let flags = u64::from(self.mapped) << 1 | u64::from(self.tagged);
+        let flags =
+            u64::from(self.replaced) << 2 | u64::from(self.mapped) << 1 | u64::from(self.tagged);
         [
             u64::from(self.ttl) << 32 | flags << 8 | kind,
             self.scale.to_bits(),

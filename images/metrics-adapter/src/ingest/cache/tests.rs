@@ -14,6 +14,7 @@ fn effect(index: u32) -> Effect {
         ttl: index % 3,
         mapped: false,
         tagged: false,
+        replaced: false,
     }
 }
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use statsd::EventKind;
 use statsd::graphite::{self, Graphite};
 use statsd::mapping::{Action, MetricType};
-use statsd::registry::{Registry, Seconds, Shape, Spec};
+use statsd::registry::{GaugeChange, Registry, Seconds, Shape, Spec};
 
-use super::{Change, Core, merge};
+use super::Core;
+use super::labels::{SeriesLabels, is_replaced};
 
 impl Core {
     /// Adds Graphite lines to the registry. Timestamps are compared with `unix_now`: a sample that is older than the
@@ -58,10 +59,13 @@ impl Core {
                 counters.empty_metric_name += 1;
                 return;
             }
-            Some(found) => (graphite::escape_path(&found.name), &found.labels[..]),
-            None => (graphite::escape_path(sample.name), &[][..]),
+            Some(found) => (found.name.as_str(), &found.labels[..]),
+            None => (sample.name, &[][..]),
         };
-        let labels = merge(&sample.tags, labels, settings.honor_labels);
+        let labels = SeriesLabels::new(&sample.tags, labels, settings, &settings.drop_labels);
+        let replaced = labels.has_replaced || is_replaced(name, settings);
+        counters.non_ascii_replaced += u64::from(replaced);
+        let name = settings.non_ascii_names.escape(name, graphite::escape_path);
         let default_help;
         let help = if let Some(help) = &settings.help {
             help
@@ -73,12 +77,19 @@ impl Core {
             name: &name,
             help,
             shape: Shape::Gauge,
-            labels: &labels,
+            labels: &labels.pairs(),
             ttl,
         };
-        if let Some(id) = super::intern(counters, registry, EventKind::Gauge, &spec, now) {
-            let value = sample.value * settings.scale.unwrap_or(1.0);
-            Change::Set(value).apply("", registry, id, now);
+        let Some(id) = super::intern(counters, registry, EventKind::Gauge, &spec, now) else {
+            return;
+        };
+
+        let value = sample.value * settings.scale.unwrap_or(1.0);
+        if labels.dropped.is_empty() {
+            registry.set(id, value, now);
+        } else {
+            let changed = registry.change_part(id, &labels.dropped, GaugeChange::Set(value), now);
+            counters.events_over_limit += u64::from(changed.is_err());
         }
     }
 }

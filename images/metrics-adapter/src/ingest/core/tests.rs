@@ -1,3 +1,5 @@
+mod own_keys;
+
 use std::sync::Arc;
 use std::time::Duration;
 

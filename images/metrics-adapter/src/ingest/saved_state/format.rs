@@ -12,7 +12,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use statsd::registry::{HistogramOptions, NativeBuckets, SavedSeries, SavedValue, SummaryOptions};
+use statsd::registry::{
+    HistogramOptions, NativeBuckets, SavedPart, SavedSeries, SavedValue, SummaryOptions,
+};
 
 /// The version of the format that [`write`] writes.
 pub(super) const VERSION: u32 = 1;
@@ -35,6 +37,8 @@ struct Line {
 enum Value {
     Counter(Number),
     Gauge(Number),
+    /// A gauge of a mapping with `drop_labels`.
+    GaugeSum(Vec<Part>),
     /// The members of a set are not saved.
     Set,
     /// The fields after `count` are the options of the mapping.
@@ -58,6 +62,16 @@ enum Value {
         native_bucket_factor: Number,
         native_max_buckets: u32,
     },
+}
+
+/// One of the gauges that are added up.
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct Part {
+    dropped_labels: String,
+    /// The rest of the time to live; 0 if the part never expires.
+    expires_in_seconds: u32,
+    value: Number,
 }
 
 /// The buckets of a native histogram, as Prometheus defines them. Each bucket is an index and a count.
@@ -109,6 +123,11 @@ impl From<SavedValue> for Value {
         match value {
             SavedValue::Counter(value) => Self::Counter(Number(value)),
             SavedValue::Gauge(value) => Self::Gauge(Number(value)),
+            SavedValue::GaugeSum(parts) => Self::GaugeSum(convert(parts, |part| Part {
+                dropped_labels: part.name,
+                expires_in_seconds: part.expires_in,
+                value: Number(part.value),
+            })),
             SavedValue::Set => Self::Set,
             SavedValue::Summary {
                 options,
@@ -146,6 +165,11 @@ impl From<Value> for SavedValue {
         match value {
             Value::Counter(value) => Self::Counter(value.0),
             Value::Gauge(value) => Self::Gauge(value.0),
+            Value::GaugeSum(parts) => Self::GaugeSum(convert(parts, |part| SavedPart {
+                name: part.dropped_labels,
+                expires_in: part.expires_in_seconds,
+                value: part.value.0,
+            })),
             Value::Set => Self::Set,
             Value::Summary {
                 sum,

@@ -8,6 +8,7 @@ const PLAIN: Effect = Effect {
     ttl: 0,
     mapped: false,
     tagged: false,
+    replaced: false,
 };
 
 #[test]

@@ -1,0 +1,200 @@
+//! Adds up the gauges that became one series because a mapping dropped the labels that told them apart.
+//!
+//! Each of these gauges is a part with its own value and its own expiry. A gauge without any dropped label is the part
+//! with the empty name.
+
+use std::collections::BTreeMap;
+
+use super::cell::Cell;
+use super::{Refused, Registry, Seconds, SeriesId, saturating_add};
+
+/// Estimated bytes of a part in the map, without its name.
+const PART_BYTES: usize = 80;
+/// Bytes of the first node of the map, which is allocated as a whole.
+const FIRST_NODE_BYTES: usize = 376;
+/// Expiry of a part without a time to live.
+const NEVER: Seconds = Seconds::MAX;
+
+/// A new value of a gauge.
+#[derive(Clone, Copy, Debug)]
+pub enum GaugeChange {
+    /// Replaces the value.
+    Set(f64),
+    /// Is added to the value, unless it is not finite.
+    Shift(f64),
+}
+
+/// A part of a saved sum.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SavedPart {
+    /// The dropped labels, as a page would show them.
+    pub name: String,
+    /// The last value.
+    pub value: f64,
+    /// Seconds that are left of the time to live; 0 if the part never expires.
+    pub expires_in: Seconds,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct GaugeSum {
+    parts: BTreeMap<Box<str>, Part>,
+    /// Estimated bytes of all parts.
+    part_bytes: usize,
+    /// No part expires before this second.
+    next_expiry: Seconds,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Part {
+    value: f64,
+    /// The first second in which the part does not count.
+    expires_at: Seconds,
+}
+
+// === impl Registry ===
+
+impl Registry {
+    /// Changes one part of a gauge, whose value is then the sum of its parts. `part` tells the parts apart. Nothing
+    /// happens if the series has gone or is not a gauge.
+    ///
+    /// # Errors
+    /// [`Refused::Limit`] if the part is new, and there is no memory for it or the gauge has as many parts as a metric
+    /// may have series.
+    pub fn change_part(
+        &mut self,
+        id: SeriesId,
+        part: &str,
+        change: GaugeChange,
+        now: Seconds,
+    ) -> Result<(), Refused> {
+        self.remove_expired_parts(id, now);
+        let has_room = self.has_room(GaugeSum::bytes_for([part, ""]), 0);
+        let parts_max = self.limits.family_series_max;
+        let Some(slot) = self.touch(id, now) else {
+            return Ok(());
+        };
+        let expires_at = expiry(now, slot.ttl);
+
+        if let Cell::Gauge(value) = slot.cell {
+            if !has_room {
+                return Err(Refused::Limit);
+            }
+            let mut sum = GaugeSum::default();
+            if value != 0.0 {
+                sum.change("", GaugeChange::Set(value), expires_at);
+            }
+            slot.cell = Cell::GaugeSum(Box::new(sum));
+        }
+        let Cell::GaugeSum(sum) = &mut slot.cell else {
+            return Ok(());
+        };
+
+        let is_known = part.is_empty() || sum.parts.contains_key(part);
+        let result = if is_known || (has_room && sum.parts.len() < parts_max) {
+            sum.change(part, change, expires_at);
+            Ok(())
+        } else {
+            Err(Refused::Limit)
+        };
+        self.recount(id.index);
+        result
+    }
+
+    fn remove_expired_parts(&mut self, id: SeriesId, now: Seconds) {
+        if let Some(slot) = self.touch(id, now)
+            && let Cell::GaugeSum(sum) = &mut slot.cell
+            && now >= sum.next_expiry
+        {
+            sum.remove_expired(now);
+            self.recount(id.index);
+        }
+    }
+
+    /// Changes the part of a sum that has no dropped label, for which no limit applies.
+    #[cold]
+    pub(super) fn change_unnamed_part(&mut self, id: SeriesId, change: GaugeChange, now: Seconds) {
+        let _ = self.change_part(id, "", change, now);
+    }
+}
+
+/// The second in which a part expires. Like a series, it never expires early.
+fn expiry(now: Seconds, ttl: Seconds) -> Seconds {
+    match ttl {
+        0 => NEVER,
+        ttl => now.saturating_add(ttl).saturating_add(1),
+    }
+}
+
+// === impl GaugeSum ===
+
+impl GaugeSum {
+    pub(super) fn restore(parts: &[SavedPart], now: Seconds) -> Self {
+        let mut sum = Self::default();
+        for part in parts {
+            let expires_at = expiry(now, part.expires_in);
+            sum.change(&part.name, GaugeChange::Set(part.value), expires_at);
+        }
+        sum
+    }
+
+    pub(super) fn save(&self, now: Seconds) -> Vec<SavedPart> {
+        let saved = |(name, part): (&str, &Part)| SavedPart {
+            name: name.to_owned(),
+            value: part.value,
+            expires_in: match part.expires_at {
+                NEVER => 0,
+                expires_at => (expires_at - now - 1).max(1),
+            },
+        };
+        self.live_parts(now).map(saved).collect()
+    }
+
+    pub(super) fn value(&self, now: Seconds) -> f64 {
+        let parts = self.live_parts(now);
+        parts.fold(0.0, |sum, (_, part)| sum + part.value)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.parts.len()
+    }
+
+    /// Bytes on the heap.
+    pub(super) fn bytes(&self) -> usize {
+        Self::bytes_for([]) + self.part_bytes
+    }
+
+    /// Bytes on the heap of a sum whose parts have these names.
+    pub(super) fn bytes_for<'a>(names: impl IntoIterator<Item = &'a str>) -> usize {
+        size_of::<Self>() + FIRST_NODE_BYTES + names.into_iter().map(part_bytes).sum::<usize>()
+    }
+
+    fn live_parts(&self, now: Seconds) -> impl Iterator<Item = (&str, &Part)> {
+        let parts = self.parts.iter().map(|(name, part)| (&**name, part));
+        parts.filter(move |(_, part)| now < part.expires_at)
+    }
+
+    fn change(&mut self, name: &str, change: GaugeChange, expires_at: Seconds) {
+        let previous = self.parts.get(name).map_or(0.0, |part| part.value);
+        let value = match change {
+            GaugeChange::Set(value) => value,
+            GaugeChange::Shift(by) if by.is_finite() => saturating_add(previous, by),
+            GaugeChange::Shift(_) => previous,
+        };
+        let part = Part { value, expires_at };
+        if self.parts.insert(name.into(), part).is_none() {
+            self.part_bytes += part_bytes(name);
+        }
+        self.next_expiry = self.next_expiry.min(expires_at);
+    }
+
+    fn remove_expired(&mut self, now: Seconds) {
+        self.parts.retain(|_, part| now < part.expires_at);
+        self.part_bytes = self.parts.keys().map(|name| part_bytes(name)).sum();
+        let expiries = self.parts.values().map(|part| part.expires_at);
+        self.next_expiry = expiries.min().unwrap_or(NEVER);
+    }
+}
+
+fn part_bytes(name: &str) -> usize {
+    PART_BYTES + name.len()
+}
