@@ -6,11 +6,13 @@ use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::Error;
-use crate::threads::{cpu_ns, name_and_state, read_file, thread_ids};
+use crate::threads::{Ticks, cpu_ns, name_and_state, read_file, run_delay_ns, thread_ids, ticks};
 use crate::unwind::Process;
 
 /// How often the list of threads and their CPU times are read.
 const LIST_EVERY: Duration = Duration::from_millis(250);
+/// Time between two extra samples of a thread whose own code the regular samples miss.
+const EXTRA_SAMPLE_PAUSE: Duration = Duration::from_micros(300);
 /// Most different stacks of one thread. Further ones are counted without their callers, which bounds the memory.
 const STACKS_MAX: usize = 5000;
 /// The only function of a thread that has used CPU time, but never at the moment of a sample.
@@ -50,8 +52,19 @@ struct Recording {
     stat: Option<File>,
     cpu_ns_at_start: u64,
     cpu_ns_last: u64,
-    samples: BTreeMap<Vec<u64>, u64>,
+    ticks_at_start: Ticks,
+    ticks_last: Ticks,
+    /// The samples in which the thread ran its own code.
+    in_own_code: Samples,
+    /// The samples in which the thread was in a system call.
+    in_calls: Samples,
+    /// How many samples were left out, because the thread had only woken up and waited for a processor.
+    wake_ups: u64,
 }
+
+/// How often each stack was seen.
+#[derive(Default)]
+struct Samples(BTreeMap<Vec<u64>, u64>);
 
 /// A process that is being recorded.
 struct Recorded {
@@ -80,7 +93,9 @@ pub fn profile(pids: &[u32], duration: Duration, period: Duration) -> Result<Pro
     let mut next_sample = start;
     let mut next_list = start + LIST_EVERY;
     while start.elapsed() < duration {
-        all.iter_mut().for_each(Recorded::sample);
+        for recorded in &mut all {
+            recorded.sample_if(|_| true);
+        }
         if Instant::now() >= next_list {
             all.iter_mut().for_each(Recorded::list_threads);
             next_list = Instant::now() + LIST_EVERY;
@@ -91,6 +106,7 @@ pub fn profile(pids: &[u32], duration: Duration, period: Duration) -> Result<Pro
             next_sample += period;
         }
         let wake_up = next_sample.min(start + duration);
+        take_extra_samples(&mut all, wake_up);
         std::thread::park_timeout(wake_up.saturating_duration_since(Instant::now()));
     }
     all.iter_mut().for_each(Recorded::list_threads);
@@ -104,6 +120,18 @@ pub fn profile(pids: &[u32], duration: Duration, period: Duration) -> Result<Pro
             .flat_map(|it| stacks(&it.process, &it.threads))
             .collect(),
     })
+}
+
+/// Samples some threads more often, at the longest until `until`. On a busy machine, a thread that works in short
+/// bursts is seldom caught at work.
+fn take_extra_samples(all: &mut [Recorded], until: Instant) {
+    let is_needed = |recorded: &Recorded| recorded.threads.values().any(Recording::lacks_samples);
+    while all.iter().any(is_needed) && Instant::now() + EXTRA_SAMPLE_PAUSE < until {
+        std::thread::park_timeout(EXTRA_SAMPLE_PAUSE);
+        for recorded in all.iter_mut() {
+            recorded.sample_if(Recording::lacks_samples);
+        }
+    }
 }
 
 fn has_ended(pid: u32) -> bool {
@@ -125,13 +153,24 @@ impl Recorded {
         })
     }
 
-    fn sample(&mut self) {
+    fn sample_if(&mut self, is_wanted: fn(&Recording) -> bool) {
         for (tid, recording) in &mut self.threads {
+            if !is_wanted(recording) || !recording.is_running() {
+                continue;
+            }
+            let previous_delay = run_delay_ns(self.pid, *tid);
             // A thread that a debugger holds cannot be stopped, and is left out.
-            if recording.is_running()
-                && let Ok(Some(trace)) = self.process.trace_running(*tid)
-            {
-                recording.add(trace.addresses);
+            let Ok(Some(trace)) = self.process.trace_running(*tid) else {
+                continue;
+            };
+
+            let instruction = trace.addresses.first();
+            if !instruction.is_some_and(|it| self.process.is_in_system_call(*it)) {
+                recording.in_own_code.add(trace.addresses);
+            } else if trace.is_waiting_call && run_delay_ns(self.pid, *tid) > previous_delay {
+                recording.wake_ups += 1;
+            } else {
+                recording.in_calls.add(trace.addresses);
             }
         }
     }
@@ -146,16 +185,18 @@ impl Recorded {
 fn list_threads(pid: u32, recordings: &mut BTreeMap<u32, Recording>) -> Result<(), Error> {
     let is_first = recordings.is_empty();
     for tid in thread_ids(pid)? {
-        let Some(cpu_ns) = cpu_ns(pid, tid) else {
+        let Some((cpu_ns, ticks)) = cpu_ns(pid, tid).zip(ticks(pid, tid)) else {
             continue;
         };
         let recording = recordings.entry(tid).or_insert_with(|| Recording {
             stat: File::open(format!("/proc/{pid}/task/{tid}/stat")).ok(),
             // All time of a thread that has started during the recording belongs to the profile.
             cpu_ns_at_start: if is_first { cpu_ns } else { 0 },
+            ticks_at_start: if is_first { ticks } else { Ticks::default() },
             ..Recording::default()
         });
         recording.cpu_ns_last = cpu_ns;
+        recording.ticks_last = ticks;
         recording.is_running();
     }
     Ok(())
@@ -163,25 +204,27 @@ fn list_threads(pid: u32, recordings: &mut BTreeMap<u32, Recording>) -> Result<(
 
 /// Names the functions, and divides the CPU time of each thread among its samples.
 fn stacks(process: &Process, recordings: &BTreeMap<u32, Recording>) -> Vec<Stack> {
-    let addresses = recordings.values().flat_map(|it| it.samples.keys());
+    let all_samples = recordings
+        .values()
+        .flat_map(|it| [&it.in_own_code, &it.in_calls]);
+    let addresses = all_samples.flat_map(|samples| samples.0.keys());
     let names = process.names(&addresses.flatten().copied().collect());
 
     // Different addresses in the same functions are one stack.
     let mut merged: BTreeMap<(&str, Vec<&str>), (u64, u64)> = BTreeMap::new();
     for recording in recordings.values() {
-        let cpu_ns = recording
-            .cpu_ns_last
-            .saturating_sub(recording.cpu_ns_at_start);
-        let all_samples: u64 = recording.samples.values().sum();
-        if all_samples == 0 && cpu_ns > 0 {
-            let key = (recording.name.as_str(), vec![NOT_SAMPLED]);
-            merged.entry(key).or_default().1 += cpu_ns;
-        }
-        for (addresses, samples) in &recording.samples {
-            let frames = addresses.iter().map(|it| names[it].as_str()).collect();
-            let total = merged.entry((&recording.name, frames)).or_default();
-            total.0 += samples;
-            total.1 += cpu_ns * samples / all_samples;
+        for (samples, cpu_ns) in recording.divide_cpu_time() {
+            let all_samples = samples.count();
+            if all_samples == 0 && cpu_ns > 0 {
+                let key = (recording.name.as_str(), vec![NOT_SAMPLED]);
+                merged.entry(key).or_default().1 += cpu_ns;
+            }
+            for (addresses, count) in &samples.0 {
+                let frames = addresses.iter().map(|it| names[it].as_str()).collect();
+                let total = merged.entry((&recording.name, frames)).or_default();
+                total.0 += count;
+                total.1 += cpu_ns * count / all_samples;
+            }
         }
     }
 
@@ -213,10 +256,80 @@ impl Recording {
         state == 'R'
     }
 
+    /// Whether the thread is mostly seen in system calls, and its own code less than once in two clock ticks of its time.
+    fn lacks_samples(&self) -> bool {
+        let own_samples = self.in_own_code.count();
+        let user_ticks = self
+            .ticks_last
+            .user
+            .saturating_sub(self.ticks_at_start.user);
+        own_samples < self.in_calls.count() + self.wake_ups && 2 * own_samples < user_ticks
+    }
+
+    /// Divides the CPU time between the thread's own code and its system calls, in nanoseconds.
+    ///
+    /// A thread that waits for a processor in a call such as `read` may have slept or worked there. So the calls get at
+    /// most the share that the kernel has counted as its own time.
+    fn divide_cpu_time(&self) -> [(&Samples, u64); 2] {
+        let cpu_ns = self.cpu_ns_last.saturating_sub(self.cpu_ns_at_start);
+        let call_samples = self.in_calls.count();
+        let all_samples = call_samples + self.in_own_code.count();
+        let by_samples = (cpu_ns * call_samples).checked_div(all_samples);
+
+        let user_ticks = self
+            .ticks_last
+            .user
+            .saturating_sub(self.ticks_at_start.user);
+        let kernel_ticks = self
+            .ticks_last
+            .kernel
+            .saturating_sub(self.ticks_at_start.kernel);
+        let by_ticks = (cpu_ns * kernel_ticks).checked_div(user_ticks + kernel_ticks);
+
+        let calls_ns = by_samples.unwrap_or(0).min(by_ticks.unwrap_or(u64::MAX));
+        [
+            (&self.in_own_code, cpu_ns - calls_ns),
+            (&self.in_calls, calls_ns),
+        ]
+    }
+}
+
+impl Samples {
     fn add(&mut self, mut addresses: Vec<u64>) {
-        if self.samples.len() >= STACKS_MAX && !self.samples.contains_key(&addresses) {
+        if self.0.len() >= STACKS_MAX && !self.0.contains_key(&addresses) {
             addresses.truncate(1);
         }
-        *self.samples.entry(addresses).or_default() += 1;
+        *self.0.entry(addresses).or_default() += 1;
+    }
+
+    fn count(&self) -> u64 {
+        self.0.values().sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn system_calls_get_no_more_time_than_the_kernel_has_used() {
+        for (own_samples, call_samples, user, kernel, expected) in [
+            // The thread has mostly waited for a processor after its sleep.
+            (4, 96, 90, 10, [900, 100]),
+            // Page faults are time of the kernel, but belong to the code that has caused them.
+            (95, 5, 50, 50, [950, 50]),
+            // The thread has used less than one clock tick.
+            (1, 1, 0, 0, [500, 500]),
+            (0, 0, 5, 5, [1000, 0]),
+        ] {
+            let recording = Recording {
+                cpu_ns_last: 1000,
+                ticks_last: Ticks { user, kernel },
+                in_own_code: Samples([(vec![1], own_samples)].into()),
+                in_calls: Samples([(vec![2], call_samples)].into()),
+                ..Recording::default()
+            };
+            assert_eq!(recording.divide_cpu_time().map(|(_, ns)| ns), expected);
+        }
     }
 }

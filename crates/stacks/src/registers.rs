@@ -2,6 +2,7 @@
 
 use framehop::UnwindRegsNative;
 use nix::errno::Errno;
+use nix::libc;
 use nix::sys::ptrace;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -13,6 +14,27 @@ use crate::Error;
 pub(crate) struct Registers {
     pub(crate) instruction: u64,
     pub(crate) unwind: UnwindRegsNative,
+    /// The number of the system call of a stopped thread. It has no meaning if the thread is not in a call.
+    pub(crate) call: i64,
+}
+
+/// System calls that do little else than wait, and that all processors have.
+const WAITING_CALLS: [i64; 10] = [
+    libc::SYS_clock_nanosleep,
+    libc::SYS_epoll_pwait,
+    libc::SYS_epoll_pwait2,
+    libc::SYS_futex,
+    libc::SYS_nanosleep,
+    libc::SYS_ppoll,
+    libc::SYS_pselect6,
+    libc::SYS_restart_syscall,
+    libc::SYS_rt_sigtimedwait,
+    libc::SYS_wait4,
+];
+
+/// Whether the system call with this number does little else than wait.
+pub(crate) fn is_waiting_call(number: i64) -> bool {
+    WAITING_CALLS.contains(&number) || processor::OLD_WAITING_CALLS.contains(&number)
 }
 
 /// A thread that this process has stopped. The thread goes on when this value is dropped, or when this process ends.
@@ -58,7 +80,7 @@ impl Drop for Stopped {
     }
 }
 
-pub(crate) use processor::{of_waiting, set_missing_frame_pointer};
+pub(crate) use processor::{SYSTEM_CALL, of_waiting, set_missing_frame_pointer};
 
 #[cfg(target_arch = "x86_64")]
 mod processor {
@@ -67,6 +89,10 @@ mod processor {
     use super::{Pid, Registers, UnwindRegsNative, ptrace};
     use crate::threads::read_file;
 
+    /// The instruction `syscall`.
+    pub(crate) const SYSTEM_CALL: [u8; 2] = [0x0f, 0x05];
+    pub(super) const OLD_WAITING_CALLS: [i64; 3] =
+        [libc::SYS_epoll_wait, libc::SYS_poll, libc::SYS_select];
     /// Stands for a frame pointer that is not known. No memory has this address.
     const UNKNOWN: u64 = 1 << 62;
     /// Result of a system call that makes the kernel repeat the call, unless a signal handler runs first.
@@ -83,6 +109,7 @@ mod processor {
         Some(Registers {
             instruction,
             unwind: UnwindRegsNative::new(instruction, stack, UNKNOWN),
+            call: -1,
         })
     }
 
@@ -103,6 +130,7 @@ mod processor {
         Some(Registers {
             instruction: registers.rip,
             unwind: UnwindRegsNative::new(registers.rip, registers.rsp, registers.rbp),
+            call,
         })
     }
 
@@ -126,6 +154,10 @@ mod processor {
 mod processor {
     use super::{Pid, Registers, UnwindRegsNative, ptrace};
 
+    /// The instruction `svc #0`.
+    pub(crate) const SYSTEM_CALL: [u8; 4] = [0x01, 0x00, 0x00, 0xd4];
+    pub(super) const OLD_WAITING_CALLS: [i64; 0] = [];
+
     /// Always `None`: the return address is in a register that `/proc` does not show, so each thread must be stopped.
     pub(crate) fn of_waiting(_pid: u32, _tid: u32) -> Option<Registers> {
         None
@@ -140,6 +172,7 @@ mod processor {
         Some(Registers {
             instruction: registers.pc,
             unwind: UnwindRegsNative::new_with_ptr_auth_mask(mask, link, registers.sp, frame),
+            call: registers.regs[8].cast_signed(),
         })
     }
 

@@ -112,12 +112,36 @@ pub(crate) fn cpu_ns(pid: u32, tid: u32) -> Option<u64> {
         return Some(nanoseconds);
     }
 
-    // Kernels without scheduler statistics count clock ticks, in the fields 14 and 15 of proc_pid_stat(5).
+    // Kernels without scheduler statistics only count clock ticks.
+    let Ticks { user, kernel } = ticks(pid, tid)?;
+    Some((user + kernel) * (1_000_000_000 / rustix::param::clock_ticks_per_second().max(1)))
+}
+
+/// How long a thread has waited for a processor since its start, in nanoseconds. A wait counts when it has ended.
+pub(crate) fn run_delay_ns(pid: u32, tid: u32) -> Option<u64> {
+    read_file(pid, tid, "schedstat")?
+        .split(' ')
+        .nth(1)?
+        .parse()
+        .ok()
+}
+
+/// CPU time of a thread in clock ticks, by where the thread has spent it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Ticks {
+    pub(crate) user: u64,
+    pub(crate) kernel: u64,
+}
+
+/// Reads the fields 14 and 15 of proc_pid_stat(5).
+pub(crate) fn ticks(pid: u32, tid: u32) -> Option<Ticks> {
     let stat = read_file(pid, tid, "stat")?;
     let (_, fields) = stat.rsplit_once(") ")?;
-    let times = fields.split(' ').skip(11).take(2);
-    let ticks: u64 = times.filter_map(|it| it.parse::<u64>().ok()).sum();
-    Some(ticks * (1_000_000_000 / rustix::param::clock_ticks_per_second().max(1)))
+    let mut times = fields.split(' ').skip(11);
+    Some(Ticks {
+        user: times.next()?.parse().ok()?,
+        kernel: times.next()?.parse().ok()?,
+    })
 }
 
 fn state_in_words(state: char) -> &'static str {

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use framehop::{CacheNative, FrameAddress, MayAllocateDuringUnwind, Unwinder, UnwinderNative};
 
 use crate::modules::{self, Mapping};
-use crate::registers::{self, Registers, Stopped};
+use crate::registers::{self, Registers, SYSTEM_CALL, Stopped};
 use crate::{Error, frame_pointer};
 
 /// Deeper stacks are cut off.
@@ -32,6 +32,8 @@ pub(crate) struct Trace {
     pub(crate) addresses: Vec<u64>,
     /// Whether the outermost function was reached.
     pub(crate) is_complete: bool,
+    /// Whether the system call, if the thread is in one, does little else than wait.
+    pub(crate) is_waiting_call: bool,
 }
 
 /// The part of a stack that was read last.
@@ -80,6 +82,16 @@ impl Process {
         Ok(stopped.registers().map(|registers| self.unwind(registers)))
     }
 
+    /// Whether a thread that was stopped at this instruction is in a system call. The address is that after the call,
+    /// or that of the call itself if the kernel is going to repeat it.
+    pub(crate) fn is_in_system_call(&self, instruction: u64) -> bool {
+        let previous = instruction.saturating_sub(SYSTEM_CALL.len() as u64);
+        [previous, instruction].into_iter().any(|address| {
+            let mut code = [0; SYSTEM_CALL.len()];
+            self.memory.read_exact_at(&mut code, address).is_ok() && code == SYSTEM_CALL
+        })
+    }
+
     /// The name of the function at each address.
     pub(crate) fn names(&self, addresses: &BTreeSet<u64>) -> BTreeMap<u64, String> {
         let mut names = BTreeMap::new();
@@ -101,7 +113,10 @@ impl Process {
         };
         let mut registers = start.unwind;
         let mut frame = FrameAddress::from_instruction_pointer(start.instruction);
-        let mut trace = Trace::default();
+        let mut trace = Trace {
+            is_waiting_call: registers::is_waiting_call(start.call),
+            ..Trace::default()
+        };
         trace.addresses.push(start.instruction);
 
         while trace.addresses.len() < FRAMES_MAX {
