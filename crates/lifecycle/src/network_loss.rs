@@ -23,10 +23,13 @@ use crate::sequence::Request;
 mod tests;
 
 /// Time between two checks of the interfaces.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long all interfaces must be missing before the network counts as lost. A container that is being moved to
 /// another network has none for a moment.
 const MISSING_FOR: Duration = Duration::from_secs(10);
+
+/// The message with which `--exit-on-network-loss` begins a shutdown.
+pub const SHUTTING_DOWN: &str = "this container has lost its network; shutting down, so that its restart policy connects it again";
 
 /// The network interfaces of this process: two lines of headings, then a line for each interface.
 const INTERFACES: &str = "/proc/self/net/dev";
@@ -45,29 +48,31 @@ static HAS_ENDED_PROCESS: AtomicBool = AtomicBool::new(false);
 
 /// Decides from repeated checks of the interfaces whether the network is lost.
 #[derive(Debug, Default)]
-struct NetworkLoss {
+pub struct NetworkLoss {
     /// Whether there was ever an interface. A container with `--network none` never has one, and
     /// has nothing to lose.
     was_connected: bool,
     missing_since: Option<Instant>,
 }
 
+/// Whether this process can lose its network. In Kubernetes, a pod keeps its network when a container is restarted.
+/// Processes in the host's own network share it with no container.
+#[must_use]
+pub fn is_possible(in_kubernetes: bool) -> bool {
+    !in_kubernetes && !Path::new(SETTING_OF_HOST).exists()
+}
+
 /// Looks at the interfaces until the process ends, and makes the probes fail while the network is lost.
 /// With `shuts_down`, a loss starts a shutdown instead.
-///
-/// In Kubernetes, a pod keeps its network when a container is restarted. Processes in the host's
-/// own network share it with no container. Both are left alone.
 pub async fn watch(health: Arc<Health>, shuts_down: bool) {
     let lifecycle = &health.lifecycle;
-    if lifecycle.in_kubernetes || Path::new(SETTING_OF_HOST).exists() {
+    if !is_possible(lifecycle.in_kubernetes) {
         return;
     }
 
     let mut loss = NetworkLoss::default();
     loop {
-        // If the interfaces cannot be read, the network is assumed to be there.
-        let connected = is_connected().unwrap_or(true);
-        let is_lost = loss.update(connected, Instant::now());
+        let is_lost = loss.check();
         let was_lost = health.network_lost.swap(is_lost, Ordering::Relaxed);
         if is_lost && shuts_down {
             return shut_down(lifecycle);
@@ -82,13 +87,15 @@ pub async fn watch(health: Arc<Health>, shuts_down: bool) {
 
 /// Starts an ordinary shutdown, so that the state is saved.
 fn shut_down(lifecycle: &Lifecycle) {
-    tracing::error!(
-        target: "management",
-        "this container has lost its network; shutting down, so that its restart policy connects it again"
-    );
-    HAS_ENDED_PROCESS.store(true, Ordering::Relaxed);
+    tracing::error!(target: "management", "{SHUTTING_DOWN}");
+    set_has_ended_process();
     // This request is allowed in every state.
     let _ = lifecycle.request(Request::Shutdown);
+}
+
+/// Notes that the process ends because of `--exit-on-network-loss`, so that its exit code is not 0.
+pub fn set_has_ended_process() {
+    HAS_ENDED_PROCESS.store(true, Ordering::Relaxed);
 }
 
 /// Whether the process ends because of `--exit-on-network-loss`.
@@ -118,6 +125,13 @@ fn has_interface(table: impl BufRead) -> io::Result<bool> {
 // === impl NetworkLoss ===
 
 impl NetworkLoss {
+    /// Looks at the interfaces, and returns whether the network is lost. Call this every [`POLL_INTERVAL`].
+    pub fn check(&mut self) -> bool {
+        // If the interfaces cannot be read, the network is assumed to be there.
+        let connected = is_connected().unwrap_or(true);
+        self.update(connected, Instant::now())
+    }
+
     /// Records the result of a check at the time `now`, and returns whether the network is lost.
     fn update(&mut self, connected: bool, now: Instant) -> bool {
         if connected {

@@ -49,6 +49,17 @@ pub trait SavedState: Send + Sync {
         true
     }
 
+    /// Is called before each save that is not a download. `file` is the file in `--save-dir` that the save replaces.
+    ///
+    /// # Errors
+    /// The save must not take place.
+    fn before_save(&self, _file: Option<&Path>) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    /// Is called after each [`SavedState::before_save`], when the new state is on disk or the save has failed.
+    fn after_save(&self, _error: Option<&anyhow::Error>) {}
+
     /// Whether [`SavedState::save`] is of use without `--save-dir`, because it stores the state somewhere by itself.
     fn saves_by_itself(&self) -> bool {
         false
@@ -185,9 +196,15 @@ impl StateStore {
             ));
         }
         let file = path.as_ref().map(|path| path.display().to_string());
-        let write = move |image: &Image, state: &dyn SavedState| match path {
-            Some(path) => replace(&path, image, state).map(Some),
-            None => state.save(&mut io::sink()).map(|()| None),
+        let write = move |image: &Image, state: &dyn SavedState| {
+            let result = state
+                .before_save(path.as_deref())
+                .and_then(|()| match &path {
+                    Some(path) => replace(path, image, state).map(Some),
+                    None => state.save(&mut io::sink()).map(|()| None),
+                });
+            state.after_save(result.as_ref().err());
+            result
         };
         let result = self.run_exclusively(write).await?;
 

@@ -21,8 +21,9 @@ pub(crate) use shared::bare_command;
 /// The result of loading the configuration: a health check to make, or a program to run.
 #[derive(Debug)]
 pub enum Invocation<A> {
-    /// The `healthcheck` subcommand, which needs only the probe address.
-    Healthcheck(healthcheck::Request),
+    /// The `healthcheck` subcommand, which needs only the probe address. An error is kept apart from the others,
+    /// because it needs another exit code.
+    Healthcheck(Result<healthcheck::Request, LoadError>),
     /// The subcommand `ctl`, which needs only the way to the admin interface.
     Ctl(Box<ctl::Request>),
     /// A normal run or any other subcommand, with the complete configuration.
@@ -126,7 +127,11 @@ pub fn load_with_ctl<A: Args>(
     env: &dyn Environment,
     file: impl FnOnce(&Path) -> Result<FileSettings, ConfigError>,
 ) -> Result<Invocation<A>, LoadError> {
-    let mut command_line = CommandLine::new(image, command, argv.into_iter().collect(), env);
+    let argv: Vec<OsString> = argv.into_iter().collect();
+    // clap stops at a wrong flag, and so cannot tell which subcommand follows it.
+    let mut own_words = argv.iter().skip(1).take_while(|word| *word != "--");
+    let names_healthcheck = own_words.any(|word| word == "healthcheck");
+    let mut command_line = CommandLine::new(image, command, argv, env);
 
     // The flags of `ctl` are read apart, because an image may have flags with the same names and other meanings, such
     // as `--url`.
@@ -145,7 +150,13 @@ pub fn load_with_ctl<A: Args>(
         return Ok(Invocation::Ctl(Box::new(request)));
     }
 
-    let typed = command_line.parse_typed()?;
+    let typed = match command_line.parse_typed() {
+        Ok(typed) => typed,
+        Err(error) if error.use_stderr() && names_healthcheck => {
+            return Ok(Invocation::Healthcheck(Err(error.into())));
+        }
+        Err(error) => return Err(error.into()),
+    };
     let config = command_line.config_path(&typed);
     if let Some(("check", matches)) = typed.subcommand()
         && matches.get_flag("keys")
@@ -154,8 +165,8 @@ pub fn load_with_ctl<A: Args>(
     }
     if let Some(("healthcheck", matches)) = typed.subcommand() {
         let settings = config.and_then(|path| file(&path).ok()).unwrap_or_default();
-        let request = healthcheck_request(&command_line, &typed, matches, &settings)?;
-        return Ok(Invocation::Healthcheck(request));
+        let request = healthcheck_request(&command_line, &typed, matches, &settings);
+        return Ok(Invocation::Healthcheck(request.map_err(LoadError::from)));
     }
 
     command_line.refuse_typed_secrets(&typed)?;

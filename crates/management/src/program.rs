@@ -37,7 +37,12 @@ pub fn main<A>(
             termination::set(image.name, Topic::Error, error.failure().as_deref());
             error.report(image.name)
         }
-        Ok(Invocation::Healthcheck(request)) => healthcheck::main(image, &request),
+        Ok(Invocation::Healthcheck(Ok(request))) => healthcheck::main(image, &request),
+        Ok(Invocation::Healthcheck(Err(error))) => {
+            // Docker reserves the exit code 2 of a health check.
+            let _ = error.report(image.name);
+            ExitCode::FAILURE
+        }
         Ok(Invocation::Ctl(request)) => {
             signals::release();
             ctl::main(image, &request)

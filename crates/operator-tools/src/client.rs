@@ -70,6 +70,14 @@ impl Ctl<'_> {
         self.client.json(Method::GET, path, None).await
     }
 
+    /// Sends `POST` with a JSON body, and returns the answer.
+    ///
+    /// # Errors
+    /// The process cannot be reached, refuses the request, or does not answer in JSON.
+    pub async fn post(&self, path: &str, body: Value) -> Result<Value, Failure> {
+        self.client.json(Method::POST, path, Some(body)).await
+    }
+
     /// Sends `DELETE`, and ignores the body of the answer.
     ///
     /// # Errors

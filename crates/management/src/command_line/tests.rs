@@ -404,7 +404,7 @@ fn unknown_variables_are_warned_of_unless_kubernetes_or_a_dockerfile_put_them_th
 fn a_health_check_needs_nothing_but_the_probe_address() {
     let health_check = |argv: &[&str], env: &[(&str, &str)], yaml: &str| match from(argv, env, yaml)
     {
-        Ok(Invocation::Healthcheck(request)) => (request.addr.to_string(), request.kind),
+        Ok(Invocation::Healthcheck(Ok(request))) => (request.addr.to_string(), request.kind),
         other => panic!("{other:?}"),
     };
     use operator_tools::healthcheck::Kind::{Live, Ready};

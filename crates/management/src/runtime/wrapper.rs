@@ -29,6 +29,16 @@ impl Builder {
         builder.install_log();
         Ok(builder.signals(signals).any_port_if_taken())
     }
+
+    /// Installs only the log, for a wrapper that runs without the interface, and logs the warnings about the
+    /// configuration. All signals must be blocked, because the log has a thread.
+    ///
+    /// # Errors
+    /// As [`Builder::new`].
+    pub fn log_only(image: Image, shared: &SharedArgs) -> Result<(), StartError> {
+        Self::build(image, shared, super::Role::Wrapper)?.install_log();
+        Ok(())
+    }
 }
 
 impl Handle {

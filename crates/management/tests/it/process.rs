@@ -177,6 +177,25 @@ fn the_process_serves_passes_its_health_check_and_stops_on_request() {
 }
 
 #[test]
+fn a_wrong_health_check_exits_with_1_because_docker_reserves_2() {
+    for output in [
+        finished(
+            &["healthcheck"],
+            &[("EXAMPLE_IMAGE_PROBE_ADDR", "nonsense")],
+        ),
+        finished(&["healthcheck", "nonsense"], &[]),
+        finished(&["healthcheck", "--nonsense"], &[]),
+        finished(&["healthcheck", "--probe-addr", "nonsense"], &[]),
+        finished(&["--probe-addr", "nonsense", "healthcheck"], &[]),
+    ] {
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("nonsense"));
+    }
+    let help = finished(&["healthcheck", "--help"], &[]);
+    assert_eq!(help.status.code(), Some(0));
+}
+
+#[test]
 fn a_stuck_request_is_abandoned_and_a_third_signal_aborts() {
     let running = Running::start(&["--stuck", "2", "--grace", "300ms"]);
     running.until_ready();
