@@ -4,8 +4,10 @@ mod dump;
 mod health;
 mod install;
 mod interface;
+mod marks;
 mod panics;
 mod prepare;
+mod send_signal;
 mod start;
 mod state;
 mod status;
@@ -19,7 +21,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use management::{ConfigError, Loaded, Location, Subcommand, docs, published};
+use management::{Builder, ConfigError, Loaded, Location, Subcommand, docs, published};
 use rustix::process::{Pid, getpid};
 
 use crate::config::replaced::{self, Message};
@@ -52,7 +54,7 @@ pub fn main() -> ExitCode {
 
 fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     let target = match &loaded.subcommand {
-        Subcommand::Run if loaded.args.idle => return idle(&loaded),
+        Subcommand::Run if loaded.args.idle => return idle(loaded),
         Subcommand::Run => Target::Command(loaded.args.program.clone()),
         Subcommand::Check(_) => return check(&loaded),
         Subcommand::Other(name, matches) => match name.as_str() {
@@ -75,19 +77,42 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     loaded.shared.warnings.extend(warnings);
     let mut _announcement = None;
     if loaded.args.interface == Switch::Off {
-        loaded.shared.warnings.iter().for_each(|it| warn(it));
         _announcement = published::without_interface(&IMAGE);
     }
     Ok(exit_code(run(loaded, config)))
 }
 
 /// Waits for a request to stop, and reaps orphans meanwhile.
-fn idle(loaded: &Loaded<Args>) -> Result<ExitCode> {
+fn idle(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     if !loaded.args.program.is_empty() {
         let message = "this flag runs no program; remove it, or remove the program";
         return Err(ConfigError::message(loaded.effective.location("idle"), message).into());
     }
-    Ok(exit_code(run_plain(Config::plain(Target::Nothing))))
+    let warnings = combinations::idle_warnings(&loaded);
+    loaded.shared.warnings.extend(warnings);
+    Ok(exit_code(run_idle(&loaded)))
+}
+
+fn run_idle(loaded: &Loaded<Args>) -> Result<u8> {
+    let mut supervisor = Supervisor::new(Config::plain(Target::Nothing), Signals::block()?)?;
+    apply_shared_flags(loaded, &mut supervisor);
+    let _announcement = published::idle(&IMAGE);
+    Ok(supervisor.run())
+}
+
+/// Carries out the flags of all images that need no port, in a process that has no management interface.
+fn apply_shared_flags(loaded: &Loaded<Args>, supervisor: &mut Supervisor) {
+    let shared = &loaded.shared;
+    let wants_log = ["log", "log-format"]
+        .iter()
+        .any(|flag| combinations::is_set(loaded, flag));
+    let has_log = wants_log && Builder::log_only(IMAGE, shared).is_ok();
+    if !has_log {
+        shared.warnings.iter().for_each(|warning| warn(warning));
+    }
+    if shared.exit_on_network_loss {
+        supervisor.stop_on_network_loss(shared.kubernetes);
+    }
 }
 
 fn followed_target(loaded: &Loaded<Args>) -> Result<Target, ConfigError> {
@@ -132,6 +157,9 @@ fn run_plain(config: Config) -> Result<u8> {
 
 fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     let mut supervisor = Supervisor::new(config, Signals::block()?)?;
+    if loaded.args.interface == Switch::Off {
+        apply_shared_flags(&loaded, &mut supervisor);
+    }
     let tee = start::tee(&loaded.args, &mut supervisor);
     let interface = start::interface_and_program(loaded, &mut supervisor, tee.as_ref())?;
 
@@ -171,7 +199,12 @@ fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
         _ => None,
     };
     Config::load(loaded, Target::Nothing)?;
-    for warning in combinations::warnings(loaded, &Target::Nothing) {
+    let warnings = if args.idle {
+        combinations::idle_warnings(loaded)
+    } else {
+        combinations::warnings(loaded, &Target::Nothing)
+    };
+    for warning in warnings {
         warn(&format!("warning: {warning}"));
     }
 
@@ -207,7 +240,8 @@ fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
 }
 
 fn tables(text: &str) -> Result<String, docs::MarkerError> {
-    let endpoints = management::calls::endpoints(dump::CALLS);
+    let mut endpoints = management::calls::endpoints(dump::CALLS);
+    endpoints.extend(management::calls::endpoints(send_signal::CALLS));
     docs::readme(
         text,
         &IMAGE,

@@ -137,8 +137,9 @@ pub(crate) fn command() -> Command {
 /// Reads flags, environment variables and the configuration file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
     let argv = std::env::args_os();
-    management::load(
+    management::load_with_ctl(
         &IMAGE,
+        crate::ctl::COMMANDS,
         command(),
         argv,
         &ProcessEnvironment,

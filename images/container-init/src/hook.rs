@@ -10,7 +10,7 @@ use management::duration;
 use crate::probe::{self, Caller, Probe};
 
 /// Time between two tries to reach a program that is still starting.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A command to run, or a URL that gets a `POST` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,8 +24,8 @@ pub(crate) enum Hook {
 #[error("{reason}")]
 pub(crate) struct Failure {
     reason: String,
-    /// Whether no server was listening or the status was 503, so that the request can be sent again.
-    is_too_early: bool,
+    /// Whether no server was listening or the status was 502 or 503, so that the request can be sent again.
+    pub(crate) is_too_early: bool,
 }
 
 impl Hook {
@@ -133,7 +133,8 @@ async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Res
     if !answer.status().is_success() {
         return Err(Failure {
             reason: format!("status {}", answer.status()),
-            is_too_early: answer.status() == reqwest::StatusCode::SERVICE_UNAVAILABLE,
+            // A proxy in front of a program that does not listen yet answers with 502.
+            is_too_early: matches!(answer.status().as_u16(), 502 | 503),
         });
     }
 

@@ -6,6 +6,7 @@
 pub mod app;
 mod commands;
 mod config;
+mod ctl;
 mod hook;
 mod limits;
 mod metrics;

@@ -62,6 +62,7 @@ pub(crate) fn declared() -> Vec<Metric> {
     let mut families = Families::default();
     add_totals(&Totals::default(), &mut families);
     container::read(&mut families);
+    add_last_save(false, &mut families);
     add_fetch_result(true, &mut families);
     families.declared()
 }
@@ -111,6 +112,14 @@ fn add_totals(totals: &Totals, families: &mut Families) {
         "container_init_orphans_reaped_total",
         "Processes that container-init has reaped because their parent had ended",
         totals.orphans_reaped,
+    );
+}
+
+pub(crate) fn add_last_save(has_failed: bool, families: &mut Families) {
+    families.gauge(
+        "container_init_last_save_failed",
+        "1 if the last save of the state has failed, also one before a restart of the container, otherwise 0",
+        has_failed,
     );
 }
 

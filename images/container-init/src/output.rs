@@ -4,19 +4,26 @@
 //! those a few times a second. If the program writes faster than that, lines are missing in `ctl logs`, but never in the
 //! output of the container.
 
+mod pseudo_terminal;
+mod streams;
+
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, PipeReader, PipeWriter, Read, Write};
-use std::os::fd::AsFd;
+use std::io::{self, Read, Write};
 use std::sync::{Arc, Condvar, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use management::{Handle, NamedMutex};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use streams::Route;
+pub(crate) use streams::Streams;
+
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// Bytes that are read at once, which is all that a pipe holds.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// A pipe takes up to this many bytes at once, without bytes of another writer between them.
+const ATOMIC_BYTES: usize = 4096;
 /// Most bytes that wait to become log lines. Older ones are dropped.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 /// Estimated memory of a chunk in addition to its content, in bytes.
@@ -42,8 +49,8 @@ struct State {
     dropped: [u64; 2],
     /// Everything that the program has printed since [`Tee::begin_capture`].
     capture: Option<Vec<u8>>,
-    /// The pipes of the streams. A pipe is closed when its thread has copied it to its end.
-    pipes: Vec<Weak<PipeReader>>,
+    /// The routes of the streams. A route is closed when its thread has copied it to its end.
+    routes: Vec<Weak<Route>>,
 }
 
 struct Chunk {
@@ -53,29 +60,26 @@ struct Chunk {
 }
 
 impl Tee {
-    /// Starts the threads that copy. Returns the ends of the pipes for the program's standard output and error.
-    pub(crate) fn start() -> io::Result<(Arc<Self>, [PipeWriter; 2])> {
+    /// Starts the threads that copy, and returns the streams for the program. With `may_take_input`, the keys of a
+    /// terminal are passed on too.
+    pub(crate) fn start(may_take_input: bool) -> io::Result<(Arc<Self>, Streams)> {
         let tee = Arc::new(Self {
             state: NamedMutex::new("output", State::default()),
             changed: Condvar::new(),
         });
-        let stdout = tee.start_stream(0, io::stdout())?;
-        let stderr = tee.start_stream(1, io::stderr())?;
-        Ok((tee, [stdout, stderr]))
+        let (streams, routes) = Streams::open(may_take_input)?;
+        for (stream, route) in routes.into_iter().enumerate() {
+            tee.start_stream(stream, Arc::new(route))?;
+        }
+        Ok((tee, streams))
     }
 
-    fn start_stream(self: &Arc<Self>, stream: usize, output: impl AsFd) -> io::Result<PipeWriter> {
-        let output = File::from(output.as_fd().try_clone_to_owned()?);
-        let (reader, writer) = io::pipe()?;
-        // Programs that change their user open /dev/stdout again, which needs the permission of the pipe.
-        let _ = rustix::fs::fchmod(&writer, rustix::fs::Mode::from_raw_mode(0o622));
-        let reader = Arc::new(reader);
-        self.state.lock().pipes.push(Arc::downgrade(&reader));
+    fn start_stream(self: &Arc<Self>, stream: usize, route: Arc<Route>) -> io::Result<()> {
+        self.state.lock().routes.push(Arc::downgrade(&route));
 
         let tee = Arc::clone(self);
         let thread = std::thread::Builder::new().name(STREAMS[stream].to_owned());
-        thread.spawn(move || tee.copy(stream, &reader, &output))?;
-        Ok(writer)
+        thread.spawn(move || tee.copy(stream, &route)).map(drop)
     }
 
     /// Starts the thread that adds the program's lines to the log of the management interface.
@@ -88,14 +92,14 @@ impl Tee {
     /// Whether a stream has not been copied to its end.
     pub(crate) fn is_open(&self) -> bool {
         let state = self.state.lock();
-        state.pipes.iter().any(|pipe| pipe.strong_count() > 0)
+        state.routes.iter().any(|route| route.strong_count() > 0)
     }
 
     /// Whether a stream is still being copied although all its writers have closed it.
     pub(crate) fn has_last_output(&self) -> bool {
         let state = self.state.lock();
-        state.pipes.iter().filter_map(Weak::upgrade).any(|pipe| {
-            let mut sources = [PollFd::new(&*pipe, PollFlags::empty())];
+        state.routes.iter().filter_map(Weak::upgrade).any(|route| {
+            let mut sources = [PollFd::new(&route.source, PollFlags::empty())];
             let has_answered = poll(&mut sources, Some(&Timespec::default())).is_ok();
             has_answered && sources[0].revents().contains(PollFlags::HUP)
         })
@@ -117,11 +121,12 @@ impl Tee {
         self.state.lock().capture.take().unwrap_or_default()
     }
 
-    fn copy(&self, stream: usize, mut pipe: &PipeReader, output: &File) {
+    fn copy(&self, stream: usize, route: &Route) {
+        let mut source = &route.source;
         let mut buffer = vec![0; CHUNK_BYTES];
         let mut has_failed = false;
         loop {
-            let length = match pipe.read(&mut buffer) {
+            let length = match source.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(length) => length,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -130,7 +135,7 @@ impl Tee {
             self.keep(stream, &buffer[..length]);
             // Closing the pipe lets the program notice a closed output, as it would without this process. After other
             // errors, such as a full disk, the program goes on.
-            match write_all(output, &buffer[..length]) {
+            match write_chunk(route, &buffer[..length]) {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) if !has_failed => {
                     // The program starts before the log does, and a later failure must be reported then.
@@ -201,6 +206,19 @@ impl Tee {
             std::thread::park_timeout(PUBLISH_PAUSE);
         }
     }
+}
+
+/// Writes a chunk so that no line of the log can get into the middle of a short line.
+fn write_chunk(route: &Route, mut bytes: &[u8]) -> io::Result<()> {
+    while route.is_shared_pipe && bytes.len() > ATOMIC_BYTES {
+        let last_line_end = bytes[..ATOMIC_BYTES]
+            .iter()
+            .rposition(|byte| *byte == b'\n');
+        let (lines, rest) = bytes.split_at(last_line_end.map_or(ATOMIC_BYTES, |end| end + 1));
+        write_all(&route.destination, lines)?;
+        bytes = rest;
+    }
+    write_all(&route.destination, bytes)
 }
 
 /// Writes everything, also to an output that another process has made non-blocking.

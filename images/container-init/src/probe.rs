@@ -1,12 +1,14 @@
 //! Health checks of the program, and checks of the services that it waits for.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use management::duration;
 use management::secret::{hide_in_line, hide_in_words, redact_one};
+use reqwest::Url;
 
 use crate::config::values::http_url;
 use crate::program::Program;
@@ -132,7 +134,7 @@ impl Caller {
     async fn ask(&self, probe: &Probe) -> Result<(), String> {
         match probe {
             Probe::Http(url) => {
-                let answer = send(client(url)?.get(url)).await?;
+                let answer = send(check_client(url)?.get(url)).await?;
                 let status = answer.status();
                 // A server may log an error if its client leaves before the end of the answer.
                 let _ = http_client::body(answer, 64 * 1024).await;
@@ -163,12 +165,37 @@ impl Caller {
     }
 }
 
-/// A client for one request. No connection stays open, because a server with one thread would serve nothing else.
+/// A client for a hook or for the program's metrics. It verifies the certificate of another machine. A certificate
+/// seldom names a loopback address, where no other machine can answer.
 pub(crate) fn client(url: &str) -> Result<reqwest::Client, String> {
+    build_client(url, is_loopback(url))
+}
+
+/// A client for a check. Like the kubelet it accepts every certificate, unless it sends a password to another machine.
+fn check_client(url: &str) -> Result<reqwest::Client, String> {
+    let has_password =
+        Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
+    build_client(url, is_loopback(url) || !has_password)
+}
+
+/// A client for one request. No connection stays open, because a server with one thread would serve nothing else.
+fn build_client(url: &str, accepts_any_certificate: bool) -> Result<reqwest::Client, String> {
     let builder = http_client::builder(&[url])
         .user_agent(crate::IMAGE.name)
+        .tls_danger_accept_invalid_certs(accepts_any_certificate)
         .pool_max_idle_per_host(0);
     http_client::build(builder).map_err(|error| error.to_string())
+}
+
+fn is_loopback(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else {
+        return false;
+    };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost"
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 pub(crate) async fn send(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
@@ -193,6 +220,24 @@ mod tests {
             "exec:curl http://a/, http://b/",
         ] {
             assert_eq!(Probe::parse_list(two).unwrap().len(), 2, "{two}");
+        }
+    }
+
+    #[test]
+    fn only_this_machine_counts_as_loopback() {
+        for url in [
+            "https://127.0.0.1:1/",
+            "https://LOCALHOST/",
+            "https://u:p@[::1]/",
+        ] {
+            assert!(is_loopback(url), "{url}");
+        }
+        for url in [
+            "https://localhost.example/",
+            "https://localhost@app.example/",
+            "https://192.0.2.1/",
+        ] {
+            assert!(!is_loopback(url), "{url}");
         }
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Program {
     is_foreign: bool,
     /// Whether the program runs or will be started, or its processes, its save or its output are not finished.
     pub(crate) is_unfinished: AtomicBool,
+    /// Whether `--startup` or `--ready` has passed since the last start of the program.
+    pub(crate) has_passed_check: AtomicBool,
     pub(crate) commands: Commands,
     pub(crate) restarts: AtomicU64,
     pub(crate) orphans_reaped: AtomicU64,
@@ -36,6 +38,7 @@ impl Program {
             pid: AtomicI32::new(0),
             is_foreign,
             is_unfinished: AtomicBool::new(true),
+            has_passed_check: AtomicBool::new(false),
             commands: Commands::default(),
             restarts: AtomicU64::new(0),
             orphans_reaped: AtomicU64::new(0),
@@ -48,6 +51,7 @@ impl Program {
     }
 
     pub(crate) fn set_pid(&self, pid: Option<Pid>) {
+        self.has_passed_check.store(false, Ordering::Relaxed);
         self.pid.store(Pid::as_raw(pid), Ordering::Relaxed);
         // A program that is restarted during a pause is paused too.
         self.apply_pause();
@@ -85,6 +89,16 @@ impl Program {
             let is_own_helper = process.parent == Some(own) && is_helper(process.pid);
             !is_command && !is_own_helper
         })
+    }
+
+    /// The processes that are in the process group of the program's first process, without that one.
+    pub(crate) fn other_group_members(&self) -> Vec<Process> {
+        let Some(first) = self.pid().and_then(Process::read) else {
+            return Vec::new();
+        };
+        let mut members = self.processes();
+        members.retain(|process| process.pid != first.pid && process.group == first.group);
+        members
     }
 
     /// Kills all processes that `/proc` shows, also those that are started in the meantime.

@@ -18,59 +18,102 @@ use crate::config;
 use crate::spawn::{self, NotStarted};
 use crate::terminal::Terminal;
 
-/// The first argument of a step that takes the terminal. The exit code for a failure, the path of the program
-/// and all its arguments follow.
-const IN_TERMINAL: &str = "--start-in-terminal";
-/// The first argument of a step that does not.
-const DIRECTLY: &str = "--start-directly";
+/// What the step does with the terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TerminalAction {
+    None,
+    /// The step puts its process group into the foreground.
+    Foreground,
+    /// The step also blocks the signals with which a terminal suspends a program, as catatonit does.
+    ForegroundWithoutSuspension,
+    /// The step makes its standard input the controlling terminal of its new session.
+    Control,
+}
+
+impl TerminalAction {
+    const ALL: [Self; 4] = [
+        Self::None,
+        Self::Foreground,
+        Self::ForegroundWithoutSuspension,
+        Self::Control,
+    ];
+
+    /// The first argument of the step. The exit code for a failure, the path of the program and all its arguments follow.
+    fn argument(self) -> &'static str {
+        match self {
+            Self::None => "--start-directly",
+            Self::Foreground => "--start-in-terminal",
+            Self::ForegroundWithoutSuspension => "--start-without-suspension",
+            Self::Control => "--start-in-own-terminal",
+        }
+    }
+
+    fn carry_out(self) {
+        // Blocking and unblocking cannot fail with valid signals.
+        match self {
+            Self::None => {}
+            Self::Foreground => {
+                let background_write = SigSet::from(Signal::SIGTTOU);
+                let _ = background_write.thread_block();
+                go_to_foreground();
+                let _ = background_write.thread_unblock();
+            }
+            Self::ForegroundWithoutSuspension => {
+                let _ = (Signal::SIGTSTP | Signal::SIGTTIN | Signal::SIGTTOU).thread_block();
+                go_to_foreground();
+            }
+            Self::Control => {
+                // Without a controlling terminal, the program can still read and write.
+                let _ = rustix::process::ioctl_tiocsctty(std::io::stdin());
+            }
+        }
+    }
+}
+
+fn go_to_foreground() {
+    if let Some(terminal) = Terminal::open() {
+        terminal.give_to(unistd::getpgrp());
+    }
+}
+
+/// The binary of this process; `None` without `/proc`.
+pub(crate) fn own_binary() -> Option<&'static Path> {
+    Some(Path::new("/proc/self/exe")).filter(|path| path.exists())
+}
 
 /// The file and the arguments that start a program through the step; `None` if this binary cannot be found.
 /// `not_started_code` replaces the exit codes 126 and 127.
 pub(crate) fn command(
     path: &Path,
     arguments: &[OsString],
-    takes_terminal: bool,
+    action: TerminalAction,
     not_started_code: Option<u8>,
 ) -> Option<(PathBuf, Vec<OsString>)> {
-    let own_binary = PathBuf::from("/proc/self/exe");
-    let kind = if takes_terminal {
-        IN_TERMINAL
-    } else {
-        DIRECTLY
-    };
+    let own_binary = own_binary()?.to_owned();
     let code = not_started_code.map(|code| code.to_string());
     let step = [
         crate::IMAGE.name.into(),
-        kind.into(),
+        action.argument().into(),
         code.unwrap_or_default().into(),
         path.into(),
     ];
-    own_binary
-        .exists()
-        .then(|| (own_binary, [&step[..], arguments].concat()))
+    Some((own_binary, [&step[..], arguments].concat()))
 }
 
 /// Becomes the program if this process is the step. Returns `None` if it is not, and otherwise only after a failure.
 pub(crate) fn main() -> Option<NotStarted> {
     let mut words = std::env::args_os().skip(1);
-    let kind = words
-        .next()
-        .filter(|kind| kind == IN_TERMINAL || kind == DIRECTLY)?;
+    let first = words.next()?;
+    let action = TerminalAction::ALL
+        .into_iter()
+        .find(|action| first == action.argument())?;
     let not_started_code = words.next()?.to_str().and_then(|code| code.parse().ok());
     let path = PathBuf::from(words.next()?);
     let arguments: Vec<CString> = words
         .filter_map(|word| CString::new(word.as_bytes()).ok())
         .collect();
 
-    if kind == IN_TERMINAL
-        && let Some(terminal) = Terminal::open()
-    {
-        // Neither call can fail with a valid signal.
-        let background_write = SigSet::from(Signal::SIGTTOU);
-        let _ = background_write.thread_block();
-        terminal.give_to(unistd::getpgrp());
-        let _ = background_write.thread_unblock();
-    }
+    action.carry_out();
     // Rust ignores SIGPIPE, and the program would inherit that. A handler is not inherited.
     let _ = signal_hook::flag::register(Signal::SIGPIPE as i32, Arc::default());
 

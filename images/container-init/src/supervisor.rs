@@ -5,11 +5,12 @@ mod events;
 mod follow;
 mod foreign;
 mod job_control;
+mod network;
 mod originals;
 mod start;
 mod stop;
 
-use std::io::{self, PipeWriter};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use rustix::process::{self, Pid, WaitOptions};
 
 use crate::config::values::Restart;
 use crate::config::{Config, Target, Verbosity};
+use crate::output::Streams;
 use crate::program::Program;
 use crate::signal::{self, Received, Signal, Signals};
 use crate::terminal::Terminal;
@@ -28,6 +30,7 @@ use end::End;
 pub(crate) use events::{Event, Events, Sender};
 use follow::Follow;
 use foreign::Foreign;
+use network::NetworkWatch;
 use stop::Stop;
 
 /// The exit code after a failure of this process itself.
@@ -73,12 +76,13 @@ pub(crate) struct Supervisor {
     terminal: Option<Terminal>,
     /// Whether a shell has continued this process without the terminal.
     is_in_background: bool,
-    /// The pipes for the program's standard output and error, with `--logs tee`.
-    output: Option<[PipeWriter; 2]>,
+    /// The standard streams of the program, with `--logs tee`.
+    streams: Streams,
     /// The program of a sidecar.
     foreign: Option<Foreign>,
     /// The search of [`Target::Followed`].
     follow: Option<Follow>,
+    network: Option<NetworkWatch>,
     phase: Phase,
     last_end: Option<End>,
     /// The first signal that has asked for a stop.
@@ -150,7 +154,8 @@ impl Supervisor {
             observer: None,
             terminal: None,
             is_in_background: false,
-            output: None,
+            streams: Streams::default(),
+            network: None,
             foreign,
             follow,
             phase,
@@ -170,8 +175,8 @@ impl Supervisor {
         self.events.sender()
     }
 
-    pub(crate) fn set_output(&mut self, pipes: [PipeWriter; 2]) {
-        self.output = Some(pipes);
+    pub(crate) fn set_streams(&mut self, streams: Streams) {
+        self.streams = streams;
     }
 
     pub(crate) fn set_observer(&mut self, observer: Box<dyn Observer>) {
@@ -202,15 +207,18 @@ impl Supervisor {
             let has_children = self.reap();
             self.advance(has_children);
             self.advance_search(Instant::now());
+            self.advance_network_watch(Instant::now());
             if let Phase::Finished(exit_code) = self.phase {
                 self.program.set_paused(false);
-                self.output = None;
+                self.streams = Streams::default();
                 self.foreign = None;
                 return exit_code;
             }
 
             let next_search = self.follow.as_ref().and_then(|follow| follow.next_search);
-            self.wait(self.phase_end().into_iter().chain(next_search).min());
+            let next_network_check = self.network.as_ref().map(|watch| watch.next_check);
+            let times = [self.phase_end(), next_search, next_network_check];
+            self.wait(times.into_iter().flatten().min());
             while let Some(received) = self.signals.next() {
                 self.on_signal(received);
             }
@@ -382,6 +390,9 @@ impl Supervisor {
         }: Received,
     ) {
         let is_resize = signal == Signal::WINCH && is_from_kernel;
+        if is_resize {
+            self.streams.copy_size();
+        }
         if signal == Signal::CHILD || (is_resize && self.config.ignores_resize) {
             return;
         }
@@ -475,17 +486,14 @@ impl Supervisor {
         }
 
         // The program of a sidecar need not lead its group, and the number 1 as a group would mean all processes.
-        let processes = self.program.processes();
-        if let Some((first, others)) = processes.split_first() {
-            let members = others.iter().filter(|other| other.group == first.group);
-            members.for_each(|member| member.signal(signal));
-        }
+        let members = self.program.other_group_members();
+        members.iter().for_each(|member| member.signal(signal));
         false
     }
 
     /// Reports an ordinary event.
     fn report(&self, message: &str) {
-        if self.observer.is_some() {
+        if tracing::dispatcher::has_been_set() {
             tracing::info!("{message}");
         } else if self.config.verbosity == Verbosity::Everything {
             warn(message);

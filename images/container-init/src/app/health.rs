@@ -95,6 +95,7 @@ impl Health {
     ) {
         loop {
             if *running.borrow_and_update() {
+                state.iter().for_each(|state| state.program_has_started());
                 tokio::select! {
                     () = self.until_passed(startup.as_ref()) => {}
                     Ok(()) = running.changed() => continue,
@@ -148,6 +149,14 @@ impl Health {
             }
             tokio::time::sleep(self.every.min(STARTUP_PAUSE_MAX)).await;
         }
+        self.set_has_passed_check();
+    }
+
+    fn set_has_passed_check(&self) {
+        self.caller
+            .program
+            .has_passed_check
+            .store(true, Ordering::Relaxed);
     }
 
     /// Runs a check, unless the program cannot answer yet. `has_passed` is the previous result of the check.
@@ -180,6 +189,9 @@ impl Health {
             let has_passed = self.is_ready.load(Ordering::Relaxed);
             let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
             self.is_ready.store(result.is_ok(), Ordering::Relaxed);
+            if result.is_ok() && !self.caller.program.is_paused() {
+                self.set_has_passed_check();
+            }
             let was_ready = self.was_ready.fetch_or(result.is_ok(), Ordering::Relaxed);
             // A program that has just started is asked more often, so that it gets work as soon as it can.
             if result.is_ok() || was_ready || start.elapsed() >= self.every {

@@ -1,5 +1,7 @@
 //! Starts the management interface, which reports the health, the metrics and the state of the program.
 
+use std::cell::Cell;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +15,8 @@ use tokio::sync::{mpsc, watch};
 
 use super::dump::{self, Dumper};
 use super::health::Health;
+use super::marks::Marks;
+use super::send_signal::{self, Receiver};
 use super::state::State;
 use super::status::{KILLED, ProgramStatus};
 use super::work::Work;
@@ -30,6 +34,9 @@ use crate::supervisor::{Event, OWN_FAILURE, Observer, Sender, Supervisor};
 const NO_STATE: &str =
     "container-init does not know the state of the program; set --save and --restore";
 
+/// The exit codes that look like a clean stop: success, and the end by SIGINT or SIGTERM.
+const CLEAN_CODES: [u8; 3] = [0, 130, 143];
+
 /// The running management interface.
 pub(super) struct Interface {
     handle: Handle,
@@ -38,6 +45,7 @@ pub(super) struct Interface {
     /// Whether a command restores the state before the program starts.
     is_restored_first: bool,
     grace: Duration,
+    in_kubernetes: bool,
 }
 
 /// Passes on what the supervisor sees.
@@ -51,6 +59,10 @@ struct Link {
     /// Whether a command restores the state before the program starts.
     is_restored_first: bool,
     events: Sender,
+    program: Arc<Program>,
+    save_dir: Option<PathBuf>,
+    /// The marks of a sidecar's program, which are removed when it ends.
+    marks: Cell<Marks>,
 }
 
 impl Interface {
@@ -86,14 +98,13 @@ impl Interface {
             handle.without_saved_state(NO_STATE);
         }
         let state = State::new(&handle, &caller, &args, &shared, supervisor.sender());
-        let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
         let work = Arc::new(Work::new(
             &handle,
             caller.clone(),
             &args,
             supervisor.sender(),
             state.clone(),
-            has_drain,
+            &shared,
         ));
         handle.set_drain(Arc::<Work>::clone(&work));
         if !program.is_foreign() {
@@ -112,15 +123,30 @@ impl Interface {
             handle.runtime().clone(),
         ));
         handle.set_wrapped(Arc::<Metrics>::clone(&metrics) as Arc<dyn Wrapped>);
-        handle.set_metrics(move |families| metrics::read(&metrics, families));
+        let measured_state = state.clone();
+        handle.set_metrics(move |families| {
+            metrics::read(&metrics, families);
+            let has_failed = measured_state
+                .as_ref()
+                .is_some_and(|state| state.has_failed_save());
+            metrics::add_last_save(has_failed, families);
+        });
         handle.set_charts(metrics::CHARTS);
         let status = Arc::new(ProgramStatus::new(Arc::clone(&program), &args.program));
         let shown_status = Arc::clone(&status);
         handle.add_facts(move |facts| shown_status.describe(facts));
+        if let Some(state) = state.clone() {
+            handle.add_facts(move |facts| state.describe(facts));
+        }
         if let Some(Err(error)) = tee.map(|tee| tee.publish_to(handle.clone())) {
             tracing::warn!(%error, "starting a thread failed; `ctl logs` lacks the lines of the program");
         }
         let way = args.dump_signal.zip(tee.cloned());
+        let receiver = Receiver {
+            program: Arc::clone(&program),
+            is_group: args.group,
+        };
+        handle.add_admin_calls(send_signal::CALLS, receiver);
         handle.add_admin_calls(dump::CALLS, Dumper { program, way });
 
         let is_restored_first =
@@ -146,6 +172,9 @@ impl Interface {
             state: state.clone(),
             is_restored_first,
             events: supervisor.sender(),
+            program: Arc::clone(supervisor.program()),
+            save_dir: shared.save_dir.clone(),
+            marks: Cell::default(),
         }));
         Ok(Self {
             handle,
@@ -153,6 +182,7 @@ impl Interface {
             state,
             is_restored_first,
             grace: shared.grace,
+            in_kubernetes: shared.kubernetes,
         })
     }
 
@@ -186,6 +216,20 @@ impl Interface {
         self.handle.set_exit_code(exit_code);
         // The hook --save may still be uploading, or may itself have ended the program.
         supervisor.wait_while(self.grace, || self.is_saving());
+
+        // Without a file or a termination message, only the exit code can tell of a failed save when the log is gone.
+        let is_unrecorded = self
+            .state
+            .as_ref()
+            .is_some_and(|state| state.record_last_failure());
+        if is_unrecorded
+            && !self.in_kubernetes
+            && self.handle.is_shutting_down()
+            && CLEAN_CODES.contains(&exit_code)
+        {
+            exit_code = OWN_FAILURE;
+            self.handle.set_exit_code(exit_code);
+        }
         exit_code
     }
 
@@ -209,7 +253,7 @@ impl Interface {
 
     /// Whether a hook is saving the state, and a shutdown has not given it up.
     fn is_saving(&self) -> bool {
-        let is_running = |state: &Arc<State>| state.is_saving.load(Ordering::SeqCst);
+        let is_running = |state: &Arc<State>| state.is_saving();
         self.state.as_ref().is_some_and(is_running) && !has_ended(self.handle.state())
     }
 
@@ -307,6 +351,8 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
 
 impl Observer for Link {
     fn set_running(&self, is_running: bool) {
+        let marks = Marks::of(&self.program, self.save_dir.as_deref());
+        self.marks.replace(marks).remove_all();
         if is_running {
             self.status.started();
         } else if let Some(state) = &self.state {

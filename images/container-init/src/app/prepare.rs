@@ -4,17 +4,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use management::{Handle, LoggedReasons, blocking, duration};
+use management::{Handle, Loaded, LoggedReasons, blocking, duration};
 
 use super::state::State;
-use crate::config::Args;
+use crate::config::{Args, combinations};
 use crate::hook::Hook;
 use crate::probe::{Caller, Probe};
 use crate::supervisor::{Event, Supervisor};
 
 /// The name of the thread that prepares the start.
 pub(super) const THREAD: &str = "prepare";
-/// Time between two tries of `--wait-for`.
+/// Time between two tries of `--wait-for`, unless `--check-every` can only be meant for it.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Whether the program must wait.
@@ -22,14 +22,28 @@ pub(super) fn is_needed(args: &Args) -> bool {
     !args.wait_for.is_empty() || matches!(args.restore, Some(Hook::Command(_)))
 }
 
+/// The time between two tries of `--wait-for`. A long time that is meant for the health checks must not delay the start.
+pub(super) fn retry_pause(loaded: &Loaded<Args>) -> Duration {
+    let args = &loaded.args;
+    let has_other_checks = args.startup.is_some() || args.live.is_some() || args.ready.is_some();
+    if combinations::is_set(loaded, "check-every") && !has_other_checks {
+        return args.check_every;
+    }
+    args.check_every.min(RETRY_PAUSE)
+}
+
 /// Prepares on a thread of its own, so that the supervisor can act on signals meanwhile.
 pub(super) fn start(
     args: &Args,
+    retry_pause: Duration,
     supervisor: &Supervisor,
     state: Option<Arc<State>>,
     handle: Option<Handle>,
 ) -> io::Result<()> {
-    let args = args.clone();
+    let args = Args {
+        check_every: retry_pause,
+        ..args.clone()
+    };
     let events = supervisor.sender();
     let caller = Caller {
         program: Arc::clone(supervisor.program()),
@@ -89,6 +103,7 @@ async fn wait_for(
                 handle.explain_not_ready(format!("--wait-for has not passed yet: {reason}"));
             }
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        tokio::time::sleep(args.check_every.min(time_left)).await;
     }
 }

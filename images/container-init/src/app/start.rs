@@ -4,6 +4,7 @@
 //! that the user has named, is tried before the program.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use management::{Loaded, StartError};
@@ -27,9 +28,9 @@ pub(super) fn tee(args: &Args, supervisor: &mut Supervisor) -> Option<Arc<Tee>> 
         return None;
     }
     let _room_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
-    match Tee::start() {
-        Ok((tee, pipes)) => {
-            supervisor.set_output(pipes);
+    match Tee::start(supervisor.may_relay_terminal()) {
+        Ok((tee, streams)) => {
+            supervisor.set_streams(streams);
             Some(tee)
         }
         Err(error) => {
@@ -48,8 +49,9 @@ pub(super) fn interface_and_program(
     tee: Option<&Arc<Tee>>,
 ) -> Result<Option<Interface>> {
     let args = loaded.args.clone();
+    let retry_pause = prepare::retry_pause(&loaded);
     if args.interface == Switch::Off {
-        start_program(&args, supervisor, None)?;
+        start_program(&args, retry_pause, supervisor, None)?;
         return Ok(None);
     }
 
@@ -76,7 +78,7 @@ pub(super) fn interface_and_program(
         }
         Err(error) => return Err(error.into()),
     };
-    start_program(&args, supervisor, interface.as_ref())?;
+    start_program(&args, retry_pause, supervisor, interface.as_ref())?;
     Ok(interface)
 }
 
@@ -103,6 +105,7 @@ fn is_interface_first(loaded: &Loaded<Args>) -> bool {
 
 fn start_program(
     args: &Args,
+    retry_pause: Duration,
     supervisor: &mut Supervisor,
     interface: Option<&Interface>,
 ) -> Result<()> {
@@ -112,7 +115,13 @@ fn start_program(
     }
     let state = interface.and_then(Interface::state_to_restore_first);
     let handle = interface.map(Interface::handle).cloned();
-    Ok(prepare::start(args, supervisor, state, handle)?)
+    Ok(prepare::start(
+        args,
+        retry_pause,
+        supervisor,
+        state,
+        handle,
+    )?)
 }
 
 /// Whether a thread or a descriptor was refused. Other errors come from settings that the user must correct.

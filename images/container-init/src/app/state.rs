@@ -1,20 +1,26 @@
 //! Saves and restores the state of the program through the hooks `--save`, `--save-after-exit` and `--restore`.
 
-use std::fs::File;
+mod failure;
+mod slow_start;
+
+use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use management::facts::{Facts, Level};
 use management::{Handle, RestoreInterrupted, SaveTime, SavedState, SharedArgs, lock};
 
+use super::marks::{Mark, Marks};
 use crate::config::Args;
 use crate::hook::Hook;
-use crate::probe::Caller;
+use crate::probe::{Caller, Probe};
 use crate::scratch;
 use crate::supervisor::{Event, Sender};
+use failure::SaveFailure;
 
 /// Time within which the supervisor notices the end of a program whose connection has just broken.
 const END_NOTICED_WITHIN: Duration = Duration::from_millis(500);
@@ -27,6 +33,9 @@ pub(super) struct State {
     save_after_exit: Option<Hook>,
     restore: Option<Hook>,
     timeout: Duration,
+    startup: Option<Probe>,
+    ready: Option<Probe>,
+    check_timeout: Duration,
     /// The value of `--save-dir`.
     folder: Option<PathBuf>,
     /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
@@ -39,14 +48,33 @@ pub(super) struct State {
     /// Whether the last run of `--restore` has failed because the program has ended or a shutdown has begun.
     was_interrupted: AtomicBool,
     /// Whether a hook is saving the state.
-    pub(super) is_saving: AtomicBool,
+    is_hook_saving: AtomicBool,
     /// Whether `--save-after-exit` has succeeded.
     has_saved_after_exit: AtomicBool,
     /// Whether a stop had no time for its second save.
     has_skipped_save: AtomicBool,
     /// How long the last save took; `None` if it is still running.
     save_duration: Mutex<Option<Duration>>,
+    origin: Mutex<Origin>,
+    /// Whether the restore of a start is running, and not that of `ctl state restore`.
+    is_starting: AtomicBool,
+    /// Whether the present save has passed the checks of [`SavedState::before_save`].
+    has_begun_save: AtomicBool,
+    failure: SaveFailure,
+    failure_loaded: Once,
     events: Sender,
+}
+
+/// Where the data of the running program comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// The program has just started, and gets the saved state.
+    Restore,
+    /// The program has got the saved state earlier, or its data has been saved since. A restore would undo its work.
+    Continued,
+    /// A sidecar has found an old program that no sidecar has looked after. The saved state may have data that the
+    /// program lacks, and the other way round.
+    Unknown,
 }
 
 impl State {
@@ -68,17 +96,36 @@ impl State {
             save_after_exit: args.save_after_exit.clone(),
             restore: args.restore.clone(),
             timeout: args.hook_timeout,
+            startup: args.startup.clone(),
+            ready: args.ready.clone(),
+            check_timeout: args.check_timeout,
             folder: shared.save_dir.clone(),
             is_restored: AtomicBool::new(false),
             was_restored: AtomicBool::new(false),
             is_after_exit: AtomicBool::new(false),
             was_interrupted: AtomicBool::new(false),
-            is_saving: AtomicBool::new(false),
+            is_hook_saving: AtomicBool::new(false),
             has_saved_after_exit: AtomicBool::new(false),
             has_skipped_save: AtomicBool::new(false),
             save_duration: Mutex::default(),
+            origin: Mutex::new(Origin::Restore),
+            is_starting: AtomicBool::new(false),
+            has_begun_save: AtomicBool::new(false),
+            failure: SaveFailure::new(shared.save_dir.as_deref()),
+            failure_loaded: Once::new(),
             events,
         }))
+    }
+
+    /// Notes that a sidecar owes the state to a program that has just started, in case the sidecar is restarted before
+    /// the program can take it.
+    pub(super) fn program_has_started(&self) {
+        if self.restore.is_some() && self.caller.program.is_foreign() {
+            let marks = self.marks();
+            if self.find_origin(&marks) == Origin::Restore {
+                marks.set(Mark::AwaitsState);
+            }
+        }
     }
 
     /// Restores the state for a start or a restart of the program, and from then on lets a shutdown save it. Blocks
@@ -86,23 +133,96 @@ impl State {
     pub(super) fn restore_at_start(self: &Arc<Self>) {
         self.is_restored.store(false, Ordering::Relaxed);
         self.was_interrupted.store(false, Ordering::Relaxed);
-        if self.restore.is_some() && !self.is_restored_at_start() {
-            tracing::warn!(
-                "the state is not restored, because the program started long before this sidecar and may have newer \
-                 data; if it needs the saved state, run `ctl state restore FILE` before a stop overwrites that"
-            );
-        } else if self.restore.is_some() && self.folder.is_none() {
-            let has_succeeded = self.restore_without_folder();
-            if !has_succeeded {
-                return;
+        self.failure_loaded.call_once(|| self.failure.load());
+
+        let marks = self.marks();
+        let origin = self.find_origin(&marks);
+        *lock(&self.origin) = origin;
+        match origin {
+            _ if self.restore.is_none() => {}
+            Origin::Restore if self.folder.is_some() => {}
+            Origin::Restore => {
+                let has_succeeded = self.restore_without_folder();
+                if !has_succeeded {
+                    return;
+                }
             }
+            Origin::Continued => {
+                tracing::info!("the program has got its state from an earlier sidecar")
+            }
+            Origin::Unknown => tracing::warn!(
+                "the state is not restored, because the program started long before this sidecar and may have newer \
+                 data; if it needs the saved state, run `ctl state restore FILE`"
+            ),
         }
 
         if self.save.is_some() || self.save_after_exit.is_some() {
+            self.is_starting.store(true, Ordering::Relaxed);
             self.handle.keep_state(Arc::<Self>::clone(self));
+            self.is_starting.store(false, Ordering::Relaxed);
         }
         let is_restored = !self.was_interrupted.load(Ordering::Relaxed);
+        if is_restored && origin == Origin::Restore {
+            self.set_continued(&marks);
+        }
         self.is_restored.store(is_restored, Ordering::Relaxed);
+    }
+
+    fn marks(&self) -> Marks {
+        Marks::of(&self.caller.program, self.folder.as_deref())
+    }
+
+    fn find_origin(&self, marks: &Marks) -> Origin {
+        let program = &self.caller.program;
+        if marks.has(Mark::HasState) {
+            Origin::Continued
+        } else if !program.is_foreign()
+            || marks.has(Mark::AwaitsState)
+            || program.head_start() <= self.timeout
+        {
+            Origin::Restore
+        } else {
+            Origin::Unknown
+        }
+    }
+
+    /// Notes that the saved state has nothing that the program lacks.
+    fn set_continued(&self, marks: &Marks) {
+        *lock(&self.origin) = Origin::Continued;
+        if self.restore.is_some() {
+            marks.set(Mark::HasState);
+            marks.remove(Mark::AwaitsState);
+        }
+    }
+
+    /// Adds what an operator must know about the state to `ctl status`.
+    pub(super) fn describe(&self, facts: &mut Facts) {
+        if let Some(failure) = self.failure.text() {
+            facts.add(Level::Warning, "last save", &format!("failed at {failure}"));
+        }
+        if self.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
+            let reason = "not restored, because the program started long before this sidecar";
+            facts.add(Level::Warning, "saved state", reason);
+        }
+    }
+
+    /// Whether a hook is saving the state, or its result is being written.
+    pub(super) fn is_saving(&self) -> bool {
+        self.is_hook_saving.load(Ordering::SeqCst) || self.has_begun_save.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn has_failed_save(&self) -> bool {
+        self.failure.text().is_some()
+    }
+
+    /// Records a save that is missing when this process ends. Returns whether a save has failed and no file says so.
+    pub(super) fn record_last_failure(&self) -> bool {
+        let has_failed_save =
+            self.failure.is_open() || self.has_skipped_save.load(Ordering::Relaxed);
+        if let Some(loss) = self.loss().filter(|_| !self.failure.is_open()) {
+            self.failure.set(loss);
+        }
+        has_failed_save && self.failure.is_unrecorded()
     }
 
     /// Is called when the program has ended. A further start needs a restore of its own.
@@ -226,6 +346,34 @@ impl State {
         Ok(hook)
     }
 
+    /// Whether the program has loaded its state, as far as the checks tell. A save during a slow start would replace the
+    /// state by a part of it.
+    ///
+    /// # Errors
+    /// `--startup` says that the program is still starting.
+    fn has_loaded(&self) -> Result<bool> {
+        let program = &self.caller.program;
+        if self.is_after_exit.load(Ordering::SeqCst)
+            || program.has_passed_check.load(Ordering::Relaxed)
+        {
+            return Ok(true);
+        }
+        let Some(probe) = self.startup.as_ref().or(self.ready.as_ref()) else {
+            return Ok(true);
+        };
+
+        // The program may have finished its start since the last check.
+        let check = self.caller.check(probe, self.check_timeout);
+        let has_passed = program
+            .while_running(|| self.handle.runtime().block_on(check))
+            .is_ok();
+        ensure!(
+            has_passed || self.startup.is_none(),
+            "the program has not passed --startup yet"
+        );
+        Ok(has_passed)
+    }
+
     fn run_save_hook(&self, saved: &File) -> Result<()> {
         let program = &self.caller.program;
         let hook = self.save_hook()?;
@@ -244,9 +392,9 @@ impl SavedState for State {
         let is_after_exit = self.is_after_exit.load(Ordering::SeqCst);
         let start = Instant::now();
         *lock(&self.save_duration) = None;
-        self.is_saving.store(true, Ordering::SeqCst);
+        self.is_hook_saving.store(true, Ordering::SeqCst);
         let result = self.run_save_hook(&saved);
-        self.is_saving.store(false, Ordering::SeqCst);
+        self.is_hook_saving.store(false, Ordering::SeqCst);
         *lock(&self.save_duration) = Some(start.elapsed());
         result?;
         self.has_saved_after_exit
@@ -262,6 +410,34 @@ impl SavedState for State {
         Ok(())
     }
 
+    fn before_save(&self, file: Option<&Path>) -> Result<()> {
+        // A save that is refused here has taken no time, and may be tried again.
+        *lock(&self.save_duration) = Some(Duration::ZERO);
+        self.save_hook()?;
+        let includes_saved_state = self.has_loaded()? && *lock(&self.origin) != Origin::Unknown;
+
+        self.has_begun_save.store(true, Ordering::SeqCst);
+        self.failure.begin_save();
+        match file {
+            Some(file) if !includes_saved_state && file.exists() => keep_previous(file),
+            _ => Ok(()),
+        }
+    }
+
+    fn after_save(&self, error: Option<&anyhow::Error>) {
+        if !self.has_begun_save.load(Ordering::SeqCst) {
+            return;
+        }
+        match error {
+            Some(error) => self.failure.set(&format!("{error:#}")),
+            None => {
+                self.failure.clear();
+                self.set_continued(&self.marks());
+            }
+        }
+        self.has_begun_save.store(false, Ordering::SeqCst);
+    }
+
     fn restore(&self, _version: u32, input: &mut dyn Read) -> Result<()> {
         let hook = self.restore.as_ref().context("--restore is not set")?;
         let mut saved = scratch::file(self.folder.as_deref())?;
@@ -269,17 +445,29 @@ impl SavedState for State {
 
         let program = &self.caller.program;
         let pid = program.pid();
-        let call = self
-            .caller
-            .call_after_start(hook, Some(&saved), self.timeout);
+        let is_starting = self.is_starting.load(Ordering::Relaxed);
+        // A command runs before the program, except in a sidecar.
+        let needs_program = matches!(hook, Hook::Http(_)) || program.is_foreign();
+        let marks = self.marks();
+        let call = async {
+            if is_starting && needs_program {
+                self.restore_when_started(hook, &saved).await
+            } else {
+                self.caller
+                    .call_after_start(hook, Some(&saved), self.timeout)
+                    .await
+            }
+        };
         let Err(failure) = program.while_running(|| self.handle.runtime().block_on(call)) else {
+            self.set_continued(&marks);
             return Ok(());
         };
 
         if pid.is_some() {
             std::thread::park_timeout(END_NOTICED_WITHIN);
         }
-        if program.pid() == pid && !self.handle.is_shutting_down() {
+        let has_ended = program.pid() != pid || (needs_program && pid.is_none());
+        if !has_ended && !self.handle.is_shutting_down() {
             return Err(failure.into());
         }
         self.was_interrupted.store(true, Ordering::Relaxed);
@@ -287,8 +475,7 @@ impl SavedState for State {
     }
 
     fn is_restored_at_start(&self) -> bool {
-        // A sidecar may have been started or restarted long after its program.
-        self.caller.program.head_start() <= self.timeout
+        *lock(&self.origin) == Origin::Restore
     }
 
     fn saves_by_itself(&self) -> bool {
@@ -301,4 +488,25 @@ impl SavedState for State {
             None => SaveTime::ChosenByImage,
         }
     }
+}
+
+/// Copies a saved state that a save is about to replace, although the program may never have had it.
+fn keep_previous(file: &Path) -> Result<()> {
+    let mut copy = file.with_extension("state.kept");
+    let mut number = 1;
+    while copy.exists() {
+        number += 1;
+        copy = file.with_extension(format!("state.kept.{number}"));
+    }
+
+    // A save replaces the file and never changes it, so a link is as good as a copy, and needs no room.
+    fs::hard_link(file, &copy)
+        .or_else(|_| fs::copy(file, &copy).and_then(|_| File::open(&copy)?.sync_all()))
+        .with_context(|| format!("keeping the previous state as {} failed", copy.display()))?;
+    let copy = copy.display().to_string();
+    tracing::warn!(
+        copy,
+        "the program may never have loaded the previous state, so that state is kept as a copy"
+    );
+    Ok(())
 }

@@ -1,15 +1,17 @@
 //! Pauses, drains and stops the program when the management interface asks for that.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use management::lifecycle::Request;
-use management::{Critical, Drain, Handle, Load, lock};
+use management::{Critical, Drain, Handle, Load, SharedArgs, lock};
 use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
 
+use super::marks::{Mark, Marks};
 use super::state::State;
 use crate::config::Args;
 use crate::hook::{Failure, Hook};
@@ -46,7 +48,8 @@ struct Status {
 enum Task {
     /// Run `--drain` if this is true, and `--undrain` if it is false.
     SetDrained(bool),
-    /// The program has started, and must be drained if a drain was requested before.
+    /// The program has started, and must be drained if a drain was requested before. A program that an earlier sidecar
+    /// has left drained must take work again.
     Started,
     /// Drain the program if an earlier drain has failed, and then say that all hooks have ended.
     PrepareStop(oneshot::Sender<()>),
@@ -59,6 +62,7 @@ struct Hooks {
     drain: Option<Hook>,
     undrain: Option<Hook>,
     timeout: Duration,
+    save_dir: Option<PathBuf>,
     /// Whether the program should take no new work.
     is_drain_wanted: bool,
     /// Process ID of the program for which `--drain` need not run again.
@@ -73,8 +77,9 @@ impl Work {
         args: &Args,
         events: Sender,
         state: Option<Arc<State>>,
-        has_drain: bool,
+        shared: &SharedArgs,
     ) -> Self {
+        let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
         let (hooks, tasks) = mpsc::unbounded_channel();
         let program = Arc::clone(&caller.program);
         let status = Arc::new(Mutex::new(Status {
@@ -102,6 +107,7 @@ impl Work {
             drain: args.drain.clone(),
             undrain: args.undrain.clone(),
             timeout: args.hook_timeout,
+            save_dir: shared.save_dir.clone(),
             is_drain_wanted: false,
             drained: None,
             status: Arc::clone(&status),
@@ -160,7 +166,8 @@ impl Hooks {
                     self.set_drained(wanted).await;
                     lock(&self.status).unfinished -= 1;
                 }
-                Task::Started => self.drain_after_start(&tasks).await,
+                Task::Started if self.is_drain_wanted => self.drain_after_start(&tasks).await,
+                Task::Started => self.undo_earlier_drain().await,
                 Task::PrepareStop(done) => {
                     self.drain().await;
                     // The stop may have gone on without waiting.
@@ -206,12 +213,25 @@ impl Hooks {
         let is_needed = self.is_drain_wanted && pid.is_some() && pid != self.drained;
         let hook = self.drain.as_ref().filter(|_| is_needed)?;
 
+        self.marks().set(Mark::Drained);
         let is_last_try = self.handle.is_shutting_down();
         let result = self.caller.call(hook, None, None, self.timeout).await;
         if result.is_ok() || is_last_try {
             self.drained = pid;
         }
         Some(result)
+    }
+
+    async fn undo_earlier_drain(&mut self) {
+        if self.marks().has(Mark::Drained) {
+            tracing::info!("an earlier sidecar has left the program drained");
+            self.drained = self.caller.program.pid();
+            self.undrain().await;
+        }
+    }
+
+    fn marks(&self) -> Marks {
+        Marks::of(&self.caller.program, self.save_dir.as_deref())
     }
 
     async fn undrain(&mut self) {
@@ -224,6 +244,9 @@ impl Hooks {
         let is_running = self.caller.program.pid().is_some();
         if let Some(hook) = self.undrain.as_ref().filter(|_| is_running) {
             let result = self.caller.call(hook, None, None, self.timeout).await;
+            if result.is_ok() {
+                self.marks().remove(Mark::Drained);
+            }
             self.report("--undrain", result);
         }
     }

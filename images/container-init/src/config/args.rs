@@ -103,7 +103,7 @@ pub(crate) struct Args {
     /// Signal that makes the program print its stacks, for `ctl threads --dump`: QUIT for a JVM. Turns on --logs tee
     #[arg(long, value_name = "SIGNAL", value_parser = signal::parse)]
     pub(crate) dump_signal: Option<Signal>,
-    /// Whether the management interface is served. Without it, no port is opened and no thread is started
+    /// Whether the management interface is served. Without it, no port is opened
     #[arg(long, value_name = "SWITCH", default_value = "on", ignore_case = true)]
     pub(crate) interface: Switch,
     /// The program to run, and its arguments

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::Arg;
 use management::settings::Source;
 use management::{ConfigError, Loaded, duration};
 
@@ -25,7 +26,7 @@ const NEED_INTERFACE: [&str; 12] = [
 ];
 
 /// Flags that only adjust the interface, and so have no effect with `--interface off`.
-const ADJUST_INTERFACE: [&str; 12] = [
+const ADJUST_INTERFACE: [&str; 7] = [
     "watch-interval",
     "probe-addr",
     "admin-addr",
@@ -33,11 +34,15 @@ const ADJUST_INTERFACE: [&str; 12] = [
     "admin-token-file",
     "operate-token-file",
     "read-token-file",
+];
+
+/// Flags that have an effect with `--idle`.
+const USED_WHEN_IDLE: [&str; 5] = [
+    "idle",
+    "config",
     "log",
     "log-format",
-    "replicate-max",
-    "replicate-api",
-    "replicate-secret-file",
+    "exit-on-network-loss",
 ];
 
 /// Flags that are refused with `sidecar`.
@@ -55,11 +60,14 @@ const NEED_CHILD: [&str; 7] = [
 const NEED_NAMED_PROGRAM: [&str; 3] = ["stop", "save", "restore"];
 
 /// Flags that have an effect only together with one of the flags beside them.
-const ADJUST_OTHERS: [(&str, &[&str]); 4] = [
+const ADJUST_OTHERS: [(&str, &[&str]); 7] = [
+    ("replicate-max", &["replicate"]),
+    ("replicate-api", &["replicate"]),
+    ("replicate-secret-file", &["replicate"]),
     ("wait-timeout", &["wait-for"]),
     (
         "check-every",
-        &["startup", "live", "ready", "drain", "undrain"],
+        &["wait-for", "startup", "live", "ready", "drain", "undrain"],
     ),
     (
         "check-timeout",
@@ -156,6 +164,18 @@ pub(crate) fn warnings(loaded: &Loaded<Args>, target: &Target) -> Vec<String> {
     warnings
 }
 
+/// Names the flags that have no effect with `--idle`.
+pub(crate) fn idle_warnings(loaded: &Loaded<Args>) -> Vec<String> {
+    let command = super::command();
+    let flags = command.get_arguments().filter_map(Arg::get_long);
+    flags
+        .filter(|flag| is_set(loaded, flag) && !USED_WHEN_IDLE.contains(flag))
+        .map(|flag| {
+            format!("--{flag} has no effect with --idle, which runs no program and opens no port")
+        })
+        .collect()
+}
+
 /// Each flag that is set in vain, with the reason.
 fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static str, String)> {
     let args = &loaded.args;
@@ -175,13 +195,11 @@ fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static
         Target::Followed(_) | Target::Nothing => {}
     }
     if target.is_foreign() {
-        let reason = "in a sidecar, which passes on no signals";
-        if args.ignore_resize {
-            flags.push(("ignore-resize", reason.to_owned()));
-        }
-        if args.group && args.stop.is_none() {
-            flags.push(("group", format!("{reason} without --stop")));
-        }
+        flags.push((
+            "ignore-resize",
+            "in a sidecar, which passes on no signals".to_owned(),
+        ));
+        flags.push(("idle", "in a sidecar".to_owned()));
     }
     if args.logs == Logs::Inherit && args.dump_signal.is_some() {
         let reason = "with --dump-signal, which turns on --logs tee";

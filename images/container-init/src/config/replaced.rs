@@ -105,10 +105,8 @@ fn tini(mut options: Options) -> Result<Config, Message> {
     config.tool = Some(Tool::Tini);
     config.adopts_orphans = variable("TINI_SUBREAPER").is_some();
     config.signals_group = variable("TINI_KILL_PROCESS_GROUP").is_some();
-    if variable("TINI_VERBOSITY")
-        .is_some_and(|level| level.parse().is_ok_and(|level: u32| level >= 2))
-    {
-        config.verbosity = Verbosity::Everything;
+    if options.words == ["--version"] {
+        return Err(Message::answer("tini version 0.19.0"));
     }
 
     while let Some(option) = options.next() {
@@ -132,9 +130,17 @@ fn tini(mut options: Options) -> Result<Config, Message> {
             }
             "-l" => return Err(Message::answer(LICENCE)),
             "-h" => return Err(Message::answer(TINI_HELP)),
-            "--version" => return Err(Message::answer("tini version 0.19.0")),
+            "--version" => return Err(wrong("--version must be the only argument".to_owned())),
             _ => return Err(wrong(format!("unknown option {option}"))),
         }
+    }
+    // The variable outranks -v, and a text that is not a number counts as 0.
+    if let Some(level) = variable("TINI_VERBOSITY") {
+        config.verbosity = match level.trim().parse().unwrap_or(0_u32) {
+            0 => Verbosity::Quiet,
+            1 => config.verbosity.min(Verbosity::Orphans),
+            _ => Verbosity::Everything,
+        };
     }
     options.remove_late_dashes();
     options.finish(config).map_err(wrong)
@@ -215,6 +221,12 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
         config.verbosity = Verbosity::Everything;
     }
 
+    if variable("CATATONIT_LOG").is_some() {
+        return Err(wrong(
+            "catatonit reserves the variable CATATONIT_LOG; remove it".to_owned(),
+        ));
+    }
+
     let mut has_program = true;
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -227,7 +239,9 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
                     ..Message::answer(CATATONIT_HELP)
                 });
             }
-            "-V" | "--version" => return Err(Message::answer("tini version 0.1.7_catatonit")),
+            name if name == "-V" || "--version".starts_with(name) => {
+                return Err(Message::answer("tini version 0.1.7_catatonit"));
+            }
             _ => return Err(wrong(format!("unknown option {option}"))),
         }
     }
@@ -305,9 +319,11 @@ impl Options {
         parse(&text).map_err(|expected| format!("{option}: found {text:?}, {expected}"))
     }
 
-    /// Removes the dashes of `tini PROGRAM -- ARGUMENTS`, which tini and catatonit do not pass on.
+    /// Removes the dashes of `tini PROGRAM -- ARGUMENTS`, which tini and catatonit do not pass on. With
+    /// `POSIXLY_CORRECT`, they leave all words after the program alone.
     fn remove_late_dashes(&mut self) {
         if !self.has_dashes
+            && variable("POSIXLY_CORRECT").is_none()
             && let Some(dashes) = self.words.iter().position(|word| word == "--")
         {
             self.words.remove(dashes);

@@ -57,8 +57,9 @@ impl Supervisor {
             observer.exited(exit_code);
         }
         self.set_pid(None);
-        // After `bg`, the terminal belongs to the shell.
+        // After `bg`, the terminal belongs to the shell. The replaced tools never take it back.
         if let Some(terminal) = self.terminal.take()
+            && self.config.tool.is_none()
             && !self.is_in_background
         {
             terminal.give_to(nix::unistd::getpgrp());

@@ -1,7 +1,6 @@
 //! Starts the program.
 
 use std::ffi::OsString;
-use std::os::fd::AsFd;
 use std::time::Instant;
 
 use rustix::process::{Pid, Signal, getpid, kill_process_group, set_child_subreaper};
@@ -10,7 +9,7 @@ use super::{Phase, Supervisor, originals};
 use crate::config::replaced::Tool;
 use crate::config::{self, Config, Target};
 use crate::spawn::{self, Child, Isolation, NotStarted};
-use crate::step;
+use crate::step::{self, TerminalAction};
 use crate::terminal::Terminal;
 
 impl Supervisor {
@@ -41,6 +40,11 @@ impl Supervisor {
         }
     }
 
+    /// Whether `--logs tee` may pass on the keys of the terminal. The job of a shell must leave Ctrl-Z to the terminal.
+    pub(crate) fn may_relay_terminal(&self) -> bool {
+        !self.config.keeps_terminal() && leads_session() && step::own_binary().is_some()
+    }
+
     fn spawn(&mut self, words: &[OsString]) -> Result<Pid, NotStarted> {
         let path = spawn::find(&words[0]).and_then(spawn::ensure_runnable)?;
         let mut isolation = self.config.isolation;
@@ -51,7 +55,11 @@ impl Supervisor {
         self.is_in_background = terminal.as_ref().is_some_and(|it| !it.is_ours());
         // If this process is a shell's job, it must get Ctrl-Z itself, or the shell would not see it stop.
         let is_job = isolation == Isolation::Session && !leads_session();
-        if terminal.is_some() && (is_job || self.config.keeps_terminal()) {
+        let has_own_terminal = self.streams.has_own_terminal();
+        if has_own_terminal {
+            isolation = Isolation::Session;
+            terminal = None;
+        } else if terminal.is_some() && (is_job || self.config.keeps_terminal()) {
             // In a session of its own, the program can read and write the terminal, but gets no signals from it.
             isolation = Isolation::Session;
             terminal = None;
@@ -61,21 +69,29 @@ impl Supervisor {
             isolation = Isolation::Group;
         }
 
-        let needs_step =
-            terminal.is_some() || config::has_sockets(getpid()) || spawn::is_foreign_binary(&path);
+        let action = match terminal {
+            Some(_) if self.config.tool == Some(Tool::Catatonit) => {
+                TerminalAction::ForegroundWithoutSuspension
+            }
+            Some(_) => TerminalAction::Foreground,
+            None if has_own_terminal => TerminalAction::Control,
+            None => TerminalAction::None,
+        };
+        let needs_step = action != TerminalAction::None
+            || config::has_sockets(getpid())
+            || spawn::is_foreign_binary(&path);
         let not_started_code = self.config.not_started_code;
         let step = needs_step
-            .then(|| step::command(&path, words, terminal.is_some(), not_started_code))
+            .then(|| step::command(&path, words, action, not_started_code))
             .flatten();
         let (file, arguments) = step
             .as_ref()
             .map_or((&path, words), |(file, arguments)| (file, arguments));
-        let pipe = |stream: usize| self.output.as_ref().map(|pipes| pipes[stream].as_fd());
         let child = Child {
             path: file,
             arguments,
             isolation,
-            streams: [None, pipe(0), pipe(1)],
+            streams: self.streams.descriptors(),
         };
         let pid = child.start()?;
 

@@ -17,7 +17,6 @@ macro_rules! differences {
 differences! {
     NOT_STARTED = "The program cannot be started";
     NO_PATH = "`PATH` is not set";
-    TERMINAL_RETURNED = "A script has started the init process on a terminal, and the program ends";
     INIT_KILLED = "The init process is killed with SIGKILL, and is not process 1";
     FAULT_SIGNALS = "Another process sends SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGSYS, SIGTTIN or SIGTTOU";
     BLOCKED_SIGNALS = "The program's blocked signals";

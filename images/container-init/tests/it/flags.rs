@@ -31,7 +31,25 @@ fn the_start_warns_of_flags_that_do_less_than_expected() {
             "--admin-socket has no effect",
             true,
         ),
-        (Own, "--log-format=json", "--log-format has no effect", true),
+        (
+            Own,
+            "--log-format=json",
+            r#""message":"the program has ended"#,
+            true,
+        ),
+        (Own, "--log=error --hook-timeout=1s", "has no effect", false),
+        (
+            OwnWithInterface,
+            "--replicate-max=3",
+            "without --replicate",
+            true,
+        ),
+        (
+            Own,
+            "--check-every=1s --wait-for=file:/",
+            "has no effect",
+            false,
+        ),
         (
             Own,
             "--hook-timeout=1s",
@@ -74,16 +92,32 @@ fn the_start_warns_of_flags_that_do_less_than_expected() {
 fn a_sidecar_warns_of_flags_for_signals_that_it_never_sends() {
     let program = Child::start(child::command("sleep", &["600"]));
     let pid = program.pid().to_string();
-    let args = ["--group", "--ignore-resize", "sidecar", "--pid", &pid];
+    let args = ["--ignore-resize", "sidecar", "--pid", &pid];
     let sidecar = Wrapped::ready(&std::env::temp_dir(), &args);
 
-    for flag in ["--ignore-resize", "--group"] {
-        let line = sidecar.child.logged("check the configuration");
-        assert!(
-            line["warning"].as_str().unwrap().starts_with(flag),
-            "{line}"
-        );
-    }
+    let line = sidecar.child.logged("check the configuration");
+    assert!(
+        line["warning"]
+            .as_str()
+            .unwrap()
+            .starts_with("--ignore-resize"),
+        "{line}"
+    );
+}
+
+#[test]
+fn idle_warns_of_flags_that_need_a_program() {
+    let args = ["--idle", "--log-format=json", "--ready=file:ready"];
+    let idle = Child::start(child::command(BINARY, &args));
+
+    let line = idle.logged("check the configuration");
+    assert!(
+        line["warning"]
+            .as_str()
+            .unwrap()
+            .starts_with("--ready has no effect"),
+        "{line}"
+    );
 }
 
 #[test]

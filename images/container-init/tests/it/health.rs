@@ -193,3 +193,34 @@ fn the_open_port_does_not_show_the_arguments_of_a_check() {
         "exec:false …: the command ended with exit code 1",
     );
 }
+
+#[test]
+fn checks_and_local_hooks_accept_a_self_signed_certificate_for_another_name() {
+    if !crate::wrapped::is_installed("openssl") || !crate::wrapped::is_installed("python3") {
+        return;
+    }
+    let folder = tempdir().unwrap();
+    let script = r#"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=app.example \
+                        -keyout key.pem -out certificate.pem && cat key.pem certificate.pem > both.pem &&
+                    exec python3 "$0" "$1" both.pem"#;
+    let service = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/it/programs/https_service.py"
+    );
+    let port = testing::free_port().to_string();
+    let flags = ["ready", "drain"].map(|flag| format!("--{flag}=https://127.0.0.1:{port}/"));
+    let args = [
+        &flags[0], &flags[1], "--", "sh", "-c", script, service, &port,
+    ];
+
+    // An image may have no CA certificates.
+    let start = |mut command: std::process::Command| {
+        command
+            .env("SSL_CERT_FILE", "/dev/null")
+            .env("SSL_CERT_DIR", folder.path().join("none"));
+        Some(testing::Child::start(command))
+    };
+    let wrapped = Wrapped::start_by(folder.path(), &args, start).unwrap();
+    wrapped.until_status("/readyz", 200);
+    wrapped.ctl("drain");
+}

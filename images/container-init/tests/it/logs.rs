@@ -61,7 +61,13 @@ fn a_follower_sees_old_and_new_lines_of_both_streams() {
     let folder = tempdir().unwrap();
     let script =
         "echo first line; while read line; do echo \"out $line\"; echo \"err $line\" >&2; done";
-    let mut wrapped = Wrapped::ready(folder.path(), &["--logs=tee", "--", "sh", "-c", script]);
+    // The streams have their own names only if they lead to different places.
+    let start = |command| {
+        let redirection = ["sh", "-c", r#"exec "$@" > /dev/null"#, "sh"];
+        Some(Child::start(child::through(&redirection, &command)))
+    };
+    let args = ["--logs=tee", "--", "sh", "-c", script];
+    let mut wrapped = Wrapped::start_by(folder.path(), &args, start).unwrap();
     let follower = Child::start(wrapped.ctl_command("logs -f"));
     let until_line = |stream: &str, text: &str| {
         wait::until(&format!("the follower prints {text:?}"), || {
@@ -184,4 +190,18 @@ fn output_that_is_not_read_does_not_change_the_exit_code_of_a_stop() {
     pid_in(folder.path(), "pid");
     assert_eq!(wrapped.stop(), Some(3));
     wrapped.child.logged("the end of the program's output is lost, because the reader of the output did not take it in time");
+}
+
+#[test]
+fn lines_stay_whole_and_in_order_if_both_streams_are_one_pipe() {
+    let script =
+        r#"for number in $(seq 2000); do printf '%0300d\n' $number >&$((number % 2 + 1)); done"#;
+    let command =
+        crate::inits::Init::OwnWithInterface.command(&["--logs=tee"], &["bash", "-c", script]);
+    let merged = child::through(&["sh", "-c", r#"exec "$@" 2>&1"#, "sh"], &command);
+
+    let mut lines = crate::inits::run(merged).lines;
+    lines.retain(|line| line.contains(&"0".repeat(20)));
+    let expected: Vec<String> = (1..=2000).map(|number| format!("{number:0300}")).collect();
+    assert!(lines == expected, "lines are torn or out of order");
 }

@@ -4,8 +4,8 @@ use std::process::Command;
 
 use testing::child;
 
-use crate::differences::{DUMB_INIT_TERMINAL, TERMINAL_RETURNED};
-use crate::inits::Init::{self, Catatonit, DumbInit, OwnWithInterface, Tini};
+use crate::differences::DUMB_INIT_TERMINAL;
+use crate::inits::Init::{self, DumbInit, OwnWithInterface};
 use crate::inits::{ALL, CATATONIT, CONTAINER, DUMB_INIT, OWN, Outcome, PROGRAMS, TINI};
 use crate::inits::{compare, link_to, run, same};
 
@@ -69,7 +69,10 @@ fn a_shell_has_job_control() {
         "type:kill -KILL %1; exec sh -c 'exit 7'\n",
     ];
     // catatonit is left out, because it blocks the signal of Ctrl-Z.
-    let inits: Vec<_> = ALL.into_iter().filter(|init| *init != Catatonit).collect();
+    let inits: Vec<_> = ALL
+        .into_iter()
+        .filter(|init| !CATATONIT.contains(init))
+        .collect();
     same(&inits, "exit 7", |init| {
         on_terminal(
             &steps,
@@ -213,15 +216,62 @@ fn only_catatonit_gives_away_a_terminal_that_is_not_its_input() {
 }
 
 #[test]
-fn a_script_is_in_the_foreground_again_under_another_name_too() {
+fn tini_and_catatonit_leave_a_script_in_the_background() {
     let script = format!(r#""$@"; '{PROGRAMS}' place_on_terminal; exit $?"#);
-    let differences = [(
-        TERMINAL_RETURNED,
-        &[Tini, Catatonit][..],
-        "background, exit 0",
-    )];
-    compare(&ALL, "foreground, exit 0", &differences, |init| {
+    let scenario = |init: Init| {
         let command = init.command(&[], &["true"]);
         on_terminal(&[], &child::through(&["sh", "-c", &script, "sh"], &command))
+    };
+    same(&[TINI, CATATONIT].concat(), "background, exit 0", scenario);
+    same(&[DUMB_INIT, OWN].concat(), "foreground, exit 0", scenario);
+}
+
+#[test]
+fn ctrl_z_has_no_effect_under_catatonit() {
+    let steps = ["wait:ready", CTRL_Z, "wait:^Z", "type:hello\n"];
+    let program = ["python3", "-c", "print('ready'); print('=' + input())"];
+    same(&CATATONIT, "hello, exit 0", |init| {
+        on_terminal(&steps, &init.command(&[], &program))
     });
+}
+
+#[test]
+fn a_shell_is_interactive_while_its_output_is_copied() {
+    let start_job = format!("type:'{PROGRAMS}' sleep\n");
+    let steps = [
+        "wait:bash-",
+        &start_job,
+        "wait:ready",
+        CTRL_Z,
+        "wait:Stopped",
+        "type:kill -KILL %1; exec sh -c 'exit 7'\n",
+    ];
+    same(&[OwnWithInterface], "exit 7", |init| {
+        on_terminal(
+            &steps,
+            &init.command(
+                &["--dump-signal=QUIT"],
+                &["bash", "--norc", "+o", "history"],
+            ),
+        )
+    });
+}
+
+#[test]
+fn keys_and_a_new_size_reach_a_program_whose_output_is_copied() {
+    let interrupted = ["wait:ready", CTRL_C];
+    let sized = [
+        "sh",
+        "-c",
+        "echo ready; until [ \"$(stty size <&2)\" = '50 132' ]; do sleep 0.01; done",
+    ];
+    // With --stop, container-init keeps the keys for itself.
+    for flags in [&["--logs=tee"][..], &["--logs=tee", "--stop=INT"]] {
+        same(&[OwnWithInterface], "exit 130", |init| {
+            on_terminal(&interrupted, &init.command(flags, &[PROGRAMS, "sleep"]))
+        });
+        same(&[OwnWithInterface], "exit 0", |init| {
+            on_terminal(&["wait:ready", "resize"], &init.command(flags, &sized))
+        });
+    }
 }

@@ -1,0 +1,113 @@
+//! Keeps the failure of a save in a file, so that it outlasts the log and the next start can report it.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::SystemTime;
+
+use management::{lock, rfc3339};
+
+const FILE_NAME: &str = "container-init.save-failed";
+const UNFINISHED: &str = "the save did not finish; changes since the previous save are lost";
+
+/// The failure of the last save, which may be that of an earlier process.
+pub(super) struct SaveFailure {
+    /// `None` without `--save-dir`.
+    path: Option<PathBuf>,
+    status: Mutex<Status>,
+}
+
+#[derive(Default)]
+struct Status {
+    /// The time and the reason of the failure.
+    text: Option<String>,
+    /// Whether a save of this process has begun and has not succeeded.
+    is_open: bool,
+    /// Whether the file says so.
+    is_in_file: bool,
+}
+
+impl SaveFailure {
+    pub(super) fn new(folder: Option<&Path>) -> Self {
+        Self {
+            path: folder.map(|folder| folder.join(FILE_NAME)),
+            status: Mutex::default(),
+        }
+    }
+
+    /// Reports the failure that an earlier process has left behind. No save may be running.
+    pub(super) fn load(&self) {
+        let Some(Ok(bytes)) = self.path.as_ref().map(fs::read) else {
+            return;
+        };
+        // A full disk may have had room only for the name of the file.
+        let text = match String::from_utf8_lossy(&bytes).trim() {
+            "" => UNFINISHED.to_owned(),
+            text => text.to_owned(),
+        };
+        tracing::warn!(
+            failure = text,
+            "the last save before this start has failed, so the saved state lacks the latest changes"
+        );
+        lock(&self.status).text = Some(text);
+    }
+
+    /// Writes the file before a save, because a process that is killed during the save cannot write it.
+    pub(super) fn begin_save(&self) {
+        self.record(UNFINISHED);
+    }
+
+    pub(super) fn set(&self, reason: &str) {
+        let text = self.record(reason);
+        lock(&self.status).text = Some(text);
+    }
+
+    /// Forgets the failure after a save that has succeeded.
+    pub(super) fn clear(&self) {
+        if let Some(path) = &self.path {
+            // The save has just written to this folder, so only a missing file can make this fail.
+            let _ = fs::remove_file(path);
+        }
+        *lock(&self.status) = Status::default();
+    }
+
+    /// The time and the reason of the failure, if the last save has failed.
+    pub(super) fn text(&self) -> Option<String> {
+        lock(&self.status).text.clone()
+    }
+
+    /// Whether a save of this process has begun and has not succeeded.
+    pub(super) fn is_open(&self) -> bool {
+        lock(&self.status).is_open
+    }
+
+    /// Whether a save of this process has not succeeded, and no file says so.
+    pub(super) fn is_unrecorded(&self) -> bool {
+        let status = lock(&self.status);
+        status.is_open && !status.is_in_file
+    }
+
+    /// Writes the file, and returns its text.
+    fn record(&self, reason: &str) -> String {
+        lock(&self.status).is_open = true;
+        let text = format!("{}: {reason}", rfc3339(SystemTime::now()));
+        if let Some(path) = &self.path {
+            let is_in_file = write(path, &text).is_ok() || path.is_file();
+            lock(&self.status).is_in_file = is_in_file;
+        }
+        text
+    }
+}
+
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    // The reason may have the output of a hook, so other users must not read it.
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)?;
+    writeln!(file, "{text}")
+}

@@ -1,0 +1,81 @@
+//! Waits with the restore for a program that starts slowly, because a restore that fails sets the saved state aside.
+
+use std::fs::File;
+use std::time::{Duration, Instant};
+
+use super::State;
+use crate::hook::{Failure, Hook, RETRY_PAUSE};
+
+/// Time between two runs of a command that has failed.
+const COMMAND_PAUSE: Duration = Duration::from_millis(500);
+const WAITING: &str = "the program has not taken its saved state within --hook-timeout; the hook --restore goes on, and \
+                       nothing is saved until it succeeds";
+
+impl State {
+    /// Runs `--restore` until the program has taken or refused the state, the program has ended, or a stop has begun.
+    pub(super) async fn restore_when_started(
+        &self,
+        hook: &Hook,
+        input: &File,
+    ) -> Result<(), Failure> {
+        tokio::select! {
+            result = self.repeat_while_starting(hook, input) => result,
+            failure = self.until_interrupted() => Err(failure),
+        }
+    }
+
+    async fn repeat_while_starting(&self, hook: &Hook, input: &File) -> Result<(), Failure> {
+        // A program may listen long before it reads a request. A second request could overwrite newer data.
+        let (timeout, pause) = match hook {
+            Hook::Http(_) => (Duration::MAX, RETRY_PAUSE),
+            Hook::Command(_) => (self.timeout, COMMAND_PAUSE),
+        };
+        let start = Instant::now();
+        loop {
+            let Err(failure) = self.caller.call(hook, Some(input), None, timeout).await else {
+                return Ok(());
+            };
+            let is_too_early = match hook {
+                Hook::Http(_) => failure.is_too_early,
+                Hook::Command(_) => self.may_be_starting(start).await,
+            };
+            if !is_too_early {
+                return Err(failure);
+            }
+            self.handle
+                .explain_not_ready(format!("--restore has not succeeded yet: {failure}"));
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Whether a command may have failed only because the program of a sidecar does not answer yet.
+    async fn may_be_starting(&self, first_try: Instant) -> bool {
+        if self.startup.is_some() {
+            return false;
+        }
+        if first_try.elapsed() < self.timeout {
+            return true;
+        }
+        match &self.ready {
+            Some(probe) => self.caller.check(probe, self.check_timeout).await.is_err(),
+            None => false,
+        }
+    }
+
+    /// Returns when the program has ended or a stop has begun, and reports a long wait meanwhile.
+    async fn until_interrupted(&self) -> Failure {
+        let program = &self.caller.program;
+        let pid = program.pid();
+        let start = Instant::now();
+        let mut is_reported = false;
+        while pid.is_some() && program.pid() == pid && !self.handle.is_shutting_down() {
+            if !is_reported && start.elapsed() > self.timeout {
+                is_reported = true;
+                tracing::warn!("{WAITING}");
+                self.handle.explain_not_ready(WAITING.to_owned());
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Failure::from("the program has ended, or a stop has begun".to_owned())
+    }
+}
