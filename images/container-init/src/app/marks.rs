@@ -51,7 +51,8 @@ impl Marks {
         let name = format!("container-init-{}-{pid}-{start_ticks}", boot.trim());
 
         // A sidecar of another user cannot enter the program's root. The containers of a pod share `/dev/shm`.
-        let mut folders = vec![PathBuf::from(format!("/proc/{pid}/root/dev/shm"))];
+        let program_root = PathBuf::from(format!("/proc/{pid}/root"));
+        let mut folders = vec![program_root.join("dev/shm")];
         folders.extend(save_dir.map(Path::to_owned));
         folders.push("/dev/shm".into());
         let places = folders.iter().map(|folder| folder.join(&name)).collect();
