@@ -162,8 +162,9 @@ fn shell_setup(folder: &Path, _: &str) -> Setup {
 fn jvm_setup(_: &Path, _: &str) -> Setup {
     let port = free_port();
     let program = wrapped::java_service(port).join(" ");
+    // A JVM that gets a stop signal in the last phase of its own start fails with "Bad level" and exit code 1.
     let args = format!(
-        "--ready tcp://127.0.0.1:{port} --dump-signal QUIT -- {program} -Ddb.password={}",
+        "--exit-map 1=0 --ready tcp://127.0.0.1:{port} --dump-signal QUIT -- {program} -Ddb.password={}",
         secret()
     );
     setup(&args, &[])
