@@ -109,6 +109,7 @@ impl Commands {
             path: &path,
             arguments: &arguments,
             isolation: Isolation::Session,
+            folder: None,
             streams: [
                 input.or(Some(empty.as_fd())),
                 output.or(Some(printed.as_fd())),

@@ -43,6 +43,8 @@ pub(crate) struct Child<'a> {
     /// The arguments, beginning with the name of the program.
     pub(crate) arguments: &'a [OsString],
     pub(crate) isolation: Isolation,
+    /// The working folder, if it is not ours.
+    pub(crate) folder: Option<&'a Path>,
     /// Standard input, output and error. `None` leaves ours to the child.
     pub(crate) streams: [Option<BorrowedFd<'a>>; 3],
 }
@@ -116,6 +118,10 @@ impl Child<'_> {
     /// ends first.
     pub(crate) fn start(&self) -> Result<Pid, NotStarted> {
         self.spawn().map_err(|error| {
+            if let Some(folder) = self.folder {
+                // The explanation looks at the file, whose path may be relative. A failure only makes it less exact.
+                let _ = std::env::set_current_dir(folder);
+            }
             let number = error.raw_os_error().map_or(Errno::EINVAL, Errno::from_raw);
             NotStarted::new(self.path, number)
         })
@@ -132,6 +138,9 @@ impl Child<'_> {
             .stdin(stream(0)?)
             .stdout(stream(1)?)
             .stderr(stream(2)?);
+        if let Some(folder) = self.folder {
+            command.current_dir(folder);
+        }
         if self.isolation == Isolation::Group {
             command.process_group(0);
         }

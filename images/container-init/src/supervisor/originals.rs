@@ -1,7 +1,9 @@
 //! Does what tini, dumb-init and catatonit do with the terminal, with inherited files, and at the end of the program.
 
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::path::PathBuf;
 
+use rustix::fs::{Access, Mode, OFlags};
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process_group};
 
 use super::Supervisor;
@@ -19,6 +21,29 @@ pub(super) fn terminal_of(tool: Tool) -> Option<Terminal> {
         Tool::Tini | Tool::DumbInit => Terminal::of_input(),
         Tool::Catatonit => Terminal::controlling(),
     }
+}
+
+/// The working folder that this process has left.
+pub(super) struct LeftFolder {
+    /// A path that leads a child back to the folder, even if the folder has been removed.
+    pub(super) link: PathBuf,
+    _descriptor: OwnedFd,
+}
+
+/// Changes to `/` before the program starts, because a program of dumb-init finds its parent there from its first moment.
+/// If a child could not get back, returns `None` and leaves the change to [`Supervisor::release_inherited`].
+pub(super) fn leave_working_folder(tool: Option<Tool>) -> Option<LeftFolder> {
+    if tool != Some(Tool::DumbInit) {
+        return None;
+    }
+    let descriptor = rustix::fs::open(".", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let link = PathBuf::from(format!("/proc/self/fd/{}", descriptor.as_raw_fd()));
+    rustix::fs::access(&link, Access::EXEC_OK).ok()?;
+    std::env::set_current_dir("/").ok()?;
+    Some(LeftFolder {
+        link,
+        _descriptor: descriptor,
+    })
 }
 
 impl Supervisor {

@@ -87,10 +87,12 @@ impl Supervisor {
         let (file, arguments) = step
             .as_ref()
             .map_or((&path, words), |(file, arguments)| (file, arguments));
+        let folder = originals::leave_working_folder(self.config.tool);
         let child = Child {
             path: file,
             arguments,
             isolation,
+            folder: folder.as_ref().map(|folder| folder.link.as_path()),
             streams: self.streams.descriptors(),
         };
         let pid = child.start()?;

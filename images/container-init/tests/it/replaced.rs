@@ -198,6 +198,14 @@ fn dumb_init_leaves_the_working_folder_to_the_program() {
 }
 
 #[test]
+fn as_dumb_init_the_working_folder_is_left_before_a_program_with_a_relative_path_starts() {
+    same(&[AsDumbInit], "/, /usr, exit 0", |init| {
+        let program = ["bin/readlink", "/proc/1/cwd", "/proc/self/cwd"];
+        under_shell(r#"cd /usr; exec "$@""#, &init.command(&[], &program))
+    });
+}
+
+#[test]
 fn catatonit_leaves_inherited_files_to_the_program() {
     let script = "while [ -e /proc/1/fd/7 ]; do sleep 0.01; done; echo open >&7";
     same(&CATATONIT, "open, exit 0", |init| {
