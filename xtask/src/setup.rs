@@ -282,7 +282,10 @@ const LOG_WRITERS: [Need; 8] = [
 /// Installs everything that the commands of this program need.
 pub(crate) fn run() -> Result<()> {
     for_tests()?;
-    testing::python::install(testing::python::REDIS_APPLICATIONS).map_err(anyhow::Error::msg)?;
+    // A test would install these too, but within its own time limit.
+    for package in [testing::python::REDIS_APPLICATIONS, testing::python::MOTO] {
+        testing::python::install(package).map_err(anyhow::Error::msg)?;
+    }
     for_lints()?;
     install(&[&STAND_INS])?;
     for_containers()?;

@@ -195,7 +195,7 @@ fn objects_are_deleted_one_by_one() {
 /// The store is a mock of Amazon's, from the Python package `moto`.
 #[test]
 fn objects_have_the_configured_settings() {
-    let Some(programs) = testing::python::programs("moto[s3,server]==5.2.7") else {
+    let Some(programs) = testing::python::programs(testing::python::MOTO) else {
         return;
     };
     let port = testing::free_port();

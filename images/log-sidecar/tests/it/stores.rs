@@ -102,7 +102,7 @@ fn lines_are_saved_once_after_a_start_without_journal_and_store() {
 /// Another server, which takes everything that is signed anyhow, behind a way that loses conditions.
 #[test]
 fn lines_are_saved_once_in_a_store_that_ignores_conditional_writes() {
-    let Some(programs) = python::programs("moto[s3,server]==5.2.7") else {
+    let Some(programs) = python::programs(python::MOTO) else {
         return;
     };
     let port = free_port();
