@@ -75,6 +75,8 @@ impl Cache {
             for (election, holder) in self.holders_to_ask_about() {
                 let sent_at = Boottime::now();
                 let remaining = match self.time_to_live(holder.lease_id).await {
+                    // The time is endless while etcd changes its leader, and negative for an overdue lease.
+                    Ok(lease) if lease.ttl > lease.granted_ttl => continue,
                     Ok(lease) if lease.granted_ttl > 0 => Some(Duration::from_secs(lease.ttl)),
                     Ok(_) | Err(Error::NoLease) => None,
                     // The check of the copy reports that etcd does not answer.
