@@ -229,6 +229,18 @@ fn the_supervisor_alone_sends_sigterm_and_then_sigkill() {
 }
 
 #[test]
+fn exec_alone_kills_the_processes_below_a_frozen_supervisor() {
+    let (_sidecar, address) = patient_sidecar(&[]);
+    let flags = ["--ttl=8s", "--kill-after=200ms", "--exit-on-loss"];
+    let mut exec = exec(address, &flags, STUBBORN);
+    let pids = printed(&exec, "started", 2);
+
+    signal_supervisor(&exec, Signal::SIGSTOP);
+    assert_eq!(exec.end().code(), Some(75));
+    assert!(!pids.iter().any(|pid| is_running(pid)));
+}
+
+#[test]
 fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() {
     for is_pause in [true, false] {
         let (mut sidecar, address) = patient_sidecar(&[]);

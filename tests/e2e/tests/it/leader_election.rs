@@ -4,6 +4,8 @@
 //! The tests report the times to the next leader on stderr (`failover CASE MILLISECONDS`), and do
 //! not check them.
 
+mod exec;
+
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
