@@ -3,6 +3,7 @@
 //! The module `short` is a part of the gate.
 
 mod components;
+mod leader_exec;
 mod leader_service;
 mod leaders;
 mod raft;
