@@ -115,9 +115,9 @@ pub struct Settings {
     pub honor_labels: bool,
     /// Applied to every value, after milliseconds have become seconds.
     pub scale: Option<f64>,
-    /// What a sign before the value of a gauge means.
+    /// Whether a gauge value with a sign changes the gauge or replaces its value.
     pub signed_gauges: SignedGauges,
-    /// What becomes of characters outside ASCII in names of metrics and tags.
+    /// How characters outside ASCII are written in the names of metrics and tags.
     pub non_ascii_names: NonAsciiNames,
     /// Names of the tags and labels that are removed, in the form of a [`crate::Tag`]. Series that differ only in them are added up.
     pub drop_labels: Vec<String>,

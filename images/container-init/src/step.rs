@@ -18,7 +18,7 @@ use crate::config;
 use crate::spawn::{self, NotStarted};
 use crate::terminal::Terminal;
 
-/// What the step does with the terminal.
+/// How the program gets a terminal before it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TerminalAction {
     None,

@@ -20,7 +20,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after each question, which limits the load on etcd.
 const QUESTION_PAUSE: Duration = Duration::from_millis(5);
 
-/// What this sidecar knows about the expiry of a holder's etcd lease.
+/// The earliest time at which the etcd lease of a holder can expire, as far as this sidecar knows.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expiry {
     /// The lease does not expire before this time, as etcd has said.
