@@ -50,6 +50,15 @@ impl<'v> Decimal<'v> {
         Self::parse(value.get())
     }
 
+    /// The number that this value is, with or without quotes. Drivers of databases put decimals and large whole
+    /// numbers in quotes.
+    pub fn of_quoted(value: &'v RawValue) -> Option<Self> {
+        match value.get().strip_prefix('"') {
+            Some(rest) => Self::of_text(rest.strip_suffix('"')?),
+            None => Self::of(value),
+        }
+    }
+
     /// The number that a text consists of, as some programs send numbers in quotes. More spellings are known than
     /// JSON has: `+1`, `01` and `.5`.
     pub fn of_text(text: &'v str) -> Option<Self> {
@@ -280,7 +289,7 @@ fn written(is_negative: bool, digits: impl Iterator<Item = u8>, lowest: i64) -> 
 /// A sum divided by a count. A quotient that does not end is rounded, as 64-bit floating point is; one that
 /// ends has all its digits. There is none if the count is zero.
 pub fn average(sum: &str, count: &str) -> Option<String> {
-    let (sum, count) = (Decimal::parse(sum)?, Decimal::parse(count)?);
+    let (sum, count) = (Decimal::of_text(sum)?, Decimal::of_text(count)?);
     if count.sign == 0 {
         return None;
     }

@@ -15,7 +15,7 @@ use crate::decimal::Decimal;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// A place in a document, as RFC 6901 has it.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Pointer(String);
 
 /// The members of an object, by their names.
@@ -64,6 +64,32 @@ impl Pointer {
         let begin = value.get().as_ptr().addr() - text.as_ptr().addr();
         let end = begin + value.get().len();
         Some((text.get(..begin)?, value, text.get(end..)?))
+    }
+
+    /// The document with `value` at this place. Objects that are missing on the way there are added, and all other
+    /// text stays as it is. `None` if the place is missing and cannot be a member of an object.
+    pub(crate) fn set(&self, document: &RawValue, value: &str) -> Option<Box<RawValue>> {
+        if let Some((before, _, after)) = self.cut(document) {
+            return RawValue::from_string([before, value, after].concat()).ok();
+        }
+
+        let parent = self.ancestors().next()?;
+        let siblings = parent.of(document).filter(|siblings| !is_null(siblings));
+        let opening = siblings.map_or("{}", RawValue::get).strip_suffix('}')?;
+        let comma = if opening.trim_end() == "{" { "" } else { "," };
+        let name = Value::from(self.name()?);
+        parent.set(document, &format!("{opening}{comma}{name}:{value}}}"))
+    }
+
+    /// The last name in the pointer. `None` for the top level.
+    pub(crate) fn name(&self) -> Option<String> {
+        self.parts().next_back()
+    }
+
+    /// Whether both places are the same, or one is within the other.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let mut names = self.parts().zip(other.parts());
+        names.all(|(name, other_name)| name == other_name)
     }
 
     /// A document in which only this stands.
@@ -201,6 +227,27 @@ mod tests {
             assert_eq!([before, expected, after].concat(), text.trim(), "{place}");
         }
         assert!(Pointer::parse("/a~0~1b/2").unwrap().cut(document).is_none());
+    }
+
+    #[test]
+    fn setting_a_value_adds_missing_objects_and_keeps_all_other_text() {
+        for (place, text, expected) in [
+            ("/a", r#"{"a": 1, "b":1.10}"#, Some(r#"{"a": 7, "b":1.10}"#)),
+            ("/a", "{ }", Some(r#"{ "a":7}"#)),
+            (
+                "/a/b~1\"",
+                r#"{"c":{}}"#,
+                Some(r#"{"c":{},"a":{"b/\"":7}}"#),
+            ),
+            ("/a/b", r#"{"a":null}"#, Some(r#"{"a":{"b":7}}"#)),
+            ("/0/b", "[{}]", Some(r#"[{"b":7}]"#)),
+            ("/a/b", r#"{"a":"}"}"#, None),
+            ("/1", "[{}]", None),
+        ] {
+            let document = serde_json::from_str(text).unwrap();
+            let result = Pointer::parse(place).unwrap().set(document, "7");
+            assert_eq!(result.as_deref().map(RawValue::get), expected, "{text}");
+        }
     }
 
     #[test]

@@ -3,13 +3,13 @@
 pub mod builtin;
 mod concat;
 pub mod finding;
-mod group;
+pub mod group;
 mod instant;
 #[cfg(test)]
 mod model;
 mod nested;
 pub mod page;
 mod quantity;
-mod ranking;
+pub mod ranking;
 pub mod topk;
 pub mod total;

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::concat;
 use super::finding::Finding;
-use super::group::group;
+use super::group::Group;
 use super::nested::nest;
 use super::topk::TopK;
 use crate::decimal::{Decimal, average, sum};
@@ -44,15 +44,8 @@ pub enum Builtin {
         /// Where an answer has the number of values in its sum.
         count: Pointer,
     },
-    /// One entry for each key, with the sums of these numbers.
-    Group {
-        /// Where an answer has its list of entries.
-        at: Pointer,
-        /// Where an entry has its key.
-        key: Pointer,
-        /// Where an entry has the numbers that are added up.
-        sums: Vec<Pointer>,
-    },
+    /// One entry for each key, with the sums, extremes and averages of its values.
+    Group(Group),
     /// An object of numbers, which are added up name by name.
     Histogram(Pointer),
     /// Each entry of the lists once.
@@ -65,7 +58,7 @@ pub enum Builtin {
     Several(Vec<Builtin>),
 }
 
-/// The order in which `topk` sorts entries.
+/// The order in which entries are sorted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Order {
     /// The highest value comes first.
@@ -98,6 +91,9 @@ pub struct Merged {
 
 /// The answer of a shard.
 pub(super) type Document<'v> = (usize, &'v RawValue);
+
+/// Reads a number from a value: [`Decimal::of`], or [`Decimal::of_quoted`] where quotes are allowed.
+type ReadNumber<'v> = fn(&'v RawValue) -> Option<Decimal<'v>>;
 
 // === impl Builtin ===
 
@@ -137,16 +133,16 @@ impl Builtin {
             Self::TopK(TopK { at, .. }) | Self::Count(at) | Self::Union(at) => {
                 entries_at(document, at).map(drop)
             }
-            Self::Min(at) | Self::Max(at) => number_at("the leaf's answer", document, at).map(drop),
-            Self::Sum(at) => addend_at("the leaf's answer", document, at).map(drop),
-            Self::Average { sum, count } => check_average(document, sum, count),
-            Self::Group { at, sums, .. } => {
-                for entry in entries_at(document, at)? {
-                    for sum in sums {
-                        addend_at("an entry of the leaf's answer", entry, sum)?;
-                    }
-                }
-                Ok(())
+            Self::Min(at) | Self::Max(at) => {
+                number_at("the leaf's answer", document, at, Decimal::of).map(drop)
+            }
+            Self::Sum(at) => addend_at("the leaf's answer", document, at, Decimal::of).map(drop),
+            Self::Average { sum, count } => {
+                check_average("the leaf's answer", document, sum, count, Decimal::of)
+            }
+            Self::Group(group) => {
+                let entries = entries_at(document, &group.at)?;
+                entries.into_iter().try_for_each(|entry| group.check(entry))
             }
             Self::Histogram(at) => check_histogram(document, at),
             Self::Vote(at) => match at.of(document) {
@@ -237,9 +233,7 @@ impl Builtin {
                 let average = average.as_deref().unwrap_or("null");
                 format!("{{\"avg\":{average},\"count\":{count},\"sum\":{total}}}")
             }
-            Self::Group { at, key, sums } => {
-                at.document(group(&all_entries(documents, at), key, sums, findings)?)
-            }
+            Self::Group(group) => group.merge(documents, findings)?,
             Self::Histogram(at) => at.document(histogram(documents, at)?),
             Self::Union(at) => {
                 let mut entries = all_entries(documents, at);
@@ -278,9 +272,10 @@ fn number_at<'v>(
     whose: &str,
     value: &'v RawValue,
     at: &Pointer,
+    read: ReadNumber<'v>,
 ) -> Result<Option<Decimal<'v>>, String> {
     let found = at.of(value);
-    let number = found.and_then(Decimal::of);
+    let number = found.and_then(read);
     if number.is_none() && !found.is_some_and(is_null) {
         return Err(format!(
             "{whose} has no number at {at}: found {}",
@@ -291,12 +286,13 @@ fn number_at<'v>(
 }
 
 /// The number at a place, if it can be added up. `None` for `null`.
-fn addend_at<'v>(
+pub(super) fn addend_at<'v>(
     whose: &str,
     value: &'v RawValue,
     at: &Pointer,
+    read: ReadNumber<'v>,
 ) -> Result<Option<Decimal<'v>>, String> {
-    match number_at(whose, value, at)? {
+    match number_at(whose, value, at, read)? {
         Some(number) if !number.can_be_added() => Err(format!(
             "{whose} has a number at {at} that is too large or too long to be added up"
         )),
@@ -306,16 +302,22 @@ fn addend_at<'v>(
 
 /// Checks the sum and the count of a shard. One of them may be `null` only if the other is `null` or 0, because
 /// half of a pair would falsify the average.
-fn check_average(document: &RawValue, sum_at: &Pointer, count_at: &Pointer) -> Result<(), String> {
-    let sum = addend_at("the leaf's answer", document, sum_at)?;
-    let count = addend_at("the leaf's answer", document, count_at)?;
+pub(super) fn check_average<'v>(
+    whose: &str,
+    value: &'v RawValue,
+    sum_at: &Pointer,
+    count_at: &Pointer,
+    read: ReadNumber<'v>,
+) -> Result<(), String> {
+    let sum = addend_at(whose, value, sum_at, read)?;
+    let count = addend_at(whose, value, count_at, read)?;
     let (null_at, number_at) = match (sum, count) {
         (None, Some(count)) if !count.is_zero() => (sum_at, count_at),
         (Some(sum), None) if !sum.is_zero() => (count_at, sum_at),
         _ => return Ok(()),
     };
     Err(format!(
-        "the leaf's answer has no number at {null_at}: found null, although the number at \
+        "{whose} has no number at {null_at}: found null, although the number at \
          {number_at} is not 0"
     ))
 }
@@ -348,12 +350,24 @@ fn counts(value: &RawValue) -> Option<crate::json::Object<'_>> {
     }
 }
 
+/// The entries of the lists of all shards at a place, and the length of each shard's list.
+pub(super) fn entries_and_lengths<'v>(
+    documents: &[Document<'v>],
+    at: &Pointer,
+) -> (Vec<&'v RawValue>, Vec<usize>) {
+    let mut entries = Vec::new();
+    let mut lengths = Vec::with_capacity(documents.len());
+    for (_, document) in documents {
+        let shard_entries = at.of(document).and_then(list).unwrap_or_default();
+        lengths.push(shard_entries.len());
+        entries.extend(shard_entries);
+    }
+    (entries, lengths)
+}
+
 /// The entries of the lists of all shards at a place.
 fn all_entries<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<&'v RawValue> {
-    let lists = documents
-        .iter()
-        .filter_map(|(_, document)| list(at.of(document)?));
-    lists.flatten().collect()
+    entries_and_lengths(documents, at).0
 }
 
 /// The numbers of all shards at a place.

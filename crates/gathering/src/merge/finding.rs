@@ -18,6 +18,15 @@ pub enum Finding {
         /// Number of entries that each shard should send.
         needed: usize,
     },
+    /// `group`: a shard may have groups that it has not sent, so any sum may lack a part.
+    MissingGroups {
+        /// Number of the shard.
+        shard: usize,
+        /// Where the answer has its list of groups.
+        at: Pointer,
+        /// Number of groups that the shard has sent.
+        sent: usize,
+    },
     /// `group`: the entries of a group differ in a number or a timestamp that is copied from the first one.
     DifferentValues {
         /// Where an entry has the value.
@@ -50,13 +59,19 @@ impl fmt::Display for Finding {
                 "shard {shard} sent {sent} entries at {at} and may have others that belong into the \
                  result, so the answer is marked as degraded; let each leaf send its best {needed} \
                  different entries in the order of the route, or set `total` of `topk` to the place \
-                 where a leaf says how many it has"
+                 where a leaf says how many it has, or to `unchecked` if leaves send all entries"
+            ),
+            Self::MissingGroups { shard, at, sent } => write!(
+                out,
+                "shard {shard} sent {sent} groups at {at} and may have others, so the answer is marked \
+                 as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
+                 `group` to the place where a leaf says how many it has, or to `unchecked`"
             ),
             Self::DifferentValues { place } => write!(
                 out,
                 "the entries of a group have different values at {place}, and `group` copies the \
-                 first one, so the answer is marked as degraded; add the place to `sum`, remove it \
-                 from the answers of the leaves, or use a merge container"
+                 first one, so the answer is marked as degraded; name the place in `sum`, `count`, \
+                 `min`, `max` or `avg`, or remove it from the answers of the leaves"
             ),
             Self::DroppedList { place } => write!(
                 out,

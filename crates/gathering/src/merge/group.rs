@@ -1,89 +1,277 @@
 //! The merger `group`: makes one entry of all entries with the same key.
 //!
-//! The numbers that the route lists are added up, and all other values are copied from the first entry.
+//! The values that the route lists are merged as SQL would aggregate them, and all other values are copied from the
+//! first entry.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
+use std::slice;
 
 use serde_json::value::RawValue;
 
+use super::builtin::{Document, addend_at, check_average, entries_and_lengths};
 use super::finding::Finding;
 use super::quantity::is_quantity;
-use crate::decimal::{Decimal, sum};
-use crate::json::{Pointer, canonical, joined, list, object};
+use super::ranking::{SortField, check_places, rank_of_each, ranked};
+use super::total::{Total, apparent_limit};
+use crate::decimal::{Decimal, average, sum};
+use crate::json::{Pointer, canonical, describe, joined, list, object};
 
-/// Returns the list with one entry for each key.
-///
-/// # Errors
-/// No entry has a key, or a sum is too large.
-pub(super) fn group(
+const ENTRY: &str = "an entry of the leaf's answer";
+
+/// The options of the merger `group`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Group {
+    /// Where an answer has its list of entries.
+    pub at: Pointer,
+    /// Where an entry has the parts of its key. Without any, all entries are one group.
+    pub keys: Vec<Pointer>,
+    /// Where an entry has the sums and counts that are added up, including those of `averages`.
+    pub sums: Vec<Pointer>,
+    /// Lowest and highest values: a group gets the value that comes first in the order of the field.
+    pub extremes: Vec<SortField>,
+    /// Averages that are computed for each group.
+    pub averages: Vec<Average>,
+    /// The fields by which the merged groups are sorted. Without any, they keep the order of their first entries.
+    pub by: Vec<SortField>,
+    /// Number of groups in the result. `None` keeps all.
+    pub n: Option<usize>,
+    /// Where an answer says how many groups its leaf has.
+    pub total: Total,
+}
+
+/// An average of a group, from the sums and counts of its entries. An average of averages would be wrong.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Average {
+    /// Where the merged entry gets the average.
+    pub at: Pointer,
+    /// Where an entry has its sum.
+    pub sum: Pointer,
+    /// Where an entry has the number of values in its sum.
+    pub count: Pointer,
+}
+
+// === impl Group ===
+
+impl Group {
+    /// Checks that an entry of a leaf has the values that are merged.
+    pub(super) fn check(&self, entry: &RawValue) -> Result<(), String> {
+        for at in &self.sums {
+            addend_at(ENTRY, entry, at, Decimal::of_quoted)?;
+        }
+        for Average { sum, count, .. } in &self.averages {
+            check_average(ENTRY, entry, sum, count, Decimal::of_quoted)?;
+        }
+        for SortField { at, .. } in &self.extremes {
+            let found = at.of(entry);
+            if found.is_none_or(|value| value.get().starts_with('{')) {
+                let found = describe(found);
+                return Err(format!(
+                    "{ENTRY} has no value to compare at {at}: found {found}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the document with one entry for each key.
+    ///
+    /// # Errors
+    /// No entry has a place that the route names, or a sum is too large.
+    pub(super) fn merge(
+        &self,
+        documents: &[Document<'_>],
+        findings: &mut Vec<Finding>,
+    ) -> Result<String, String> {
+        let (entries, lengths) = entries_and_lengths(documents, &self.at);
+        let groups = self.groups(&entries)?;
+        findings.extend(self.missing_groups(documents, &lengths, groups.len()));
+        findings.extend(self.different_values(&entries, &groups));
+
+        let mut rows = Vec::with_capacity(groups.len());
+        for members in &groups {
+            rows.push(self.row_with_sums(&entries, members)?);
+        }
+        for field in &self.extremes {
+            set_extremes(&mut rows, field, &entries, &groups)?;
+        }
+        for average in &self.averages {
+            for row in &mut rows {
+                average.set(row)?;
+            }
+        }
+
+        let rows: Vec<&RawValue> = rows.iter().map(AsRef::as_ref).collect();
+        check_places(&rows, &self.by, 0)?;
+        let mut ranking = ranked(&rows, &self.by);
+        ranking.truncate(self.n.unwrap_or(rows.len()));
+        let chosen: Vec<&RawValue> = ranking.into_iter().map(|index| rows[index]).collect();
+        Ok(self.at.document(joined(&chosen)))
+    }
+
+    /// The indexes of the entries of each group, in the order in which the keys appear.
+    fn groups(&self, entries: &[&RawValue]) -> Result<Vec<Vec<usize>>, String> {
+        for key in &self.keys {
+            if !entries.is_empty() && entries.iter().all(|entry| key.of(entry).is_none()) {
+                return Err(format!(
+                    "no entry has a key at {key}; compare `key` of `group` with an answer of a leaf"
+                ));
+            }
+        }
+
+        let mut groups = Vec::<Vec<usize>>::new();
+        let mut numbers = HashMap::new();
+        for (index, entry) in entries.iter().enumerate() {
+            let number = *numbers.entry(self.key(entry)).or_insert(groups.len());
+            match groups.get_mut(number) {
+                Some(members) => members.push(index),
+                None => groups.push(vec![index]),
+            }
+        }
+        Ok(groups)
+    }
+
+    /// The text that all entries of a group have in common: the parts of the key, with commas between them. A missing
+    /// part is empty, so it differs from every value of JSON.
+    fn key<'v>(&self, entry: &'v RawValue) -> Cow<'v, str> {
+        let parts = self.keys.iter().map(|key| key.of(entry).map(canonical));
+        let parts = parts.map(Option::unwrap_or_default);
+        let key = parts.reduce(|key, part| format!("{key},{part}").into());
+        key.unwrap_or_default()
+    }
+
+    /// The first entry of a group, with the sums of the whole group.
+    fn row_with_sums<'v>(
+        &self,
+        entries: &[&'v RawValue],
+        members: &[usize],
+    ) -> Result<Cow<'v, RawValue>, String> {
+        let mut row = Cow::Borrowed(entries[members[0]]);
+        if members.len() == 1 {
+            return Ok(row);
+        }
+
+        for at in &self.sums {
+            let mut numbers = Vec::with_capacity(members.len());
+            let mut has_quotes = false;
+            for value in members.iter().filter_map(|&index| at.of(entries[index])) {
+                numbers.extend(Decimal::of_quoted(value));
+                has_quotes |= value.get().starts_with('"');
+            }
+            if numbers.is_empty() {
+                // All entries of this group have `null` here, and so has the result.
+                continue;
+            }
+
+            let mut total = sum(&numbers)?;
+            if has_quotes {
+                total = format!("\"{total}\"");
+            }
+            set(&mut row, at, &total)?;
+        }
+        Ok(row)
+    }
+
+    /// Finds a shard that may have left out groups. Unlike with `topk`, any such shard can falsify the result: a group
+    /// that is small in every shard can be the largest of all.
+    fn missing_groups(
+        &self,
+        documents: &[Document<'_>],
+        lengths: &[usize],
+        group_count: usize,
+    ) -> Option<Finding> {
+        // The usual mistake is to give the leaves the LIMIT that is meant for the result.
+        let longest = lengths.iter().copied().max();
+        let limit = if longest == self.n {
+            longest
+        } else {
+            apparent_limit(lengths)
+        };
+
+        for (&(shard, document), &sent) in documents.iter().zip(lengths) {
+            let has_more = if self.n.is_some() {
+                let looks_cut = Some(sent) == limit && sent < group_count;
+                self.total
+                    .has_more(document, &self.at, sent)
+                    .unwrap_or(looks_cut)
+            } else {
+                // Beside a list of all groups, `total` and `count` mostly count rows or money.
+                self.total
+                    .has_more_without_usual_numbers(document, &self.at, sent)
+                    .unwrap_or(false)
+            };
+            if has_more {
+                let at = self.at.clone();
+                return Some(Finding::MissingGroups { shard, at, sent });
+            }
+        }
+        None
+    }
+
+    /// Finds a quantity that is copied from the first entry of a group, although another entry contradicts it.
+    fn different_values(&self, entries: &[&RawValue], groups: &[Vec<usize>]) -> Option<Finding> {
+        let mut merged = self.sums.clone();
+        merged.extend(self.extremes.iter().map(|field| field.at.clone()));
+        merged.extend(self.averages.iter().map(|average| average.at.clone()));
+
+        let top = Pointer::default();
+        let place = groups.iter().find_map(|members| {
+            let first = Some(entries[members[0]]);
+            let mut others = members[1..].iter();
+            others.find_map(|&other| lost_quantity(first, entries[other], &top, &merged))
+        })?;
+        Some(Finding::DifferentValues { place })
+    }
+}
+
+// === impl Average ===
+
+impl Average {
+    /// Writes the average into a row that has the sum and the count of its whole group.
+    fn set(&self, row: &mut Cow<'_, RawValue>) -> Result<(), String> {
+        let sum = self.sum.of(row).and_then(Decimal::of_quoted);
+        let count = self.count.of(row).and_then(Decimal::of_quoted);
+        let both = sum.zip(count);
+        let average = both.and_then(|(sum, count)| average(sum.text(), count.text()));
+        set(row, &self.at, average.as_deref().unwrap_or("null"))
+    }
+}
+
+/// Gives each row the value of its group that comes first in the order of `field`.
+fn set_extremes(
+    rows: &mut [Cow<'_, RawValue>],
+    field: &SortField,
     entries: &[&RawValue],
-    key: &Pointer,
-    sums: &[Pointer],
-    findings: &mut Vec<Finding>,
-) -> Result<String, String> {
-    let mut groups = Vec::<Vec<&RawValue>>::new();
-    let mut places = HashMap::new();
-    for entry in entries {
-        let name = key.of(entry).map(canonical);
-        let place = *places.entry(name).or_insert(groups.len());
-        match groups.get_mut(place) {
-            Some(group) => group.push(entry),
-            None => groups.push(vec![entry]),
+    groups: &[Vec<usize>],
+) -> Result<(), String> {
+    // The entries of all groups are ranked together, because they all show whether texts stand for numbers.
+    let ranks = rank_of_each(&ranked(entries, slice::from_ref(field)));
+    for (row, members) in rows.iter_mut().zip(groups) {
+        let best = members.iter().min_by_key(|&&index| ranks[index]);
+        if let Some(value) = best.and_then(|&index| field.at.of(entries[index])) {
+            set(row, &field.at, value.get())?;
         }
     }
-
-    if !entries.is_empty() && places.keys().all(Option::is_none) {
-        return Err(format!(
-            "no entry has a key at {key}; compare `key` of `group` with an answer of a leaf"
-        ));
-    }
-
-    let lost_place = groups.iter().find_map(|group| {
-        let mut others = group[1..].iter();
-        others.find_map(|other| lost_quantity(Some(group[0]), other, &Pointer::default(), sums))
-    });
-    findings.extend(lost_place.map(|place| Finding::DifferentValues { place }));
-
-    let mut rows = Vec::with_capacity(groups.len());
-    for group in groups {
-        rows.push(row(&group, sums)?);
-    }
-    Ok(joined(&rows.iter().map(AsRef::as_ref).collect::<Vec<_>>()))
+    Ok(())
 }
 
-/// The first entry of a group, with the sums of the whole group.
-fn row(group: &[&RawValue], sums: &[Pointer]) -> Result<Box<RawValue>, String> {
-    let mut row = group[0].to_owned();
-    // The sum of one number is that number.
-    let places = if group.len() > 1 { sums } else { &[] };
-    for place in places {
-        let numbers = group
-            .iter()
-            .filter_map(|entry| Decimal::of(place.of(entry)?));
-        let numbers: Vec<Decimal<'_>> = numbers.collect();
-        if numbers.is_empty() {
-            // All entries of this group have `null` here, and so has the result.
-            continue;
-        }
-        let total = sum(&numbers)?;
-        // All other values of the first entry stay as they were written.
-        if let Some((before, _, after)) = place.cut(&row) {
-            let text = [before, &total, after].concat();
-            row = RawValue::from_string(text).map_err(|error| error.to_string())?;
-        }
-    }
-    Ok(row)
+fn set(row: &mut Cow<'_, RawValue>, at: &Pointer, value: &str) -> Result<(), String> {
+    let changed = at.set(row, value).ok_or_else(|| {
+        format!("an entry has no place for the result at {at}; let the leaves send `null` there")
+    })?;
+    *row = Cow::Owned(changed);
+    Ok(())
 }
 
-/// Finds a quantity in `other` that is not added up, and that the `copied` value lacks or contradicts. Both values
+/// Finds a quantity in `other` that is not `merged`, and that the `copied` value lacks or contradicts. Both values
 /// stand at `place` of their entries.
 fn lost_quantity(
     copied: Option<&RawValue>,
     other: &RawValue,
     place: &Pointer,
-    sums: &[Pointer],
+    merged: &[Pointer],
 ) -> Option<Pointer> {
-    if copied.is_some_and(|copied| copied.get() == other.get()) || sums.contains(place) {
+    if copied.is_some_and(|copied| copied.get() == other.get()) || merged.contains(place) {
         return None;
     }
 
@@ -91,14 +279,14 @@ fn lost_quantity(
         let copied_members = copied.and_then(object).unwrap_or_default();
         return object(other)?.iter().find_map(|(name, member)| {
             let copied = copied_members.get(name).copied();
-            lost_quantity(copied, member, &place.child(name), sums)
+            lost_quantity(copied, member, &place.child(name), merged)
         });
     }
     if other.get().starts_with('[') {
         let copied_items = copied.and_then(list).unwrap_or_default();
         return list(other)?.iter().enumerate().find_map(|(index, item)| {
             let copied = copied_items.get(index).copied();
-            lost_quantity(copied, item, &place.child(&index.to_string()), sums)
+            lost_quantity(copied, item, &place.child(&index.to_string()), merged)
         });
     }
 
@@ -107,34 +295,4 @@ fn lost_quantity(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn copied_numbers_that_differ_are_reported() {
-        let key = Pointer::parse("/k").unwrap();
-        let sums = ["/n", "/a~1b/0"].map(|place| Pointer::parse(place).unwrap());
-        for (first, second, expected) in [
-            (r#""max":10"#, r#""max":99"#, Some("/max")),
-            (r#""max":10"#, r#""max":1e1"#, None),
-            (r#""max":"9.89""#, r#""max":"9.92""#, Some("/max")),
-            (r#""max":null"#, r#""max":99"#, Some("/max")),
-            (r#""max":10"#, r#""max":null"#, None),
-            (r#""unit":"kg""#, r#""max":99"#, Some("/max")),
-            (r#""s":{"p":[1,2]}"#, r#""s":{"p":[1,3]}"#, Some("/s/p/1")),
-            (r#""at":"2026-01-09""#, r#""at":"2026-01-10""#, Some("/at")),
-            (r#""max":"1""#, r#""max":"+Inf""#, Some("/max")),
-            (r#""name":"Köln""#, r#""name":"Cologne""#, None),
-            (r#""n":1,"a/b":[1,5]"#, r#""n":2,"a/b":[2,5]"#, None),
-        ] {
-            let text = format!(r#"[{{"k":1,{first}}},{{"k":2,"max":0}},{{"k":1.0,{second}}}]"#);
-            let entries = list(serde_json::from_str(&text).unwrap()).unwrap();
-            let mut findings = Vec::new();
-            group(&entries, &key, &sums, &mut findings).unwrap();
-
-            let expected = expected.and_then(Pointer::parse);
-            let expected = expected.map(|place| Finding::DifferentValues { place });
-            assert_eq!(findings.pop(), expected, "{text}");
-        }
-    }
-}
+mod tests;

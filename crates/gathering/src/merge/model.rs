@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use testing::Rng;
 
 use super::builtin::{Builtin, Order};
+use super::group::Group;
+use super::ranking::{SortField, Texts};
 use super::topk::TopK;
 use super::total::Total;
 use crate::json::Pointer;
@@ -166,10 +168,9 @@ fn mergers_agree_with_exact_numbers() {
             sorted.truncate(n);
             let topk = Builtin::TopK(TopK {
                 at: top.clone(),
-                by: top.clone(),
+                by: vec![SortField::new(top.clone(), order, Texts::ByMajority)],
                 n,
                 offset: 0,
-                order,
                 unique: None,
                 page: None,
                 total: Total::Usual,
@@ -212,11 +213,11 @@ fn sums_agree_with_exact_numbers() {
             .unwrap();
         assert_eq!(read(sum), Value::Number(expected));
 
-        let group = Builtin::Group {
-            at: Pointer::default(),
-            key: key.clone(),
+        let group = Builtin::Group(Group {
+            keys: vec![key.clone()],
             sums: vec![number.clone()],
-        };
+            ..Group::default()
+        });
         let mut expected = BTreeMap::<String, i128>::new();
         for (name, number) in &rows {
             *expected.entry(name.clone()).or_default() += number;

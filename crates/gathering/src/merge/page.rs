@@ -1,20 +1,37 @@
-//! Lets clients choose a page of a sorted result, by parameters in the URL of their request.
+//! Lets clients choose a page of a sorted result, by parameters in the URL or in the JSON body of their request.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::slice;
+
+use bytes::Bytes;
+use serde_json::value::RawValue;
 
 use super::builtin::Builtin;
 use super::topk::TopK;
+use crate::decimal::Decimal;
+use crate::json::{Pointer, describe, is_null, without_bom};
 use crate::query;
+use crate::record::check_json;
 
-/// Names of the parameters, and their limit.
+/// The parameters of a page, and their limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Page {
     /// Parameter with the number of entries.
-    pub n: String,
+    pub n: Parameter,
     /// Parameter with the number of entries to skip.
-    pub offset: Option<String>,
+    pub offset: Option<Parameter>,
     /// Greatest sum of both.
     pub max: usize,
+}
+
+/// Where a request has a number that chooses the page.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Parameter {
+    /// In the query of the URL, under this name.
+    Query(String),
+    /// At this place of the JSON body.
+    Body(Pointer),
 }
 
 /// The page that a client has chosen.
@@ -23,84 +40,211 @@ pub struct ChosenPage {
     pub merger: Builtin,
     /// The query for the leaves: each of them has to send all entries up to the end of the page.
     pub query: String,
-    /// Names of the parameters with which clients choose the page.
+    /// The body for the leaves, if the route reads the page from it.
+    pub body: Option<Bytes>,
+    /// Names of the parameters in the URL with which clients choose the page.
     pub names: Vec<String>,
+}
+
+/// The parts of a request that can choose a page. They are read, and then changed for the leaves.
+struct Request<'r> {
+    query: String,
+    /// `None` if the route has no parameter in the body.
+    body: Option<Cow<'r, RawValue>>,
 }
 
 // === impl Builtin ===
 
 impl Builtin {
+    /// Whether clients choose a page in the body of their request. [`Builtin::paged`] then needs it decompressed.
+    pub fn has_page_in_body(&self) -> bool {
+        let mut parameters = self.pages().flat_map(Page::parameters);
+        parameters.any(|parameter| matches!(parameter, Parameter::Body(_)))
+    }
+
     /// The merger for the page that a request asks for. `None` if clients cannot choose.
     ///
     /// # Errors
     /// The parameters are invalid.
-    pub fn paged(&self, query: &str) -> Result<Option<ChosenPage>, String> {
-        let mergers = match self {
-            Self::Several(mergers) => mergers.as_slice(),
-            merger => std::slice::from_ref(merger),
-        };
-        if !mergers
-            .iter()
-            .any(|it| matches!(it, Self::TopK(TopK { page: Some(_), .. })))
-        {
+    pub fn paged(&self, query: &str, body: &Bytes) -> Result<Option<ChosenPage>, String> {
+        if self.pages().next().is_none() {
             return Ok(None);
         }
+        let body = without_bom(body);
+        let mut request = Request {
+            query: query.to_owned(),
+            body: self
+                .has_page_in_body()
+                .then(|| json_body(&body))
+                .transpose()?,
+        };
 
         let mut merger = self.clone();
         let mergers = match &mut merger {
             Self::Several(mergers) => mergers.as_mut_slice(),
-            merger => std::slice::from_mut(merger),
+            merger => slice::from_mut(merger),
         };
-        let mut names = Vec::new();
-        let mut ends = BTreeMap::<String, usize>::new();
+        let mut ends = BTreeMap::<Parameter, usize>::new();
         for merger in mergers {
-            let Self::TopK(TopK {
-                n,
-                offset,
-                page: Some(page),
-                ..
-            }) = merger
-            else {
+            let Self::TopK(topk) = merger else {
                 continue;
             };
-            *n = number(query, Some(&page.n))?.unwrap_or(*n);
-            *offset = number(query, page.offset.as_ref())?.unwrap_or(*offset);
-            let end = n.saturating_add(*offset);
-            if end > page.max {
-                return Err(format!(
-                    "the request asks for entries up to number {end}, and this route gives the \
-                     first {} at most",
-                    page.max
-                ));
+            if let Some((size, end)) = request.choose_page(topk)? {
+                // If several mergers share a parameter, the leaves must send enough for the longest page.
+                let longest = ends.entry(size).or_default();
+                *longest = end.max(*longest);
             }
-
-            // If several mergers share a parameter, the leaves must send enough for the longest page.
-            let longest = ends.entry(page.n.clone()).or_default();
-            *longest = end.max(*longest);
-            names.push(page.n.clone());
-            names.extend(page.offset.clone());
         }
 
-        let others = query::without(query, &names);
-        let wanted = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(ends.iter().map(|(name, end)| (name, end.to_string())))
-            .finish();
-        let query = query::joined([others.as_str(), &wanted]);
+        let mut names = Vec::new();
+        for parameter in self.pages().flat_map(Page::parameters) {
+            match parameter {
+                Parameter::Query(name) => names.push(name.clone()),
+                // The leaves must skip nothing. The size is set below.
+                Parameter::Body(at) if request.in_body(at).is_some() => {
+                    request.set_in_body(at, 0)?
+                }
+                Parameter::Body(_) => {}
+            }
+        }
+        request.query = query::without(query, &names);
+        for (size, end) in &ends {
+            request.add(size, *end)?;
+        }
         Ok(Some(ChosenPage {
             merger,
-            query,
+            query: request.query,
+            body: request.body.map(|body| body.get().to_owned().into()),
             names,
         }))
     }
+
+    fn pages(&self) -> impl Iterator<Item = &Page> {
+        let mergers = match self {
+            Self::Several(mergers) => mergers.as_slice(),
+            merger => slice::from_ref(merger),
+        };
+        mergers.iter().filter_map(|merger| match merger {
+            Self::TopK(topk) => topk.page.as_ref(),
+            _ => None,
+        })
+    }
 }
 
-/// The value of a parameter, if the request has it.
-fn number(query: &str, name: Option<&String>) -> Result<Option<usize>, String> {
-    let Some((name, text)) = name.and_then(|name| Some((name, query::value(query, name)?))) else {
-        return Ok(None);
+// === impl Page ===
+
+impl Page {
+    fn parameters(&self) -> impl Iterator<Item = &Parameter> {
+        std::iter::once(&self.n).chain(&self.offset)
+    }
+}
+
+// === impl Request ===
+
+impl Request<'_> {
+    /// Gives a merger the size and the offset that the client has chosen, and returns the parameter for the size with
+    /// the end of this page. `None` if the merger has no `page`.
+    fn choose_page(&self, topk: &mut TopK) -> Result<Option<(Parameter, usize)>, String> {
+        let Some(page) = &topk.page else {
+            return Ok(None);
+        };
+        topk.n = self.number(&page.n)?.unwrap_or(topk.n);
+        if let Some(offset) = &page.offset {
+            topk.offset = self.number(offset)?.unwrap_or(topk.offset);
+        }
+
+        let end = topk.n.saturating_add(topk.offset);
+        if end > page.max {
+            return Err(format!(
+                "the request asks for entries up to number {end}, and this route gives the first {} \
+                 at most",
+                page.max
+            ));
+        }
+        Ok(Some((page.n.clone(), end)))
+    }
+
+    /// The value of a parameter, if the request has it.
+    fn number(&self, parameter: &Parameter) -> Result<Option<usize>, String> {
+        match parameter {
+            Parameter::Query(name) => self.number_in_query(name),
+            Parameter::Body(at) => self.number_in_body(at),
+        }
+    }
+
+    fn number_in_query(&self, name: &str) -> Result<Option<usize>, String> {
+        let Some(text) = query::value(&self.query, name) else {
+            return Ok(None);
+        };
+        let number = text.trim().parse().map(Some);
+        number.map_err(|_| {
+            format!("invalid parameter {name}: found `{text}`, expected a whole number such as 10")
+        })
+    }
+
+    fn number_in_body(&self, at: &Pointer) -> Result<Option<usize>, String> {
+        // Servers such as Elasticsearch read the same name from the URL too, and would send another page.
+        let name = at.name().unwrap_or_default();
+        if query::value(&self.query, &name)
+            .is_some_and(|text| Decimal::of_text(text.trim()).is_some())
+        {
+            return Err(format!(
+                "the URL of the request has the parameter `{name}`, and this route reads the page only \
+                 from the body; move the number to {at} there"
+            ));
+        }
+
+        let Some(value) = self.in_body(at) else {
+            return Ok(None);
+        };
+        // Some programs write numbers in quotes, and others write all numbers with a fraction.
+        let digits = value.get().trim_matches('"');
+        let number = digits.strip_suffix(".0").unwrap_or(digits).parse();
+        number.map(Some).map_err(|_| {
+            format!(
+                "invalid value at {at} in the body of the request: found {}, expected a whole number \
+                 such as 10",
+                describe(Some(value))
+            )
+        })
+    }
+
+    /// The value at a place of the body. `null` counts as missing.
+    fn in_body(&self, at: &Pointer) -> Option<&RawValue> {
+        at.of(self.body.as_ref()?).filter(|value| !is_null(value))
+    }
+
+    /// Adds a parameter to the query, or sets it in the body.
+    fn add(&mut self, parameter: &Parameter, number: usize) -> Result<(), String> {
+        match parameter {
+            Parameter::Query(name) => {
+                let mut pair = form_urlencoded::Serializer::new(String::new());
+                let pair = pair.append_pair(name, &number.to_string()).finish();
+                self.query = query::joined([self.query.as_str(), &pair]);
+                Ok(())
+            }
+            Parameter::Body(at) => self.set_in_body(at, number),
+        }
+    }
+
+    fn set_in_body(&mut self, at: &Pointer, number: usize) -> Result<(), String> {
+        let body = self.body.as_ref();
+        let body = body.and_then(|body| at.set(body, &number.to_string()));
+        let body = body.ok_or_else(|| {
+            format!("the body of the request has no JSON object that can hold the size of the page at {at}")
+        })?;
+        self.body = Some(Cow::Owned(body));
+        Ok(())
+    }
+}
+
+fn json_body(body: &[u8]) -> Result<Cow<'_, RawValue>, String> {
+    let refuse = |reason: String| {
+        format!(
+            "this route reads the page from a JSON body, and the body of the request cannot be read: {reason}"
+        )
     };
-    let number = text.trim().parse().map(Some);
-    number.map_err(|_| {
-        format!("invalid parameter {name}: found `{text}`, expected a whole number such as 10")
-    })
+    check_json(body).map_err(refuse)?;
+    let document = serde_json::from_slice(body).map_err(|error| refuse(error.to_string()))?;
+    Ok(Cow::Borrowed(document))
 }

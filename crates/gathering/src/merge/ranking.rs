@@ -1,4 +1,4 @@
-//! Sorts the entries of all shards by one of their values.
+//! Sorts the entries of all shards by some of their values.
 //!
 //! JSON has no type for timestamps, and some programs send numbers in quotes. The meaning of texts is therefore
 //! decided once for all entries, before any two are compared. That keeps the order total.
@@ -18,6 +18,39 @@ const PLACEHOLDERS: [&str; 7] = ["", "-", "n/a", "na", "none", "null", "unknown"
 /// nothing, because titles and hashes can consist of digits too.
 const NUMBERS_PER_WORD: usize = 3;
 
+/// A place by which entries are sorted, with the rules for its values.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SortField {
+    /// Where an entry has the value.
+    pub at: Pointer,
+    /// Whether the highest or the lowest value comes first.
+    pub order: Order,
+    /// Where entries without a value stand, whatever the order is.
+    pub nulls: Nulls,
+    /// How texts are compared.
+    pub texts: Texts,
+}
+
+/// The position of entries that have no value to sort by.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Nulls {
+    /// Before all other entries.
+    First,
+    /// After all other entries.
+    Last,
+}
+
+/// Decides when the texts at a place are compared as numbers or timestamps.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Texts {
+    /// If most of them are numbers or timestamps. The others then count as missing.
+    ByMajority,
+    /// If all of them are numbers, or all are timestamps, because a column of SQL has one type.
+    ByColumn,
+    /// Never, because the route says that the place has plain texts.
+    Plain,
+}
+
 /// A value by which entries are sorted.
 enum Key<'v> {
     Number(Decimal<'v>),
@@ -28,7 +61,7 @@ enum Key<'v> {
 
 /// The place of a value among the others.
 enum Rank<'k> {
-    /// There is no value to sort by. Such entries come last, whatever the order.
+    /// There is no value to sort by.
     Missing,
     Scalar(Scalar<'k>),
     List(Vec<Rank<'k>>),
@@ -43,6 +76,10 @@ enum Scalar<'k> {
     NegativeInfinity,
     Number(Decimal<'k>),
     Infinity,
+    /// `NaN` in a column of SQL, where PostgreSQL and DuckDB have it.
+    NotANumber,
+    /// A text in a column of SQL. SQLite allows numbers in the same column, and sorts them first.
+    ColumnText(&'k str),
 }
 
 /// Counts the types of the values that are compared with each other.
@@ -51,65 +88,117 @@ struct Column {
     numbers: usize,
     quoted_numbers: usize,
     timestamps: usize,
+    placeholders: usize,
     /// Texts that are neither numbers, timestamps nor [`PLACEHOLDERS`].
     words: usize,
     /// For values that are lists, a column for each position.
     elements: Vec<Column>,
 }
 
-/// Returns the indexes of the entries in the order of their values at a place. Entries without a value there come
-/// last, whatever the order. Equal entries keep the order of their shards.
-pub(super) fn ranked(entries: &[&RawValue], by: &Pointer, order: Order) -> Vec<usize> {
-    let keys: Vec<Option<Key<'_>>> = entries.iter().map(|entry| key(by.of(entry)?)).collect();
-    let mut column = Column::default();
-    for key in keys.iter().flatten() {
-        column.count(key);
+// === impl SortField ===
+
+impl SortField {
+    /// A field whose entries without a value come last.
+    pub fn new(at: Pointer, order: Order, texts: Texts) -> Self {
+        Self {
+            at,
+            order,
+            nulls: Nulls::Last,
+            texts,
+        }
     }
 
-    let ranks = keys.iter().map(|key| column.rank(key.as_ref()));
-    let mut ranked: Vec<(Rank<'_>, usize)> = ranks.zip(0..).collect();
-    ranked.sort_by(|(one, _), (other, _)| compare(one, other, order));
-    ranked.into_iter().map(|(_, index)| index).collect()
+    fn keys<'v>(&self, entries: &[&'v RawValue]) -> Vec<Option<Key<'v>>> {
+        let values = entries.iter().map(|entry| self.at.of(entry));
+        values.map(|value| key(value?)).collect()
+    }
+
+    fn ranks<'k>(&self, keys: &'k [Option<Key<'_>>]) -> Vec<Rank<'k>> {
+        let mut column = Column::default();
+        for key in keys.iter().flatten() {
+            column.count(key);
+        }
+        let ranks = keys.iter().map(|key| column.rank(key.as_ref(), self.texts));
+        ranks.collect()
+    }
+
+    /// Which of two values comes first in the result. Lists are compared element by element.
+    fn compare(&self, one: &Rank<'_>, other: &Rank<'_>) -> Ordering {
+        let missing_to_present = match self.nulls {
+            Nulls::First => Ordering::Less,
+            Nulls::Last => Ordering::Greater,
+        };
+        let rising = match (one, other) {
+            (Rank::Scalar(one), Rank::Scalar(other)) => one.cmp(other),
+            (Rank::Missing, Rank::Missing) => return Ordering::Equal,
+            (Rank::Missing, _) => return missing_to_present,
+            (_, Rank::Missing) => return missing_to_present.reverse(),
+            (Rank::Scalar(_), Rank::List(_)) => Ordering::Less,
+            (Rank::List(_), Rank::Scalar(_)) => Ordering::Greater,
+            (Rank::List(one), Rank::List(other)) => {
+                for (element, other_element) in one.iter().zip(other) {
+                    let ordering = self.compare(element, other_element);
+                    if ordering.is_ne() {
+                        return ordering;
+                    }
+                }
+                one.len().cmp(&other.len())
+            }
+        };
+        match self.order {
+            Order::Ascending => rising,
+            Order::Descending => rising.reverse(),
+        }
+    }
 }
 
-/// Fails if some of the entries must be chosen, and none has the place `by`, which is then probably misspelt. If all
+/// Returns the indexes of the entries in the order of the first field. Each further field decides the ties of those
+/// before it. Equal entries keep the order of their shards.
+pub(super) fn ranked(entries: &[&RawValue], by: &[SortField]) -> Vec<usize> {
+    let keys: Vec<_> = by.iter().map(|field| field.keys(entries)).collect();
+    let mut columns = Vec::with_capacity(by.len());
+    for (field, keys) in by.iter().zip(&keys) {
+        columns.push((field, field.ranks(keys)));
+    }
+
+    let mut ranking: Vec<usize> = (0..entries.len()).collect();
+    ranking.sort_by(|&one, &other| {
+        for (field, ranks) in &columns {
+            let ordering = field.compare(&ranks[one], &ranks[other]);
+            if ordering.is_ne() {
+                return ordering;
+            }
+        }
+        Ordering::Equal
+    });
+    ranking
+}
+
+/// The rank of each entry, from the result of [`ranked`].
+pub(super) fn rank_of_each(ranking: &[usize]) -> Vec<usize> {
+    let mut ranks = vec![0; ranking.len()];
+    for (rank, &entry) in ranking.iter().enumerate() {
+        ranks[entry] = rank;
+    }
+    ranks
+}
+
+/// Fails if some of the entries must be chosen, and none has a place of `by`, which is then probably misspelt. If all
 /// entries fit into the result, or have `null` there, they may simply lack an optional value.
-pub(super) fn check_place(
+pub(super) fn check_places(
     entries: &[&RawValue],
-    by: &Pointer,
+    by: &[SortField],
     chosen: usize,
 ) -> Result<(), String> {
-    if entries.len() <= chosen || entries.iter().any(|entry| by.of(entry).is_some()) {
-        return Ok(());
-    }
-    Err(format!(
-        "no entry has a value to sort by at {by}; compare `by` of `topk` with an answer of a leaf"
-    ))
-}
-
-/// Which of two values comes first in the result. Lists are compared element by element.
-fn compare(one: &Rank<'_>, other: &Rank<'_>, order: Order) -> Ordering {
-    let rising = match (one, other) {
-        (Rank::Scalar(one), Rank::Scalar(other)) => one.cmp(other),
-        (Rank::Missing, Rank::Missing) => return Ordering::Equal,
-        (Rank::Missing, _) => return Ordering::Greater,
-        (_, Rank::Missing) => return Ordering::Less,
-        (Rank::Scalar(_), Rank::List(_)) => Ordering::Less,
-        (Rank::List(_), Rank::Scalar(_)) => Ordering::Greater,
-        (Rank::List(one), Rank::List(other)) => {
-            for (element, other_element) in one.iter().zip(other) {
-                let ordering = compare(element, other_element, order);
-                if ordering.is_ne() {
-                    return ordering;
-                }
-            }
-            one.len().cmp(&other.len())
+    for SortField { at, .. } in by {
+        if entries.len() > chosen && entries.iter().all(|entry| at.of(entry).is_none()) {
+            return Err(format!(
+                "no entry has a value to sort by at {at}; compare `by` in `merge` with an answer of a \
+                 leaf"
+            ));
         }
-    };
-    match order {
-        Order::Ascending => rising,
-        Order::Descending => rising.reverse(),
     }
+    Ok(())
 }
 
 /// Reads a value. `None` for `null` and for objects, which have no order.
@@ -136,7 +225,7 @@ impl Column {
             Key::Number(_) => self.numbers += 1,
             Key::Text(text) if is_number(text) => self.quoted_numbers += 1,
             Key::Text(text) if Instant::parse(text).is_some() => self.timestamps += 1,
-            Key::Text(text) if is_placeholder(text) => {}
+            Key::Text(text) if is_placeholder(text) => self.placeholders += 1,
             Key::Text(_) => self.words += 1,
             Key::Boolean(_) => {}
             Key::List(elements) => {
@@ -153,10 +242,12 @@ impl Column {
     }
 
     /// The rank of a value that was counted in this column.
-    fn rank<'k>(&self, key: Option<&'k Key<'_>>) -> Rank<'k> {
+    fn rank<'k>(&self, key: Option<&'k Key<'_>>, texts: Texts) -> Rank<'k> {
         let scalar = match key {
             None => None,
             Some(Key::Number(number)) => Some(Scalar::Number(*number)),
+            Some(Key::Text(text)) if texts == Texts::Plain => Some(Scalar::ColumnText(text)),
+            Some(Key::Text(text)) if texts == Texts::ByColumn => Some(self.column_value(text)),
             Some(Key::Text(text)) if self.has_quoted_numbers() => number(text),
             Some(Key::Text(text)) if self.has_timestamps() => {
                 Instant::parse(text).map(Scalar::Time)
@@ -167,11 +258,25 @@ impl Column {
             Some(Key::Boolean(boolean)) => Some(Scalar::Boolean(*boolean)),
             Some(Key::List(elements)) => {
                 let columns = self.elements.iter().zip(elements);
-                let ranks = columns.map(|(column, element)| column.rank(element.as_ref()));
+                let ranks = columns.map(|(column, element)| column.rank(element.as_ref(), texts));
                 return Rank::List(ranks.collect());
             }
         };
         scalar.map_or(Rank::Missing, Rank::Scalar)
+    }
+
+    /// The meaning of a text by the rule [`Texts::ByColumn`].
+    fn column_value<'k>(&self, text: &'k str) -> Scalar<'k> {
+        let plain_texts = self.words + self.placeholders;
+        if plain_texts + self.timestamps == 0 {
+            return number(text).unwrap_or(Scalar::NotANumber);
+        }
+        if plain_texts + self.quoted_numbers + self.numbers == 0
+            && let Some(instant) = Instant::parse(text)
+        {
+            return Scalar::Time(instant);
+        }
+        Scalar::ColumnText(text)
     }
 
     /// Whether the texts of this column are read as numbers.
@@ -216,7 +321,10 @@ mod tests {
     use super::*;
 
     fn sorted<'v>(entries: &[&'v RawValue], by: &Pointer, order: Order) -> Vec<&'v RawValue> {
-        let ranking = ranked(entries, by, order);
+        let ranking = ranked(
+            entries,
+            &[SortField::new(by.clone(), order, Texts::ByMajority)],
+        );
         ranking.into_iter().map(|index| entries[index]).collect()
     }
 
@@ -310,18 +418,23 @@ mod tests {
         let values = r#"[1,"2","10","b","",true,null,{},[],[1],[1,null],[1,"a"],[null],[[2]],["2026-01-01"]]"#;
         let entries = list(serde_json::from_str(values).unwrap()).unwrap();
         let keys: Vec<_> = entries.into_iter().map(key).collect();
-        let mut column = Column::default();
-        keys.iter().flatten().for_each(|key| column.count(key));
-        let ranks: Vec<_> = keys.iter().map(|key| column.rank(key.as_ref())).collect();
 
-        for order in [Order::Ascending, Order::Descending] {
+        for (order, nulls, texts) in [
+            (Order::Ascending, Nulls::Last, Texts::ByMajority),
+            (Order::Descending, Nulls::Last, Texts::ByMajority),
+            (Order::Ascending, Nulls::First, Texts::ByColumn),
+            (Order::Descending, Nulls::First, Texts::Plain),
+        ] {
+            let mut field = SortField::new(Pointer::default(), order, texts);
+            field.nulls = nulls;
+            let ranks = field.ranks(&keys);
             for one in &ranks {
                 for other in &ranks {
-                    let ordering = compare(one, other, order);
-                    assert_eq!(ordering, compare(other, one, order).reverse());
+                    let ordering = field.compare(one, other);
+                    assert_eq!(ordering, field.compare(other, one).reverse());
                     for third in &ranks {
-                        if compare(other, third, order) == ordering {
-                            assert_eq!(compare(one, third, order), ordering);
+                        if field.compare(other, third) == ordering {
+                            assert_eq!(field.compare(one, third), ordering);
                         }
                     }
                 }

@@ -8,29 +8,24 @@ use std::collections::HashSet;
 
 use serde_json::value::RawValue;
 
-use super::builtin::{Document, Order};
+use super::builtin::{Document, entries_and_lengths};
 use super::finding::Finding;
 use super::page::Page;
-use super::ranking::{check_place, ranked};
-use super::total::Total;
-use crate::json::{Pointer, canonical, is_null, joined, list};
-
-/// Smallest limit of a leaf's page size that is recognised by the lengths of the lists alone.
-const LIMIT_MIN: usize = 10;
+use super::ranking::{SortField, check_places, rank_of_each, ranked};
+use super::total::{Total, apparent_limit};
+use crate::json::{Pointer, canonical, is_null, joined};
 
 /// The options of the merger `topk`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopK {
     /// Where an answer has its list of entries.
     pub at: Pointer,
-    /// Where an entry has the value by which it is sorted.
-    pub by: Pointer,
+    /// The fields by which entries are sorted, the most important one first.
+    pub by: Vec<SortField>,
     /// Number of entries in the result.
     pub n: usize,
     /// Number of best entries that are skipped.
     pub offset: usize,
-    /// Whether the highest or the lowest values are the best.
-    pub order: Order,
     /// If several entries have the same value at this place, all but the first are left out.
     pub unique: Option<Pointer>,
     /// Lets clients choose `n` and `offset`.
@@ -49,16 +44,10 @@ impl TopK {
         documents: &[Document<'_>],
         findings: &mut Vec<Finding>,
     ) -> Result<String, String> {
-        let mut entries = Vec::new();
-        let mut lengths = Vec::with_capacity(documents.len());
-        for (_, document) in documents {
-            let shard_entries = self.at.of(document).and_then(list).unwrap_or_default();
-            lengths.push(shard_entries.len());
-            entries.extend(shard_entries);
-        }
-        check_place(&entries, &self.by, self.n)?;
+        let (entries, lengths) = entries_and_lengths(documents, &self.at);
+        check_places(&entries, &self.by, self.n)?;
 
-        let ranking = ranked(&entries, &self.by, self.order);
+        let ranking = ranked(&entries, &self.by);
         let best = self.best(&entries, &ranking);
         if self.n > 0 {
             let last_rank = best.get(self.needed() - 1).copied();
@@ -97,10 +86,7 @@ impl TopK {
         ranking: &[usize],
         last_rank: Option<usize>,
     ) -> Option<Finding> {
-        let mut all_ranks = vec![0; ranking.len()];
-        for (rank, &entry) in ranking.iter().enumerate() {
-            all_ranks[entry] = rank;
-        }
+        let all_ranks = rank_of_each(ranking);
         let limit = apparent_limit(lengths);
 
         let mut remaining_ranks = all_ranks.as_slice();
@@ -115,9 +101,11 @@ impl TopK {
             // With `page`, the leaf was asked for a number of entries. If it has sent just so many and they do not
             // reach the end, `unique` has dropped some.
             let looks_cut = sent == self.needed() || Some(sent) == limit;
-            let is_suspect = self.page.is_some() && looks_cut && !reaches_end;
+            let is_short = self.page.is_some() && looks_cut && !reaches_end;
+            // A leaf that sorts in another way, such as with `null` first, has chosen other entries than the route.
+            let has_other_order = sent == self.needed() && !ranks.is_sorted();
             let has_more = self.total.has_more(document, &self.at, sent);
-            if has_more.unwrap_or(is_suspect) {
+            if has_more.unwrap_or(is_short || has_other_order) {
                 return Some(Finding::MissingEntries {
                     shard,
                     at: self.at.clone(),
@@ -128,14 +116,6 @@ impl TopK {
         }
         None
     }
-}
-
-/// The length at which leaves seem to cut their lists: several lists have this round length, and none is longer.
-fn apparent_limit(lengths: &[usize]) -> Option<usize> {
-    let longest = *lengths.iter().max()?;
-    let is_round = longest >= LIMIT_MIN && (longest.is_multiple_of(5) || longest.is_power_of_two());
-    let equally_long = lengths.iter().filter(|&&length| length == longest).count();
-    (is_round && equally_long > 1).then_some(longest)
 }
 
 #[cfg(test)]

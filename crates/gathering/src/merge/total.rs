@@ -6,6 +6,9 @@ use serde_json::value::RawValue;
 
 use crate::json::{Pointer, is_truthy, object};
 
+/// Smallest limit of a leaf's page size that is recognised by the lengths of the lists alone.
+const LIMIT_MIN: usize = 10;
+
 /// Usual names of the number of all matches.
 const TOTAL_NAMES: &[&str] = &[
     "total",
@@ -109,6 +112,20 @@ impl Total {
             }
         }
     }
+
+    /// Like [`Total::has_more`], but numbers under the usual names are ignored.
+    pub(super) fn has_more_without_usual_numbers(
+        &self,
+        document: &RawValue,
+        list_at: &Pointer,
+        sent: usize,
+    ) -> Option<bool> {
+        match self {
+            // No number is larger than this, so only flags and links count.
+            Self::Usual => self.has_more(document, list_at, usize::MAX),
+            _ => self.has_more(document, list_at, sent),
+        }
+    }
 }
 
 // === impl Claim ===
@@ -176,4 +193,12 @@ impl Claim {
     fn has_more(self) -> bool {
         matches!(self, Self::NextPage | Self::More)
     }
+}
+
+/// The length at which leaves seem to cut their lists: several lists have this round length, and none is longer.
+pub(super) fn apparent_limit(lengths: &[usize]) -> Option<usize> {
+    let longest = *lengths.iter().max()?;
+    let is_round = longest >= LIMIT_MIN && (longest.is_multiple_of(5) || longest.is_power_of_two());
+    let equally_long = lengths.iter().filter(|&&length| length == longest).count();
+    (is_round && equally_long > 1).then_some(longest)
 }

@@ -1,16 +1,23 @@
 //! Reads the key `merge` of a route.
 
+mod group;
+mod sorting;
+
 use gathering::json::Pointer;
-use gathering::merge::builtin::{Builtin, EqualLists, Order};
-use gathering::merge::page::Page;
+use gathering::merge::builtin::{Builtin, EqualLists};
+use gathering::merge::group::Group;
+use gathering::merge::page::{Page, Parameter};
+use gathering::merge::ranking::Texts;
 use gathering::merge::topk::TopK;
 use gathering::merge::total::Total;
 use management::ConfigError;
-use management::settings::values::Number;
+use management::settings::values::{Number, OneOrList};
 use management::settings::{Field, key_names, scalar, schema, words};
 use schemars::{JsonSchema, json_schema};
 use serde::Deserialize;
 
+use self::group::GroupKeys;
+use self::sorting::{By, OrderWord, mark_texts};
 use super::route::{Format, MergeConfig};
 use super::url::Target;
 
@@ -24,7 +31,8 @@ const POINTER: &str = "a JSON pointer such as /hits";
 const MERGERS: &str =
     "mergers with a place in the answer, such as [{topk: …}, {sum: {at: /total}}]";
 const TOTAL: &str = "a JSON pointer such as /total, or `unchecked`";
-const PARAMETER: &str = "the name of a parameter in the URL, such as size";
+const PARAMETER: &str =
+    "the name of a parameter in the URL, such as size, or a place in the JSON body, such as /limit";
 /// Highest value for `n`, `offset` and `max`.
 const N_MAX: usize = 1_000_000;
 
@@ -64,7 +72,7 @@ enum Merger {
     Count(PlaceKeys),
     /// The average over all shards, from their sums and counts.
     Avg(AverageKeys),
-    /// One entry for each key, with the sums of some numbers.
+    /// One entry for each key, with the sums, extremes and averages of its values.
     Group(GroupKeys),
     /// One object, with the sum of the numbers for each name.
     Histogram(PlaceKeys),
@@ -84,19 +92,22 @@ struct PlaceKeys {
 struct TopKKeys {
     /// Place of the list in the answer of a leaf, such as `/hits`.
     at: Place,
-    /// Place of the value by which an entry is sorted, such as `/score`.
-    by: Place,
+    /// Place of the value by which an entry is sorted, such as `/score`, or a list of fields with their own orders.
+    by: By,
     /// Number of entries in the answer.
     n: Number<0, N_MAX>,
     /// Number of entries to skip.
     #[serde(default = "Number::<0, N_MAX>::of::<0>")]
     offset: Number<0, N_MAX>,
-    /// `desc` chooses the highest values, and `asc` the lowest.
+    /// `desc` chooses the highest values, and `asc` the lowest. Not allowed beside a list in `by`.
     #[serde(default = "OrderWord::descending")]
     order: OrderWord,
     /// Place in an entry, such as `/id`. Entries that repeat a value there are dropped.
     unique: Option<Place>,
-    /// Parameters in the URL with which clients choose a page of the result.
+    /// Places in `by` whose texts are compared as texts, even if they look like numbers or timestamps.
+    #[serde(default)]
+    text: OneOrList<Place>,
+    /// Parameters in the URL or in the JSON body with which clients choose a page of the result.
     page: Option<PageKeys>,
     /// Place where a leaf says how many entries it has, or `unchecked`.
     total: Option<TotalPlace>,
@@ -104,10 +115,10 @@ struct TopKKeys {
 
 #[derive(Deserialize, JsonSchema)]
 struct PageKeys {
-    /// Name of the parameter for the number of entries, such as `size`.
-    n: Parameter,
-    /// Name of the parameter for the number of entries to skip, such as `from`.
-    offset: Option<Parameter>,
+    /// Parameter for the number of entries: a name in the URL, such as `size`, or a place in the body, such as `/limit`.
+    n: PageParameter,
+    /// Parameter for the number of entries to skip, such as `from` or `/offset`.
+    offset: Option<PageParameter>,
     /// Position of the last entry that clients can get.
     #[serde(default = "Number::<1, N_MAX>::of::<1000>")]
     max: Number<1, N_MAX>,
@@ -121,24 +132,10 @@ struct AverageKeys {
     count: Place,
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct GroupKeys {
-    /// Place of the list in the answer of a leaf, such as `/rows`.
-    at: Place,
-    /// Place of the key in an entry, such as `/name`.
-    key: Place,
-    /// Places of the numbers in an entry that are added up, such as `[/count]`.
-    sum: Vec<Place>,
-}
-
 scalar!(pub(super) Place(Pointer), POINTER, Pointer::parse);
 scalar!(Url(Target), Target::parse);
 scalar!(TotalPlace(Total), TOTAL, total);
-scalar!(Parameter(String), PARAMETER, parameter);
-words!(
-    OrderWord(Order),
-    [("desc", Order::Descending), ("asc", Order::Ascending)]
-);
+scalar!(PageParameter(Parameter), PARAMETER, parameter);
 words!(
     MergeWord(MergeConfig),
     [
@@ -152,12 +149,6 @@ words!(
     ],
     MERGE
 );
-
-impl OrderWord {
-    fn descending() -> Self {
-        Self(Order::Descending)
-    }
-}
 
 /// Reads the value of `merge`.
 pub(super) fn merge(field: &Field<'_>) -> Result<MergeConfig, ConfigError> {
@@ -214,7 +205,7 @@ fn result_place(merger: &Builtin) -> Option<String> {
         | Builtin::Min(at)
         | Builtin::Max(at)
         | Builtin::Count(at)
-        | Builtin::Group { at, .. }
+        | Builtin::Group(Group { at, .. })
         | Builtin::Histogram(at)
         | Builtin::Union(at) => Some(at.to_string()),
         _ => None,
@@ -232,25 +223,10 @@ fn builtin(field: &Field<'_>) -> Result<Builtin, ConfigError> {
     }
     if key.text == "topk" {
         options.require("n", "the number of entries in the answer, such as 10")?;
-    } else if key.text == "group" {
-        options.require("sum", POINTER)?;
     }
 
     Ok(match field.deserialize()? {
-        Merger::Topk(keys) => Builtin::TopK(TopK {
-            at: keys.at.0,
-            by: keys.by.0,
-            n: keys.n.0,
-            offset: keys.offset.0,
-            order: keys.order.0,
-            unique: keys.unique.map(|place| place.0),
-            page: keys.page.map(|page| Page {
-                n: page.n.0,
-                offset: page.offset.map(|name| name.0),
-                max: page.max.0,
-            }),
-            total: keys.total.map(|total| total.0).unwrap_or_default(),
-        }),
+        Merger::Topk(keys) => Builtin::TopK(topk(keys, options)?),
         Merger::Sum(keys) => Builtin::Sum(keys.at.0),
         Merger::Min(keys) => Builtin::Min(keys.at.0),
         Merger::Max(keys) => Builtin::Max(keys.at.0),
@@ -259,15 +235,39 @@ fn builtin(field: &Field<'_>) -> Result<Builtin, ConfigError> {
             sum: keys.sum.0,
             count: keys.count.0,
         },
-        Merger::Group(keys) => Builtin::Group {
-            at: keys.at.0,
-            key: keys.key.0,
-            sums: keys.sum.into_iter().map(|place| place.0).collect(),
-        },
+        Merger::Group(keys) => Builtin::Group(keys.read(options)?),
         Merger::Histogram(keys) => Builtin::Histogram(keys.at.0),
         Merger::SetUnion(keys) => Builtin::Union(keys.at.0),
         Merger::Vote(keys) => Builtin::Vote(keys.at.0),
     })
+}
+
+fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
+    if let (By::List(_), Some(order)) = (&keys.by, options.get("order")) {
+        return Err(order.error(
+            "has no effect beside a list in `by`, where each field has its own `order`; remove it",
+        ));
+    }
+    let mut by = keys.by.fields(keys.order.0, Texts::ByMajority, options)?;
+    mark_texts(&mut [&mut by], keys.text, options)?;
+
+    Ok(TopK {
+        at: keys.at.0,
+        by,
+        n: keys.n.0,
+        offset: keys.offset.0,
+        unique: keys.unique.map(|place| place.0),
+        page: keys.page.map(|page| Page {
+            n: page.n.0,
+            offset: page.offset.map(|name| name.0),
+            max: page.max.0,
+        }),
+        total: keys.total.map(|total| total.0).unwrap_or_default(),
+    })
+}
+
+fn pointers(places: OneOrList<Place>) -> Vec<Pointer> {
+    places.into_vec().into_iter().map(|place| place.0).collect()
 }
 
 fn total(text: &str) -> Option<Total> {
@@ -277,6 +277,12 @@ fn total(text: &str) -> Option<Total> {
     }
 }
 
-fn parameter(text: &str) -> Option<String> {
-    (!text.is_empty()).then(|| text.to_owned())
+fn parameter(text: &str) -> Option<Parameter> {
+    if text.is_empty() {
+        return None;
+    }
+    Some(match Pointer::parse(text) {
+        Some(place) => Parameter::Body(place),
+        None => Parameter::Query(text.to_owned()),
+    })
 }

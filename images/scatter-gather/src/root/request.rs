@@ -89,16 +89,25 @@ pub(super) async fn check(
         body: read_body(route, body, timeout).await?,
     };
     let body_bytes = request.body.len() as u64;
-    if route.split.is_some() && request.headers.contains_key(header::CONTENT_ENCODING) {
-        // A list can be divided only in plain JSON, and the leaves get their parts like that.
+    let builtin = match &route.merge {
+        MergeConfig::Builtin(builtin) => Some(builtin),
+        _ => None,
+    };
+    let changes_body = route.split.is_some() || builtin.is_some_and(Builtin::has_page_in_body);
+    if changes_body && request.headers.contains_key(header::CONTENT_ENCODING) {
+        // Only plain JSON can be changed, and the leaves get it like that.
         request.body = request_body::decompressed(served, &request)?;
         request.headers.remove(header::CONTENT_ENCODING);
     }
-    let bodies = served.split(&request.body, &shards).map_err(Refusal::bad)?;
-    let page = match &route.merge {
-        MergeConfig::Builtin(builtin) => builtin.paged(&request.query).map_err(Refusal::bad)?,
-        _ => None,
+    let page = match builtin {
+        Some(builtin) => builtin
+            .paged(&request.query, &request.body)
+            .map_err(Refusal::bad)?,
+        None => None,
     };
+    let paged_body = page.as_ref().and_then(|page| page.body.as_ref());
+    let leaf_body = paged_body.unwrap_or(&request.body);
+    let bodies = served.split(leaf_body, &shards).map_err(Refusal::bad)?;
     let (page_merger, query, page_names) = match page {
         Some(page) => (Some(page.merger), page.query, page.names),
         None => (None, request.query.clone(), Vec::new()),

@@ -121,6 +121,6 @@ fn numeric_members(body: &Bytes) -> Vec<String> {
     let body = without_bom(body);
     let document = serde_json::from_slice::<&RawValue>(&body).ok();
     let mut members = document.and_then(object).unwrap_or_default();
-    members.retain(|_, value| Decimal::of_text(value.get().trim_matches('"')).is_some());
+    members.retain(|_, value| Decimal::of_quoted(value).is_some());
     members.into_keys().map(String::from).collect()
 }

@@ -22,5 +22,6 @@ mod peers;
 mod policies;
 mod readme;
 mod rollout;
+mod sql;
 mod tls;
 mod urls;

@@ -294,6 +294,50 @@ fn a_page_replaces_the_parameters_in_the_url_of_a_leaf() {
 }
 
 #[test]
+fn a_page_in_the_body_is_changed_for_the_leaves_and_all_else_stays() {
+    let leaf = Server::streaming(|request, stream| {
+        assert_eq!(request.header("content-encoding"), None);
+        respond(stream, 200, JSON, json!([request.text()]).to_string())
+    });
+    let topk = "{topk: {at: '', by: '', n: 2, page: {n: /top/k, offset: /from, max: 9}}}";
+    let root = root(&leaf, 2, "", &format!("merge: {topk}"));
+    for (body, for_leaves, count) in [
+        (
+            r#"{"v": [1.10], "top": {"k": 1}}"#,
+            r#"{"v": [1.10], "top": {"k": 1}}"#,
+            1,
+        ),
+        (
+            r#"{"top":{"k":"5"},"from":1.0}"#,
+            r#"{"top":{"k":6},"from":0}"#,
+            1,
+        ),
+        (r#"{"from":null}"#, r#"{"from":null,"top":{"k":2}}"#, 2),
+    ] {
+        let expected = json!(vec![for_leaves; count]);
+        assert_eq!(post(&root, FORM, body).json(), expected);
+        assert_eq!(post_gzip(&root, "application/json", body).json(), expected);
+    }
+
+    let calls = leaf.requests();
+    for (body, expected) in [
+        ("", "reads the page from a JSON body"),
+        ("[]", "no JSON object"),
+        (r#"{"top":{"k":-1}}"#, "at /top/k in the body"),
+        (r#"{"from":1.5}"#, "found 1.5"),
+        (r#"{"from":8}"#, "first 9"),
+    ] {
+        assert_error(&post(&root, "application/json", body), 400, expected);
+    }
+    assert_error(
+        &http::post(root.at, "/?from=1", "{}").unwrap(),
+        400,
+        "`from`",
+    );
+    assert_eq!(leaf.requests(), calls);
+}
+
+#[test]
 fn compressed_requests_stay_readable() {
     let leaf = Server::streaming(|request, stream| {
         let head = request.head.to_ascii_lowercase();

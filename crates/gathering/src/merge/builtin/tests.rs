@@ -1,6 +1,7 @@
 //! Each merger with answers that are right, odd or wrong.
 
 use super::*;
+use crate::merge::ranking::{SortField, Texts};
 use crate::merge::total::Total;
 
 fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, String> {
@@ -24,10 +25,13 @@ fn each_merger_gives_the_expected_result() {
     let top = |n, offset, unique: Option<&str>| {
         Builtin::TopK(TopK {
             at: at("/hits"),
-            by: at("/s"),
+            by: vec![SortField::new(
+                at("/s"),
+                Order::Descending,
+                Texts::ByMajority,
+            )],
             n,
             offset,
-            order: Order::Descending,
             unique: unique.map(at),
             page: None,
             total: Total::Usual,
@@ -37,11 +41,12 @@ fn each_merger_gives_the_expected_result() {
         r#"{"hits":[{"s":3,"i":1},{"s":1,"i":2}]}"#,
         r#"{"hits":[{"s":3,"i":3},{"s":2,"i":1}]}"#,
     ];
-    let group = Builtin::Group {
+    let group = Builtin::Group(Group {
         at: at(""),
-        key: at("/k"),
+        keys: vec![at("/k")],
         sums: vec![at("/n")],
-    };
+        ..Group::default()
+    });
     for (builtin, bodies, expected) in [
         (Builtin::Concat, &["[1, 2]", "", "[3]"][..], "[1,2,3]"),
         (Builtin::Concat, &["a", "b\n"], "a\nb\n"),
@@ -118,19 +123,21 @@ fn copied_values_keep_their_original_text() {
     let top = |order| {
         Builtin::TopK(TopK {
             at: at("/r"),
-            by: at("/id"),
+            by: vec![SortField::new(at("/id"), order, Texts::ByMajority)],
             n: 1,
             offset: 0,
-            order,
             unique: Some(at("/id")),
             page: None,
             total: Total::Usual,
         })
     };
-    let group = |sums: &[&str]| Builtin::Group {
-        at: at("/r"),
-        key: at("/id"),
-        sums: sums.iter().map(|sum| at(sum)).collect(),
+    let group = |sums: &[&str]| {
+        Builtin::Group(Group {
+            at: at("/r"),
+            keys: vec![at("/id")],
+            sums: sums.iter().map(|sum| at(sum)).collect(),
+            ..Group::default()
+        })
     };
     let rows = [
         r#"{"r":[{"z":1.10,"id":12345678901234567890123,"n":{"a":1e0},"m":[2]}]}"#,

@@ -6,18 +6,24 @@ use serde_json::{Value, json};
 use testing::Rng;
 
 use super::*;
+use crate::merge::builtin::Order;
+use crate::merge::page::Parameter;
+use crate::merge::ranking::Texts;
 
 /// A merger for a page of the lists at `/hits`, whose entries are numbers.
 fn page(offset: usize, n: usize) -> TopK {
     TopK {
         at: Pointer::parse("/hits").unwrap(),
-        by: Pointer::default(),
+        by: vec![SortField::new(
+            Pointer::default(),
+            Order::Descending,
+            Texts::ByMajority,
+        )],
         n,
         offset,
-        order: Order::Descending,
         unique: None,
         page: Some(Page {
-            n: "size".to_owned(),
+            n: Parameter::Query("size".to_owned()),
             offset: None,
             max: 1000,
         }),
@@ -181,4 +187,15 @@ fn an_incomplete_list_in_another_order_causes_a_finding() {
         &page(0, 2),
         &[json!({"hits": [1, 2], "total": 2})]
     ));
+}
+
+#[test]
+fn a_list_of_just_the_needed_length_in_another_order_causes_a_finding() {
+    let mut topk = page(0, 3);
+    topk.page = None;
+    // PostgreSQL sorts so with DESC, and LIMIT has then cut off the third number.
+    assert!(has_finding(&topk, &[json!({"hits": [null, 9, 8]})]));
+    assert!(!has_finding(&topk, &[json!({"hits": [9, 8, null]})]));
+    assert!(!has_finding(&topk, &[json!({"hits": [null, 9]})]));
+    assert!(!has_finding(&topk, &[json!({"hits": [null, 9, 8, 10]})]));
 }
