@@ -7,7 +7,9 @@
 use std::borrow::Cow;
 
 use clap::ValueEnum;
+use jiff::Timestamp;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 /// Where a container wrote a line to.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, PartialEq, ValueEnum)]
@@ -37,6 +39,33 @@ struct DockerEntry<'l> {
     stream: Output,
     #[serde(borrow, rename = "time")]
     _time: Cow<'l, str>,
+}
+
+/// An entry of `json-file` whose text is skipped, so the text need not be valid UTF-8.
+#[derive(Deserialize)]
+struct DockerTime<'l> {
+    #[serde(rename = "log")]
+    _log: IgnoredAny,
+    #[serde(rename = "stream")]
+    _stream: Output,
+    time: &'l str,
+}
+
+/// The time that a container runtime has added to a line; `None` if no runtime wrote the line.
+pub(crate) fn time(line: &[u8]) -> Option<Timestamp> {
+    if line.starts_with(b"{") {
+        let entry: DockerTime<'_> = serde_json::from_slice(line).ok()?;
+        return entry.time.parse().ok();
+    }
+
+    Entry::parse_cri(line)?;
+    let first_field = line.split(|byte| *byte == b' ').next()?;
+    std::str::from_utf8(first_field).ok()?.parse().ok()
+}
+
+/// Whether a line is an entry of `json-file` that lacks its end, as after a crash. The time is in that end.
+pub(crate) fn is_cut_off(line: &[u8]) -> bool {
+    line.starts_with(br#"{"log":""#) && serde_json::from_slice::<IgnoredAny>(line).is_err()
 }
 
 // === impl Entry ===

@@ -13,6 +13,7 @@ use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
 use regex::bytes::Regex;
 
+use crate::container;
 use json::JsonTime;
 pub(crate) use moment::Moment;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
@@ -168,6 +169,14 @@ impl LineTimes {
 
     /// Returns the time in the line itself, without falling back to earlier lines.
     fn own_time(&mut self, line: &[u8]) -> Option<Timestamp> {
+        // In a line of a container runtime, all dates but the runtime's own are a part of the message.
+        if let Some(time) = container::time(line) {
+            return Some(time);
+        }
+        if container::is_cut_off(line) {
+            return None;
+        }
+
         match self.format {
             TimeFormat::Rfc3339 => self.time_of_format(line, Format::Rfc3339),
             TimeFormat::Common => self.time_of_format(line, Format::Common),
@@ -176,6 +185,14 @@ impl LineTimes {
     }
 
     fn time_of_format(&mut self, line: &[u8], format: Format) -> Option<Timestamp> {
+        // The message of a JSON line may stand before its timestamp, and may have dates of the same format.
+        if line.starts_with(b"{")
+            && let Ok(Some(JsonTime::Text(stamp))) = json::time(line)
+            && stamp.format == format
+        {
+            return self.resolve(&stamp);
+        }
+
         let stamp = stamps(line).find(|stamp| stamp.format == format)?;
         self.resolve(&stamp)
     }

@@ -285,6 +285,57 @@ fn formats_can_be_chosen() {
 }
 
 #[test]
+fn lines_of_container_runtimes_have_the_time_of_the_runtime_in_every_format() {
+    let messages: [&[u8]; 5] = [
+        b"valid until 2020-01-01T00:00:00Z",
+        b"2020-01-01 00:00:00 has no zone",
+        b"::1 - - [01/Jan/2020:00:00:00 +0000] GET /",
+        b"\xff is not UTF-8, 2020-01-01T00:00:00Z",
+        b"no date",
+    ];
+    let runtimes = [
+        ("2026-12-22T08:00:00.5+01:00 stdout F ", "\n"),
+        ("2026-12-22T07:00:00.5Z stderr P ", "\n"),
+        (
+            r#"{"log":""#,
+            r#"\n","stream":"stdout","attrs":{"time":"2021-01-01T00:00:00Z"},"time":"2026-12-22T07:00:00.5Z"}"#,
+        ),
+    ];
+    for format in [TimeFormat::Auto, TimeFormat::Rfc3339, TimeFormat::Common] {
+        for (before, after) in runtimes {
+            for message in messages {
+                let line = [before.as_bytes(), message, after.as_bytes()].concat();
+                let case = format!("{format:?}: {}", line.escape_ascii());
+                let expected = time("2026-12-22T07:00:00.5Z");
+                let mut times = times(format, "Asia/Kolkata");
+                assert_eq!(times.of(&line), expected, "{case}");
+
+                let cut_off = [br#"{"log":""#, message].concat();
+                assert_eq!(times.of(&cut_off), expected, "{case}");
+                assert!(!times.lacks_zone(), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_chosen_format_prefers_the_timestamp_of_a_json_line_to_dates_in_its_message() {
+    for (format, line) in [
+        (
+            TimeFormat::Rfc3339,
+            r#"{"msg":"valid until 2020-01-01T00:00:00Z","time":"2026-12-22T07:00:00Z"}"#,
+        ),
+        (
+            TimeFormat::Common,
+            r#"{"uri":"/?t=01/Jan/2020:00:00:00","time_local":"22/Dec/2026:07:00:00 +0000"}"#,
+        ),
+    ] {
+        let found = times(format, "UTC").of(line.as_bytes());
+        assert_eq!(found, time("2026-12-22T07:00:00Z"), "{line}");
+    }
+}
+
+#[test]
 fn times_without_a_zone_are_of_the_given_one() {
     for (zone, expected) in [
         ("UTC", "2026-12-22T07:00:00Z"),
