@@ -12,9 +12,11 @@
 #     kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged
 #     kubectl apply -f kubernetes/log-saver/node.yaml
 #
-# 2. Use: see how much of the logs of a node is not saved yet.
+# 2. Use: see how much of the logs of a node is not saved yet, and read the saved lines of
+# some pods. Each agent can read the logs of all nodes, also those of deleted pods.
 #
 #     kubectl exec daemonset/log-node -- /log-sidecar status
+#     kubectl exec daemonset/log-node -- /log-sidecar cat --pod 'store-*' --message
 #
 # 3. Break: delete the agents. The new ones continue where the old ones have stopped.
 #

@@ -193,17 +193,15 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
     }
 }
 
-/// Returns all generations below a folder of the store, in the order in which they were written, and the
+/// Opens the generations that [`list`] has found. Returns them in the order in which they were written, and the
 /// folders of generations without a readable object.
 ///
 /// # Errors
 /// The store does not answer.
-pub async fn read(
+pub async fn open_all(
     store: &impl Reader,
-    root: &str,
-    stream: Option<&str>,
+    all: BTreeMap<GenerationKey, Objects>,
 ) -> Result<(Vec<Saved>, Vec<String>), Failure> {
-    let all = list(store, root, stream).await?;
     let open = |(place, objects): (GenerationKey, Objects)| async move {
         let folder = place.2.clone();
         Ok(open(store, place, objects).await?.ok_or(folder))

@@ -4,10 +4,12 @@
 mod cat;
 mod ls;
 mod read;
+mod select;
 mod status;
 mod streams;
 mod verify;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::Path;
@@ -21,7 +23,7 @@ use management::Progress;
 use management::duration::millis;
 use object_storage::Counters;
 use serde_json::json;
-use tailing::archive::{self, REQUESTS, Saved};
+use tailing::archive::{self, GenerationKey, Objects, REQUESTS, Saved};
 use tailing::generation::seal_key;
 use tailing::journal::JournalState;
 use tailing::store::Failure;
@@ -123,12 +125,17 @@ impl Asked<'_> {
     /// Returns the saved logs of the stream that `--stream` names, or of all streams, and the folders whose
     /// logs cannot be read.
     async fn saved(&self) -> Result<(Vec<Saved>, Vec<String>)> {
+        Ok(archive::open_all(&self.store, self.listed().await?).await?)
+    }
+
+    /// Lists the generations of the stream that `--stream` names, or of all streams.
+    async fn listed(&self) -> Result<BTreeMap<GenerationKey, Objects>> {
         let root = self.config.store.root();
-        let (saved, unreadable_folders) = archive::read(&self.store, root, self.stream()).await?;
-        if saved.is_empty() && unreadable_folders.is_empty() {
+        let listed = archive::list(&self.store, root, self.stream()).await?;
+        if listed.is_empty() {
             self.require_stream().await?;
         }
-        Ok((saved, unreadable_folders))
+        Ok(listed)
     }
 
     /// Reads the journal, limited to the stream that `--stream` names.

@@ -64,6 +64,8 @@ pub(crate) struct Logs {
     /// Name of the stream, with names in braces such as `{app}`.
     stream: Arc<str>,
     place: Arc<str>,
+    /// Whether the files are Docker's, so that `{id}` stands for a container.
+    is_docker: bool,
 }
 
 // === impl Logs ===
@@ -79,6 +81,15 @@ impl Logs {
     #[must_use]
     pub(crate) fn only_stream(&self) -> Option<&str> {
         Some(&*self.stream).filter(|stream| !stream.contains('{'))
+    }
+
+    /// Name of the stream, with names in braces. The id of a Docker container is written as `{container}`.
+    #[must_use]
+    pub(crate) fn stream_template(&self) -> String {
+        if self.is_docker {
+            return self.stream.replace("{id}", "{container}");
+        }
+        self.stream.to_string()
     }
 
     /// Folder of the stream in the store, with names in braces such as `{date}`.

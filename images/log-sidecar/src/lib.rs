@@ -4,8 +4,8 @@
 //! real files, a real store, a clock and threads.
 //!
 //! Reading order: `config` and `pattern` (configuration), `disk` (log files), `store` and `journal` (persistent
-//! state), `spare` (yielding to the application), `commands` with `container` and `times` (reading logs back).
-//! [`app`] connects them.
+//! state), `spare` (yielding to the application), `commands` with `container`, `owner` and `times` (reading logs
+//! back). [`app`] connects them.
 
 pub mod app;
 mod config;
@@ -18,6 +18,7 @@ mod store;
 
 mod commands;
 mod container;
+mod owner;
 mod times;
 
 mod metrics;

@@ -5,6 +5,7 @@
 //! store. A character behind a backslash stands for itself, as in `x\[1\].log`.
 
 mod exclude;
+mod name;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -18,6 +19,7 @@ use regex::bytes::Regex;
 use tailing::generation::escaped;
 
 pub(crate) use exclude::Exclude;
+pub(crate) use name::NamePattern;
 
 /// Characters with a special meaning in patterns.
 const SIGNS: [char; 8] = ['*', '?', '[', ']', '{', '}', ',', '\\'];

@@ -14,6 +14,7 @@ use regex::bytes::Regex;
 use tailing::archive::{Object, by_file};
 
 use super::read::{Part, names, tell_missing};
+use super::select::Selection;
 use super::{Asked, say};
 use crate::container::Output;
 use crate::times::{LineTimes, Moment, TimeFormat};
@@ -57,7 +58,11 @@ struct Notes {
 impl Asked<'_> {
     pub(super) async fn cat(&self) -> Result<bool> {
         let request = self.request()?;
-        let (saved, unreadable_folders) = self.saved().await?;
+        let Selection {
+            saved,
+            unreadable_folders,
+            owners,
+        } = self.selection().await?;
         let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
 
         let files = by_file(&saved);
@@ -74,7 +79,7 @@ impl Asked<'_> {
                 printer.begin_file(&first.seal.origin)?;
             }
             let print = |part: &Part<'_>| {
-                printer.begin_part(part)?;
+                printer.begin_part(part, &owners[part.folder()])?;
                 io::copy(&mut part.content()?, &mut printer)?;
                 Ok(())
             };

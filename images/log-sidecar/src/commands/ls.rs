@@ -11,13 +11,14 @@ use tailing::generation::unescaped;
 
 use super::Asked;
 use super::read::names;
+use super::select::Selection;
 
 /// First line of the table.
 const TITLES: [&str; 6] = ["UPLOADED", "STREAM", "FILE", "FROM", "TO", "KEY"];
 
 impl Asked<'_> {
     pub(super) async fn ls(&self) -> Result<bool> {
-        let (saved, _) = self.saved().await?;
+        let Selection { saved, owners, .. } = self.selection().await?;
         let mut out = io::BufWriter::new(io::stdout().lock());
         if !self.json && (self.matches.get_flag("long") || io::stdout().is_terminal()) {
             write_table(&mut out, &rows(&saved))?;
@@ -37,7 +38,7 @@ impl Asked<'_> {
                     continue;
                 }
                 let name = String::from_utf8_lossy(&unescaped(&origin.name)).into_owned();
-                let line = json!({
+                let mut line = json!({
                     "stream": stream,
                     "generation": generation,
                     "start": start,
@@ -46,6 +47,9 @@ impl Asked<'_> {
                     "name": name,
                     "uploaded": uploaded(object),
                 });
+                for (kind, name) in &owners[&saved.folder] {
+                    line[kind] = json!(name);
+                }
                 writeln!(out, "{line}")?;
             }
         }

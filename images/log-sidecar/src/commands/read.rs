@@ -331,6 +331,12 @@ impl Part<'_> {
         })
     }
 
+    /// The folder of the object's generation in the store.
+    pub(super) fn folder(&self) -> &str {
+        let (folder, _) = self.object.listed.key.rsplit_once('/').unwrap_or_default();
+        folder
+    }
+
     /// Time of the last write to the file before the object was made. No line in the object is newer.
     pub(super) fn written(&self) -> Timestamp {
         let nanoseconds = i128::from(self.label.modified_ns);

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::disk::local::Local;
 use crate::journal::Folder;
 
-/// How many streams an error names.
+/// How many known names an error lists.
 const NAMED_MAX: usize = 20;
 
 impl Asked<'_> {
@@ -56,18 +56,24 @@ pub(super) fn require_one_of(stream: &str, streams: &BTreeSet<String>) -> Result
         return Err(ConfigError::message(place, message).into());
     }
 
-    let mut names: Vec<&str> = streams.iter().map(String::as_str).collect();
+    let expected = one_of_nearest(stream, streams);
+    Err(ConfigError::new(place, None, stream, expected).into())
+}
+
+/// Lists the known names for an error about an unknown one. Of many names, those that begin like `found` are listed.
+pub(super) fn one_of_nearest(found: &str, known: &BTreeSet<String>) -> String {
+    let mut names: Vec<&str> = known.iter().map(String::as_str).collect();
     let more = names.len().saturating_sub(NAMED_MAX);
     if more > 0 {
-        names.sort_by_key(|name| Reverse(shared_beginning(name, stream)));
+        names.sort_by_key(|name| Reverse(shared_beginning(name, found)));
         names.truncate(NAMED_MAX);
     }
 
-    let mut expected = one_of(stream, &names);
+    let mut expected = one_of(found, &names);
     if more > 0 {
-        expected.push_str(&format!(" ({more} more streams are not named here)"));
+        expected.push_str(&format!(" ({more} more are not named here)"));
     }
-    Err(ConfigError::new(place, None, stream, expected).into())
+    expected
 }
 
 fn shared_beginning(left: &str, right: &str) -> usize {

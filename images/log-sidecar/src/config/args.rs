@@ -8,6 +8,8 @@ use regex::bytes::RegexBuilder;
 
 use crate::IMAGE;
 use crate::container::Output;
+use crate::owner::KINDS;
+use crate::pattern::NamePattern;
 use crate::times::{self, Moment, TimeFormat};
 
 /// The flags that only this image has. Lists of logs are easier to write in a file.
@@ -50,7 +52,7 @@ pub(crate) fn command() -> Command {
             Command::new("probe").about("Test whether the store prevents two processes from writing the same object").arg(json()).defer(without_flags_of_process),
         )
         .subcommand(
-            reading("ls", "List the objects in the store").arg(
+            reading("ls", "List the objects in the store").args(KINDS.map(owner_flag)).arg(
                 flag(
                     "long",
                     "Show a table with the time of the upload and the name of the file. The default on a terminal",
@@ -60,7 +62,7 @@ pub(crate) fn command() -> Command {
             ),
         )
         .subcommand(reading("status", "Show how many bytes are not saved yet, and how many were lost"))
-        .subcommand(reading("cat", "Print the saved log lines").args([
+        .subcommand(reading("cat", "Print the saved log lines").args(KINDS.map(owner_flag)).args([
             time(
                 "since",
                 "Print only lines that were written at this time or later: 2026-01-31T12:00:00Z, \"2026-01-31 12:00\", 2026-01-31, yesterday, or 2h for two hours ago",
@@ -111,6 +113,17 @@ pub(crate) fn command() -> Command {
             ),
         )
         .subcommand(docs::subcommand())
+}
+
+/// The flag that selects logs by a name of this kind, such as `--pod`.
+fn owner_flag(kind: &'static str) -> Arg {
+    Arg::new(kind)
+        .long(kind)
+        .help(format!(
+            "Use only the logs of this {kind}: a name, or a pattern such as 'web-*'"
+        ))
+        .value_name("NAME")
+        .value_parser(move |text: &str| NamePattern::new(kind, text))
 }
 
 /// Hides the flags that have no effect on a command that only reads or changes the store.

@@ -189,6 +189,7 @@ fn logs(
         follow_links: keys.follow_links,
         stream: stream.into(),
         place,
+        is_docker,
     })
 }
 

@@ -145,15 +145,8 @@ impl Exclude {
     /// # Errors
     /// The pattern is invalid. The error says what was expected.
     pub(crate) fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), String> {
-        let looks_like_regex = text.contains(".*") || text.starts_with('^') || text.ends_with('$');
-        let is_path = text.contains('/') && kind != "image";
-        if text.is_empty() || looks_like_regex || is_path {
-            return Err(format!(
-                "the {kind}, such as web, or a pattern as in a shell, such as web-*"
-            ));
-        }
         self.rules
-            .push(Rule::Value(kind.to_owned(), expression(text)?));
+            .push(Rule::Value(kind.to_owned(), owner_expression(kind, text)?));
         Ok(())
     }
 
@@ -235,6 +228,18 @@ impl Exclude {
         cache.insert(key.to_owned(), owners.clone());
         owners
     }
+}
+
+/// Compiles a pattern for the names of this `kind` of owner, such as `namespace`.
+pub(super) fn owner_expression(kind: &str, text: &str) -> Result<Regex, String> {
+    let looks_like_regex = text.contains(".*") || text.starts_with('^') || text.ends_with('$');
+    let is_path = text.contains('/') && kind != "image";
+    if text.is_empty() || looks_like_regex || is_path {
+        return Err(format!(
+            "the {kind}, such as web, or a pattern as in a shell, such as web-*"
+        ));
+    }
+    expression(text)
 }
 
 /// Compiles a path or a name to a regular expression that also matches everything below that path.

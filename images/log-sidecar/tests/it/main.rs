@@ -21,6 +21,7 @@ mod lifecycle;
 mod management;
 mod offered;
 mod outages;
+mod pods;
 mod reading;
 mod readme;
 mod refusals;

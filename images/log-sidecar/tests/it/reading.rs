@@ -21,7 +21,7 @@ fn saved(files: &[(&str, &str)]) -> Rig {
 
 /// What a command prints that succeeds.
 #[track_caller]
-fn printed(rig: &Rig, args: &[&str]) -> String {
+pub(crate) fn printed(rig: &Rig, args: &[&str]) -> String {
     let output = rig.run(args);
     assert_eq!(
         output.status.code(),
@@ -32,7 +32,7 @@ fn printed(rig: &Rig, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn errors(output: &Output) -> String {
+pub(crate) fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 

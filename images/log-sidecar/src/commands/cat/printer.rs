@@ -10,6 +10,7 @@ use tailing::generation::Origin;
 use super::{Request, stored};
 use crate::commands::read::Part;
 use crate::container::{Entry, Output};
+use crate::owner::Owner;
 use crate::times::{LineTimes, TimeFormat};
 
 /// Longest line that is joined from its parts. A longer line is printed as several, so that a line without an
@@ -22,6 +23,8 @@ pub(super) struct Printer<'a, W> {
     request: &'a Request<'a>,
     /// Stream and name of the file.
     file: (String, String),
+    /// Namespace, pod and container of the current object.
+    owner: Owner,
     /// Reads the times of the lines; `None` if lines are not chosen by them.
     times: Option<LineTimes>,
     /// Whether the current object was uploaded within the requested time range. `None` if its lines have their
@@ -58,6 +61,7 @@ impl<'a, W> Printer<'a, W> {
             out,
             request,
             file: <(String, String)>::default(),
+            owner: Owner::new(),
             times: times.map(|format| LineTimes::new(format, request.zone.clone())),
             is_part_wanted: None,
             is_uploaded_in_time: false,
@@ -120,7 +124,13 @@ impl<W: Write> Printer<'_, W> {
     }
 
     /// Begins with the content of another object of the file.
-    pub(super) fn begin_part(&mut self, part: &Part<'_>) -> Result<()> {
+    pub(super) fn begin_part(&mut self, part: &Part<'_>, owner: &Owner) -> Result<()> {
+        // The replicas of a pod have files of the same stream and name.
+        if self.owner != *owner {
+            self.end_messages()?;
+            self.owner.clone_from(owner);
+        }
+
         let Some(times) = &mut self.times else {
             return Ok(());
         };
@@ -229,7 +239,10 @@ impl<W: Write> Printer<'_, W> {
             return self.print(line);
         }
         let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
-        let object = json!({"stream": self.file.0, "line": text});
+        let mut object = json!({"stream": self.file.0, "line": text});
+        for (kind, name) in &self.owner {
+            object[kind] = json!(name);
+        }
         writeln!(self.out, "{object}")
     }
 

@@ -1,0 +1,138 @@
+//! `--namespace`, `--pod` and `--container` of `cat` and `ls`: select saved logs by the names in their folders.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use anyhow::Result;
+use management::ConfigError;
+use management::settings::Location;
+use tailing::archive::{self, Saved};
+
+use super::streams::one_of_nearest;
+use super::{Asked, say};
+use crate::owner::{KINDS, Owner, Templates, certain_names};
+use crate::pattern::NamePattern;
+
+/// The possible owners of each generation, by its folder.
+type Candidates = BTreeMap<String, Vec<Owner>>;
+
+/// The saved logs that the flags of a command select.
+pub(super) struct Selection {
+    pub(super) saved: Vec<Saved>,
+    /// Folders of selected generations without a readable object.
+    pub(super) unreadable_folders: Vec<String>,
+    /// The owner of each selected generation, by its folder.
+    pub(super) owners: HashMap<String, Owner>,
+}
+
+/// One of the flags, with its value.
+struct Filter<'a> {
+    kind: &'static str,
+    pattern: &'a NamePattern,
+}
+
+impl Asked<'_> {
+    /// Finds the selected logs by the list of the store, so no object of other logs is downloaded.
+    pub(super) async fn selection(&self) -> Result<Selection> {
+        let templates = Templates::of(self.config);
+        let filters = self.filters(&templates)?;
+        let mut listed = self.listed().await?;
+
+        let mut candidates = Candidates::new();
+        for (_, _, folder) in listed.keys() {
+            candidates.insert(folder.clone(), templates.owners(folder));
+        }
+        if !filters.is_empty() {
+            tell_foreign_folders(&candidates);
+        }
+        let mut earlier_flags: Vec<String> = Vec::new();
+        earlier_flags.extend(self.stream().map(|stream| format!("--stream {stream}")));
+        for filter in filters {
+            filter.apply(&mut candidates, &earlier_flags)?;
+            earlier_flags.push(format!("--{} {}", filter.kind, filter.pattern));
+        }
+
+        listed.retain(|(_, _, folder), _| candidates.contains_key(folder));
+        let (saved, unreadable_folders) = archive::open_all(&self.store, listed).await?;
+        let owners = candidates
+            .into_iter()
+            .map(|(folder, owners)| (folder, certain_names(&owners)));
+        Ok(Selection {
+            saved,
+            unreadable_folders,
+            owners: owners.collect(),
+        })
+    }
+
+    /// Reads the flags, and refuses those for which the folders in the store have no name.
+    fn filters(&self, templates: &Templates) -> Result<Vec<Filter<'_>>, ConfigError> {
+        let mut filters = Vec::new();
+        for kind in KINDS {
+            let Some(pattern) = self.matches.get_one::<NamePattern>(kind) else {
+                continue;
+            };
+            if !templates.has(kind) {
+                let message = format!(
+                    "logs cannot be selected by {kind}, because neither store.url nor a stream has {{{kind}}}; use \
+                     the configuration with which the logs were saved, or select them with --stream"
+                );
+                let flag = Location::Flag(kind.to_owned());
+                return Err(ConfigError::message(flag, message));
+            }
+            filters.push(Filter { kind, pattern });
+        }
+        Ok(filters)
+    }
+}
+
+/// Prints a note about logs that another `store.url` has saved. They may belong to the wanted pod.
+fn tell_foreign_folders(candidates: &Candidates) {
+    let mut foreign = candidates.iter().filter(|(_, owners)| owners.is_empty());
+    if let Some((first, _)) = foreign.next() {
+        let count = 1 + foreign.count();
+        say(&format!(
+            "leaving out logs whose folders do not fit store.url, such as {first} ({count} in all); to select \
+             them, use the configuration with which they were saved"
+        ));
+    }
+}
+
+// === impl Filter ===
+
+impl Filter<'_> {
+    /// Removes the generations that do not match.
+    ///
+    /// # Errors
+    /// No generation matches. The error lists the names that would match.
+    fn apply(
+        &self,
+        candidates: &mut Candidates,
+        earlier_flags: &[String],
+    ) -> Result<(), ConfigError> {
+        let mut other_names = BTreeSet::new();
+        for owners in candidates.values_mut() {
+            let others = owners.extract_if(.., |owner| !self.matches(owner));
+            other_names.extend(others.filter_map(|mut owner| owner.remove(self.kind)));
+        }
+        candidates.retain(|_, owners| !owners.is_empty());
+        if !candidates.is_empty() {
+            return Ok(());
+        }
+
+        let Self { kind, pattern } = self;
+        let mut message = format!("the store has no logs of a {kind} `{pattern}`");
+        if !earlier_flags.is_empty() {
+            message += &format!(" that match {}", earlier_flags.join(" "));
+        }
+        if !other_names.is_empty() {
+            let expected = one_of_nearest(&pattern.to_string(), &other_names);
+            message += &format!("; expected {expected}");
+        }
+        let flag = Location::Flag(self.kind.to_owned());
+        Err(ConfigError::message(flag, message))
+    }
+
+    fn matches(&self, owner: &Owner) -> bool {
+        let name = owner.get(self.kind);
+        name.is_some_and(|name| self.pattern.matches(name))
+    }
+}
