@@ -6,7 +6,7 @@
 use std::io::{self, Read, Write};
 
 use flate2::write::GzEncoder;
-use memchr::memrchr;
+use memchr::{memchr, memrchr};
 use redaction::{CONTEXT_BYTES, Context, Redaction};
 use serde::{Deserialize, Serialize};
 
@@ -116,8 +116,10 @@ pub struct Content {
 
 /// Reads log files, replaces secrets and compresses the lines.
 pub struct Packer<'a> {
-    /// The read buffer. A line that is longer than this buffer is saved in parts.
+    /// The read buffer. A line that is longer than this buffer is redacted in parts.
     pub piece: Vec<u8>,
+    /// Most bytes of a log in one object. Only a longer line is spread over several objects.
+    pub raw: u64,
     /// Rules that replace secrets.
     pub redaction: &'a Redaction,
     /// Called with the size of each piece before it is processed. The callback may wait, to limit the rate.
@@ -175,6 +177,7 @@ impl<'a> Packer<'a> {
         let piece = usize::try_from(raw).map_or(PIECE_BYTES, |raw| raw.min(PIECE_BYTES));
         Self {
             piece: vec![0; piece],
+            raw,
             redaction,
             pace,
         }
@@ -236,7 +239,7 @@ impl<'a> Packer<'a> {
         let mut offset = range.from;
         let mut split = false;
         let mut context = context_before(redaction, source, range.from);
-        while offset < range.to && output.len() < PACKED_BYTES_MAX {
+        while offset < range.to && !output.is_full(split) {
             let remaining = usize::try_from(range.to - offset).unwrap_or(usize::MAX);
             let piece_max = self.piece.len();
             let piece = &mut self.piece[..remaining.min(piece_max)];
@@ -246,7 +249,14 @@ impl<'a> Packer<'a> {
             let length = match redaction.whole_lines(piece, &context) {
                 Some(end) => end,
                 // The line is longer than the read buffer.
-                None if piece.len() == piece_max => redaction.cut(piece, &context),
+                None if piece.len() == piece_max => {
+                    let fills_object = range.to - offset >= self.raw;
+                    let may_begin = split || range.whole || fills_object;
+                    if !may_begin && !has_line_end(source, offset, range.to)? {
+                        break;
+                    }
+                    redaction.cut(piece, &context)
+                }
                 None if range.whole => piece.len(),
                 None if range.has_split => match memrchr(b'\n', piece) {
                     Some(line_end) => line_end + 1,
@@ -274,6 +284,19 @@ impl<'a> Packer<'a> {
             original,
         })
     }
+}
+
+/// Whether a line ends between two offsets.
+fn has_line_end(file: &impl File, from: u64, to: u64) -> io::Result<bool> {
+    let mut buffer = vec![0; PIECE_BYTES];
+    for offset in (from..to).step_by(PIECE_BYTES) {
+        let remaining = usize::try_from(to - offset).unwrap_or(usize::MAX);
+        let length = file.read_at(&mut buffer[..remaining.min(PIECE_BYTES)], offset)?;
+        if memchr(b'\n', &buffer[..length]).is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Reads the lines before a range, because a secret may begin there and go on in the range.
@@ -307,6 +330,12 @@ impl Output {
                 Self::Zstd(encoder)
             }
         })
+    }
+
+    /// Whether the object is complete. Within a line, it may grow to twice the usual size to reach the line's end.
+    fn is_full(&self, is_within_line: bool) -> bool {
+        let factor = if is_within_line { 2 } else { 1 };
+        self.len() >= factor * PACKED_BYTES_MAX
     }
 
     fn len(&self) -> usize {

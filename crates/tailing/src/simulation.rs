@@ -111,6 +111,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     let redaction = Redaction::default();
     let packer = Packer {
         piece: vec![0; 512],
+        raw: policy.raw,
         redaction: &redaction,
         pace: &|_| (),
     };

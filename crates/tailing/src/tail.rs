@@ -66,7 +66,7 @@ pub struct Policy {
     pub raw: u64,
     /// An object is uploaded as soon as the oldest unsaved line is this old.
     pub age_ms: u64,
-    /// A log that has not grown for this long is sealed.
+    /// A log that has not grown for this long is sealed, with its incomplete last line.
     pub idle_ms: u64,
     /// Whether each day has generations of its own.
     pub daily: bool,
@@ -75,7 +75,8 @@ pub struct Policy {
     /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
     /// open.
     pub pinned_max: Option<u64>,
-    /// Whether an incomplete last line waits for its line end, because redaction rules need whole lines.
+    /// Whether an incomplete last line waits for its end also during a drain and after a rotation, because redaction
+    /// rules need whole lines.
     pub whole_lines: bool,
 }
 
@@ -254,7 +255,7 @@ impl<D: Disk> Tail<D> {
                 lag.unfinished_bytes += unsaved;
             }
             // An incomplete line is not overdue while its end has not been written.
-            let is_waiting = unsaved > 0 && log.upload.unfinished != log.end();
+            let is_waiting = unsaved > 0 && !log.has_only_unfinished();
             let since_ms = log.due_since.filter(|_| is_waiting).unwrap_or(now.ms);
             let overdue_ms = now.ms.saturating_sub(since_ms + self.policy.age_ms);
             lag.overdue_ms = lag.overdue_ms.max(overdue_ms);
@@ -480,6 +481,10 @@ impl<D: Disk> Tail<D> {
         followed.edge = seen.edge;
         if stat.size > previous_size {
             log.grown_ms = now.ms;
+            if log.upload.unfinished == previous_size {
+                // The time in which a line waited for its end is no delay of the upload.
+                log.due_since = None;
+            }
             // The file may have grown just after the previous check, so the age of the new lines counts from
             // then.
             log.due_since.get_or_insert(looked_ms);

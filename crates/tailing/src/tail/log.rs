@@ -298,6 +298,11 @@ impl<F> Log<F> {
         self.end() - self.generation.saved
     }
 
+    /// Whether the last attempt has found no whole line in the unsaved bytes, and nothing was added since.
+    pub(super) fn has_only_unfinished(&self) -> bool {
+        self.unsaved() > 0 && self.upload.unfinished == self.end()
+    }
+
     /// Whether bytes that were seen cannot be read any more, and the store does not have the seal that says so.
     pub(super) fn has_unrecorded_loss(&self) -> bool {
         match self.generation.phase {

@@ -46,10 +46,12 @@ struct Successors<'t> {
 type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
 
 impl<D: Disk> Tail<D> {
-    /// Notes for each log how rotation has replaced it. Only deleting and closing files depend on that.
+    /// Notes for each log how rotation has replaced it. Only deleting and closing files, and saving an incomplete
+    /// line, depend on that.
     pub(super) fn mark_rotated(&mut self) {
-        let is_deleted = |log: &Log<_>| matches!(log.state, State::Deleted(..));
-        if self.policy.delete_ms.is_none() && !self.logs.values().any(|log| is_deleted(log)) {
+        let is_concerned =
+            |log: &Log<_>| matches!(log.state, State::Deleted(..)) || log.has_only_unfinished();
+        if self.policy.delete_ms.is_none() && !self.logs.values().any(|log| is_concerned(log)) {
             return;
         }
 
@@ -144,6 +146,20 @@ impl<D: Disk> Tail<D> {
 // === impl Log ===
 
 impl<F: File> Log<F> {
+    /// Whether more than a name shows that rotation has replaced the log: its file is compressed, was seen under
+    /// another name, or has a successor.
+    pub(super) fn is_rotated(&self) -> bool {
+        let is_packed = self.state.followed().is_some_and(|it| it.stat.is_packed);
+        is_packed || self.rotation == Rotation::Superseded || self.is_renamed()
+    }
+
+    fn is_renamed(&self) -> bool {
+        let name = file_name(&self.generation.path);
+        let first_name = &self.generation.name;
+        // Most names need no escapes, and are compared without an allocation.
+        name != first_name.as_bytes() && name != unescaped(first_name)
+    }
+
     /// Whether programs have the log's file open.
     pub(super) fn writers(&self) -> Writers {
         let Some(followed) = self.state.followed() else {

@@ -142,11 +142,13 @@ impl<D: Disk> Tail<D> {
 
     /// Whether an incomplete last line has waited long enough to be uploaded without its line end.
     fn is_still(&self, log: &Log<D::File>, now: Now) -> bool {
+        // An application that writes through a buffer sends the rest of the line with its next lines, however late.
+        let is_ending = self.draining.is_some() || log.is_rotated();
         // Half a secret cannot be recognised, so such a line waits also when this process ends.
-        let quiet_timeout_ms = if self.policy.whole_lines && !log.state.is_searched() {
-            self.policy.idle_ms
-        } else {
+        let quiet_timeout_ms = if log.state.is_searched() || is_ending && !self.policy.whole_lines {
             self.quiet_timeout_ms()
+        } else {
+            self.policy.idle_ms
         };
         is_in_memory(log) || log.grown_ms + quiet_timeout_ms <= now.ms
     }

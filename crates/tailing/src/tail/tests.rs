@@ -1,6 +1,7 @@
 //! Tests how often the disk is asked, which files are deleted, and clocks that jump.
 
 mod copytruncate;
+mod line_ends;
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -225,7 +226,10 @@ fn save(tail: &mut Tail<Files>, store: &Objects, now: Now) {
 fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
     let journal = Arc::clone(&tail.journal);
     let redaction = Redaction::default();
-    let packer = Packer::new(&redaction, 4096, &|_| ());
+    let packer = Packer {
+        piece: vec![0; 4096],
+        ..Packer::new(&redaction, tail.policy.raw, &|_| ())
+    };
     let compression = Compression::Zstd;
     let wait = |_, _: &Failure| false;
     let mut saver = Saver {
