@@ -202,6 +202,15 @@ pub trait Disk {
     /// the folder of its target if it is a link.
     fn neighbours(&self, path: &Path) -> Vec<Neighbour>;
 
+    /// Asks the system for the size and the times of a file without opening it, as [`Disk::find`] does.
+    ///
+    /// # Errors
+    /// No file has this path.
+    fn stat(&self, path: &Path) -> io::Result<Stat>;
+
+    /// How many files may stay open. Uploads and comparisons open a few more for a moment.
+    fn open_max(&self) -> usize;
+
     /// Opens a file to read.
     ///
     /// # Errors

@@ -187,7 +187,7 @@ pub struct Gap {
 pub enum Cause {
     /// The file was emptied or written over, and no copy was made.
     Overwritten,
-    /// The file was gone when this process started.
+    /// The file was deleted while no process of log-sidecar had it open.
     Gone,
     /// A deleted file was closed because the unsaved bytes of deleted files exceeded `max-pinned`.
     Pinned,

@@ -16,7 +16,7 @@ use redaction::Redaction;
 
 use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
 use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
-use crate::generation::{Generation, Phase, time_in_folder, unescaped};
+use crate::generation::{Generation, GenerationId, Phase, time_in_folder, unescaped};
 use crate::journal::JournalState;
 use crate::object::Packer;
 use crate::prefix::Prefix;
@@ -51,6 +51,8 @@ struct Recovery<'a, R> {
     packing: Packing<'a>,
     /// Generations that were not found in any file yet.
     open: BTreeMap<GenerationKey, Objects>,
+    /// The generations of `open` in each stream, beginning with the one that was uploaded last.
+    latest: BTreeMap<String, BTreeSet<(Reverse<Option<u64>>, GenerationKey)>>,
     /// Number and time of birth of each file that the last search found.
     existing_files: BTreeSet<(u64, u64)>,
     recovered: JournalState,
@@ -81,6 +83,7 @@ pub async fn recover(
         store,
         packing,
         open: BTreeMap::new(),
+        latest: BTreeMap::new(),
         existing_files: BTreeSet::new(),
         recovered: JournalState::default(),
     };
@@ -102,6 +105,7 @@ pub async fn recover(
             break;
         }
 
+        recovery.sort_by_upload();
         found.sort_by_key(|found| found.stat.modified_ns);
         let mut may_be_copies = Vec::new();
         for found in found {
@@ -142,13 +146,11 @@ fn folders(found: &[Found]) -> BTreeSet<&str> {
         .iter()
         .map(|file| &file.folder[..folder(file)])
         .collect();
-    let is_within = |inner: &str, outer: &str| {
-        inner != outer
-            && inner
-                .strip_prefix(outer)
-                .is_some_and(|rest| outer.is_empty() || rest.starts_with('/'))
+    let is_outermost = |folder: &&str| {
+        let outer_ends = folder.match_indices('/').map(|(end, _)| end).chain([0]);
+        let mut outer_folders = outer_ends.map(|end| &folder[..end]);
+        folder.is_empty() || !outer_folders.any(|outer| all.contains(outer))
     };
-    let is_outermost = |folder: &&str| !all.iter().any(|outer| is_within(folder, outer));
     all.iter().copied().filter(is_outermost).collect()
 }
 
@@ -210,7 +212,11 @@ impl<R: Reader> Recovery<'_, R> {
             };
             let saved = archive::open(self.store, key.clone(), objects.clone()).await?;
             if let Some(saved) = saved {
-                self.open.remove(&key);
+                if let Some(objects) = self.open.remove(&key)
+                    && let Some(latest) = self.latest.get_mut(&key.0)
+                {
+                    latest.remove(&(Reverse(last_upload_ms(&objects)), key));
+                }
                 let Some(generation) = generation(found, file, saved, common) else {
                     return Ok(false);
                 };
@@ -227,26 +233,37 @@ impl<R: Reader> Recovery<'_, R> {
         let Inode {
             number, born_ns, ..
         } = found.stat.inode;
+        let first_id = GenerationId {
+            file: number,
+            born_ns,
+            round: 0,
+        };
         let is_of_file = |(stream, id, _): &&GenerationKey| {
             **stream == *found.stream && id.file == number && id.born_ns == born_ns
         };
-        self.open.keys().filter(is_of_file).rev().cloned().collect()
+        let first_key = (found.stream.to_string(), first_id, String::new());
+        let keys = self.open.range(first_key..).map(|(key, _)| key);
+        let mut keys: Vec<GenerationKey> = keys.take_while(is_of_file).cloned().collect();
+        keys.reverse();
+        keys
+    }
+
+    fn sort_by_upload(&mut self) {
+        for (key, objects) in &self.open {
+            let latest = self.latest.entry(key.0.clone()).or_default();
+            latest.insert((Reverse(last_upload_ms(objects)), key.clone()));
+        }
     }
 
     /// The generations of a stream that were uploaded last, as many as a copy is compared with.
     fn last_of_stream(&self, stream: &str) -> Vec<GenerationKey> {
-        let is_of_stream = |key: &&GenerationKey| key.0 == stream;
-        let mut keys: Vec<GenerationKey> = self.open.keys().filter(is_of_stream).cloned().collect();
-        keys.sort_by_key(|key| {
-            let last = self
-                .open
-                .get(key)
-                .and_then(|listing| listing.objects.last());
-            Reverse(last.map(|last| last.listed.stored_ms))
-        });
-        keys.truncate(COMPARED);
-        keys
+        let latest = self.latest.get(stream).into_iter().flatten();
+        latest.take(COMPARED).map(|(_, key)| key.clone()).collect()
     }
+}
+
+fn last_upload_ms(listing: &Objects) -> Option<u64> {
+    listing.objects.last().map(|last| last.listed.stored_ms)
 }
 
 /// How much of a file equals a saved generation.
@@ -308,7 +325,9 @@ async fn compare(
             .and_then(|label| label.origin.follows);
         let is_predecessor =
             |(key, _): &(&GenerationKey, &Objects)| key.0 == place.0 && Some(key.1) == follows;
-        let Some((_, predecessor)) = all.iter().find(is_predecessor) else {
+        let next_entry =
+            follows.and_then(|id| all.range((place.0.clone(), id, String::new())..).next());
+        let Some((_, predecessor)) = next_entry.filter(is_predecessor) else {
             break;
         };
         let is_earlier = |object: &&Object| object.start < first.start;
@@ -398,18 +417,17 @@ async fn sequences(
     store: &impl Reader,
     all: BTreeMap<GenerationKey, Objects>,
 ) -> Result<BTreeMap<String, u32>, Failure> {
+    let mut by_upload: Vec<_> = all.iter().collect();
+    by_upload.sort_by_key(|(_, listing)| last_upload_ms(listing));
+    let mut last_of_streams = BTreeMap::new();
+    for (place, objects) in by_upload {
+        last_of_streams.insert(&place.0, (place, objects));
+    }
+
     let mut sequences = BTreeMap::new();
-    let streams: BTreeSet<String> = all.keys().map(|place| place.0.clone()).collect();
-    for stream in streams {
-        let of_stream = all.iter().filter(|(place, _)| place.0 == stream);
-        let last = of_stream.max_by_key(|(_, listing)| {
-            listing.objects.last().map(|object| object.listed.stored_ms)
-        });
-        let Some((place, objects)) = last else {
-            continue;
-        };
+    for (stream, (place, objects)) in last_of_streams {
         if let Some(saved) = archive::open(store, place.clone(), objects.clone()).await? {
-            sequences.insert(stream, saved.seal.origin.sequence);
+            sequences.insert(stream.clone(), saved.seal.origin.sequence);
         }
     }
     Ok(sequences)

@@ -1,7 +1,7 @@
 //! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, pack
 //! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
-//! answers or carries out requests late. Further worlds have quiet workers with numbered logs, or end with a stop
-//! during an outage of the store.
+//! answers or carries out requests late. Further worlds have quiet workers with numbered logs, have fewer
+//! descriptors than files, or end with a stop during an outage of the store.
 //!
 //! Whatever happens, each line must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
 //! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
@@ -59,6 +59,8 @@ enum Extra {
     Workers,
     /// The process is asked to stop shortly before or after the end of a long outage.
     Outage,
+    /// The process may keep only one to four files open.
+    FewDescriptors,
 }
 
 /// A step of the simulated process. Each turn has one.
@@ -74,6 +76,9 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
     let mut worlds = vec![World::new(seed, bug, prints_events, 'm', BTreeMap::new())];
     if life.extra == Some(Extra::Workers) {
         worlds[0].start_workers();
+    }
+    if life.extra == Some(Extra::FewDescriptors) {
+        worlds[0].set_open_max(1 + worlds[0].below(4));
     }
     play_lives(&worlds[0], life);
     if seed.is_multiple_of(8) {
@@ -168,6 +173,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
             }
         }
 
+        tail.assert_lists_are_right(now(world));
         let is_quiet = is_ending && jobs.is_empty() && tail.lag(now(world)).unsaved_bytes == 0;
         quiet_turns = if is_quiet { quiet_turns + 1 } else { 0 };
     }
@@ -253,6 +259,11 @@ fn quiet_workers_with_numbered_logs_lose_no_line() {
 #[test]
 fn a_stop_during_an_outage_loses_no_line() {
     play_seeds(SEEDS / 4, Some(Extra::Outage));
+}
+
+#[test]
+fn fewer_descriptors_than_files_lose_no_line() {
+    play_seeds(SEEDS / 4, Some(Extra::FewDescriptors));
 }
 
 fn play_seeds(count: u64, extra: Option<Extra>) {

@@ -9,13 +9,20 @@
 //!   `unidentified`, `identity`, `copies`) and which place it has among the others (`order`),
 //! - a file is deleted or closed only when its writers have left it (`rotation`, `remove`),
 //! - [`Tail::next`] returns the part of a log to upload next (`schedule`), and [`Tail::finished`] records the
-//!   outcome of the upload.
+//!   outcome of the upload,
+//! - files are closed and opened again, so that there may be more logs than descriptors (`descriptors`).
+//!
+//! Only a scan walks through all logs. Everything else finds its logs in sorted lists (`indexed`, `lists`, `lookup`).
 //!
 //! The time is an argument, and nothing here waits, so that a simulation can play any order of events.
 
 mod copies;
+mod descriptors;
 mod identity;
+mod indexed;
+mod lists;
 mod log;
+mod lookup;
 mod observe;
 mod order;
 mod recent;
@@ -26,8 +33,8 @@ mod scan;
 mod schedule;
 mod unidentified;
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
@@ -36,7 +43,9 @@ use crate::journal::{self, Entry, Journal, JournalState};
 use crate::save::{Outcome, Part};
 use crate::store::Fencing;
 pub(crate) use identity::{may_be_copy, may_be_moved};
+use indexed::{Indexed, List};
 use log::{Event, Log, Proof, State, Trust};
+use lookup::Key;
 use observe::{Observation, Seen};
 use recent::{ALL_BYTES_MAX, LOG_BYTES_MAX, Recent, SAVED_MS};
 use unidentified::UnidentifiedFile;
@@ -125,14 +134,19 @@ pub struct Tail<D: Disk> {
     disk: D,
     policy: Policy,
     journal: Arc<Journal>,
-    /// The logs by slot, in the order in which they were found. Boxed, because the map leaves half of its
-    /// capacity unused.
-    logs: BTreeMap<usize, Box<Log<D::File>>>,
+    /// The logs by slot, in the order in which they were found.
+    logs: Indexed<usize, Log<D::File>>,
     next_slot: usize,
     /// The slot of the log that each file belongs to.
     owners: BTreeMap<Inode, usize>,
     /// Files that are not assigned to a log yet.
-    unidentified_files: BTreeMap<Inode, UnidentifiedFile<D::File>>,
+    unidentified_files: Indexed<Inode, UnidentifiedFile<D::File>>,
+    /// The lengths of all file names that logs and unidentified files have had.
+    name_lengths: BTreeSet<usize>,
+    /// The files in and below some folders by their inode numbers; see [`Tail::path_beside`].
+    paths_beside: BTreeMap<PathBuf, BTreeMap<u64, PathBuf>>,
+    /// See [`Lag::grown_ms`].
+    grown_ms: u64,
     /// The last sequence number assigned in each stream.
     sequences: BTreeMap<String, u32>,
     /// The last sequence number of each stream that the journal knew at the start.
@@ -144,6 +158,8 @@ pub struct Tail<D: Disk> {
     conflicts: u64,
     /// See [`Tail::saved_again`].
     saved_again: u64,
+    /// See [`Tail::deleted_while_closed`].
+    deleted_while_closed: u64,
     /// Bytes in memory of all logs together.
     memory_bytes: usize,
     /// When the drain began, if one is in progress.
@@ -172,10 +188,13 @@ impl<D: Disk> Tail<D> {
             disk,
             policy,
             journal,
-            logs: BTreeMap::new(),
+            logs: Indexed::new(),
             next_slot: 0,
             owners: BTreeMap::new(),
-            unidentified_files: BTreeMap::new(),
+            unidentified_files: Indexed::new(),
+            name_lengths: BTreeSet::new(),
+            paths_beside: BTreeMap::new(),
+            grown_ms: 0,
             sequences: recorded.sequences.into_iter().collect(),
             recalled_sequences: BTreeMap::new(),
             stores: recorded.stores,
@@ -183,6 +202,7 @@ impl<D: Disk> Tail<D> {
             lost: recorded.lost,
             conflicts: 0,
             saved_again: 0,
+            deleted_while_closed: 0,
             memory_bytes: 0,
             draining: None,
             rescan: true,
@@ -198,6 +218,7 @@ impl<D: Disk> Tail<D> {
     pub fn reconfigure(&mut self, disk: D, policy: Policy) {
         self.disk = disk;
         self.policy = policy;
+        self.outdate_lists();
         self.rescan = true;
     }
 
@@ -212,13 +233,18 @@ impl<D: Disk> Tail<D> {
     /// Starts a drain: from now on, all lines are saved without delay, including incomplete lines that have
     /// stopped changing.
     pub fn drain(&mut self, now: Now) {
-        self.draining.get_or_insert(now.ms);
+        if self.draining.is_none() {
+            self.draining = Some(now.ms);
+            self.outdate_lists();
+        }
         self.rescan = true;
     }
 
     /// Ends [`Tail::drain`].
     pub fn undrain(&mut self) {
-        self.draining = None;
+        if self.draining.take().is_some() {
+            self.outdate_lists();
+        }
     }
 
     /// The disk that holds the log files.
@@ -228,49 +254,15 @@ impl<D: Disk> Tail<D> {
 
     /// Whether a scan for files should run soon.
     #[must_use]
-    pub fn wants_scan(&self) -> bool {
-        self.rescan || self.logs.values().any(|log| log.upload.awaits_search)
-    }
-
-    /// Returns how far the uploads are behind the log files.
-    #[must_use]
-    pub fn lag(&self, now: Now) -> Lag {
-        let mut lag = Lag {
-            files: self.owners.len(),
-            draining: self.draining.is_some(),
-            ..Lag::default()
-        };
-        for log in self.logs.values() {
-            let unsaved = log.unsaved();
-            lag.unsaved_bytes += if log.is_unseen() {
-                unsaved.max(1)
-            } else {
-                unsaved
-            };
-            lag.pinned_bytes += log.pinned();
-            lag.held_bytes += log.held();
-            lag.unrecorded_losses += u64::from(log.has_unrecorded_loss());
-            lag.grown_ms = lag.grown_ms.max(log.grown_ms);
-            if self.lacks_line_end(log, now) {
-                lag.unfinished_bytes += unsaved;
-            }
-            // An incomplete line is not overdue while its end has not been written.
-            let is_waiting = unsaved > 0 && !log.has_only_unfinished();
-            let since_ms = log.due_since.filter(|_| is_waiting).unwrap_or(now.ms);
-            let overdue_ms = now.ms.saturating_sub(since_ms + self.policy.age_ms);
-            lag.overdue_ms = lag.overdue_ms.max(overdue_ms);
-        }
-
-        for unidentified in self.unidentified_files.values() {
-            lag.unsaved_bytes += unidentified.unsaved();
-        }
-        lag
+    pub fn wants_scan(&mut self, now: Now) -> bool {
+        self.update_lists(now);
+        self.rescan || self.logs.count(List::AwaitsSearch) > 0
     }
 
     /// Whether the content of any file is still unknown.
     #[must_use]
     pub fn is_unclear(&self) -> bool {
-        let has_unseen = self.logs.values().any(|log| log.is_unseen());
+        let has_unseen = self.logs.values().any(Log::is_unseen);
         has_unseen
             || self
                 .unidentified_files
@@ -315,47 +307,36 @@ impl<D: Disk> Tail<D> {
         self.saved_again
     }
 
+    /// Number of files that were deleted while they were closed for lack of descriptors. They may have had lines
+    /// that were never seen.
+    #[must_use]
+    pub fn deleted_while_closed(&self) -> u64 {
+        self.deleted_while_closed
+    }
+
     /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
     /// next check is due.
     pub fn look(&mut self, now: Now) -> u64 {
-        let mut next_ms = u64::MAX;
-        let mut due_slots = Vec::new();
-        for (slot, log) in &self.logs {
-            let look_ms = self.next_look(log, now);
-            next_ms = next_ms.min(look_ms);
-            if look_ms <= now.ms {
-                due_slots.push(*slot);
-            }
-        }
-
-        for slot in due_slots {
+        self.update_lists(now);
+        for slot in self.logs.up_to(List::Look, now.ms) {
             self.look_at(slot, now);
             self.settle(slot, now);
         }
-        next_ms = next_ms.min(self.check_unidentified(now));
+        self.check_unidentified(now);
         self.look_at_unseen(now);
         self.give_up_pinned(now);
-        next_ms
-    }
+        self.paths_beside.clear();
 
-    fn next_look(&self, log: &Log<D::File>, now: Now) -> u64 {
-        let is_waiting = log.unsaved() > 0 || log.is_unseen() || log.state.is_searched();
-        let looked_ms = log
-            .state
-            .followed()
-            .map_or(0, |followed| followed.looked_ms);
-        if is_waiting || self.draining.is_some() {
-            0
-        } else {
-            next_look(log.grown_ms, looked_ms, now)
-        }
+        self.update_lists(now);
+        let log_ms = self.logs.first(List::Look).map(|(ms, _)| ms);
+        let file_ms = self.unidentified_files.first(List::Look).map(|(ms, _)| ms);
+        log_ms.into_iter().chain(file_ms).min().unwrap_or(u64::MAX)
     }
 
     /// Checks the files that were just found or are still being compared.
     fn look_at_unseen(&mut self, now: Now) {
-        let unseen_logs = self.logs.iter().filter(|(_, log)| log.is_unseen());
-        let slots: Vec<usize> = unseen_logs.map(|(slot, _)| *slot).collect();
-        for slot in slots {
+        self.update_lists(now);
+        for slot in self.logs.all(List::Unseen) {
             self.look_at(slot, now);
             self.settle(slot, now);
         }
@@ -367,13 +348,21 @@ impl<D: Disk> Tail<D> {
         let Some(pinned_max) = self.policy.pinned_max else {
             return;
         };
-        let mut pinned_bytes: u64 = self.logs.values().map(|log| log.pinned()).sum();
+        self.update_lists(now);
+        let mut pinned_bytes = self.logs.sum(List::Pinned);
+        if pinned_bytes + self.logs.sum(List::Held) <= pinned_max {
+            return;
+        }
+        let pinned_slots = self.logs.all(List::Pinned);
         let scans = self.scans;
 
         let mut budget_bytes = pinned_max.saturating_sub(pinned_bytes);
-        for log in self.logs.values_mut().rev() {
+        for slot in self.logs.all(List::Held).into_iter().rev() {
+            let Some(log) = self.logs.get_mut(&slot) else {
+                continue;
+            };
             // Closing a file frees no space while another program has it open.
-            if log.held() == 0 || matches!(log.writers(), Writers::Present | Writers::Likely) {
+            if matches!(log.writers(), Writers::Present | Writers::Likely) {
                 continue;
             }
             match budget_bytes.checked_sub(log.held()) {
@@ -382,11 +371,11 @@ impl<D: Disk> Tail<D> {
             }
         }
 
-        for log in self.logs.values_mut().filter(|log| !log.is_uploading()) {
+        for slot in pinned_slots {
             if pinned_bytes <= pinned_max {
                 return;
             }
-            if log.pinned() > 0 {
+            if let Some(log) = self.logs.get_mut(&slot).filter(|log| !log.is_uploading()) {
                 pinned_bytes -= log.pinned();
                 log.generation.seen = log.generation.seen.max(log.end());
                 log.apply(Event::GivenUp, now.ms, scans);
@@ -396,6 +385,14 @@ impl<D: Disk> Tail<D> {
 
     /// Checks the file of a log for changes and updates the log's state.
     fn look_at(&mut self, slot: usize, now: Now) {
+        let log = self.logs.get(&slot);
+        if log.is_some_and(|log| self.is_closed_and_unchanged(log)) {
+            return self.note_look(slot, now);
+        }
+        let Some(file) = self.reopen(slot, now) else {
+            return;
+        };
+
         let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -405,9 +402,11 @@ impl<D: Disk> Tail<D> {
         };
 
         let looked_ms = std::mem::replace(&mut followed.looked_ms, now.ms);
-        let Ok(stat) = followed.file.stat() else {
+        let Ok(stat) = file.stat() else {
+            followed.stat.unclear = false;
             return;
         };
+        followed.stat.unclear = stat.unclear;
         if stat.unclear {
             return;
         }
@@ -421,7 +420,7 @@ impl<D: Disk> Tail<D> {
             return;
         };
         let budget_bytes = ALL_BYTES_MAX.saturating_sub(self.memory_bytes);
-        match log.observe(followed, &stat, budget_bytes, now.ms) {
+        match log.observe(followed, &file, &stat, budget_bytes, now.ms) {
             Observation::Unclear | Observation::Unchanged => {}
             Observation::Comparing => {
                 if let Some(followed) = log.state.followed_mut() {
@@ -443,6 +442,14 @@ impl<D: Disk> Tail<D> {
             }
             Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_ms, now),
             Observation::Replaced => self.replace(slot, stat, now),
+        }
+    }
+
+    /// Records a check that found the file as it was, so that the next one can wait.
+    fn note_look(&mut self, slot: usize, now: Now) {
+        let log = self.logs.get_mut(&slot);
+        if let Some(followed) = log.and_then(|log| log.state.followed_mut()) {
+            followed.looked_ms = now.ms;
         }
     }
 
@@ -468,9 +475,10 @@ impl<D: Disk> Tail<D> {
             // Bytes that were written while the file was read are compared next time.
             followed.has_vague_time |= modified_ns != stat.modified_ns;
             stat.modified_ns = modified_ns;
-        } else if is_first_look {
-            log.generation.resume_content(followed.file.as_ref());
+        } else if is_first_look && let Some(file) = followed.file() {
+            log.generation.resume_content(file.as_ref());
         }
+        log.opening = seen.opening;
         if stat.size > previous_size && is_complete {
             // The new lines belong to a new log, which checks the file itself.
             followed.trust = Trust::Unseen;
@@ -516,7 +524,10 @@ impl<D: Disk> Tail<D> {
             return;
         };
 
-        let file = Arc::clone(&followed.file);
+        let Some(file) = followed.file().cloned() else {
+            return;
+        };
+
         let generation = &log.generation;
         // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file stays,
         // a search finds it as a new one.
@@ -560,6 +571,9 @@ impl<D: Disk> Tail<D> {
             return;
         }
 
+        if log.state.is_searched() {
+            self.update_lists(now);
+        }
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -570,7 +584,10 @@ impl<D: Disk> Tail<D> {
             (State::Succeeded, Phase::Open) => self.end(slot),
             (State::Succeeded, Phase::Sealed) => self.forget(slot),
             (State::Followed(_), Phase::Open) if is_idle => self.end(slot),
-            (State::Followed(_), Phase::Open | Phase::Sealed) => self.remove(slot, now),
+            (State::Followed(_), Phase::Open | Phase::Sealed) => {
+                self.remove(slot, now);
+                self.close_if_rotated(slot, now);
+            }
             (State::Missing(ended) | State::Deleted(_, ended) | State::Replaced(ended), phase) => {
                 let is_over = self.is_over(slot, log, now);
                 // A drain cannot wait, so one scan for a copy is enough.
@@ -584,7 +601,15 @@ impl<D: Disk> Tail<D> {
                 let would_close = phase == Phase::Sealed || generation.objects == 0;
                 if would_close && self.must_hold(log, false, now) {
                     self.mark_kept(slot);
-                } else if phase == Phase::Sealed {
+                    return;
+                }
+                if let Some(log) = self.logs.get_mut(&slot)
+                    && std::mem::take(&mut log.is_unwatched)
+                {
+                    let path = log.generation.path.clone();
+                    self.report_unwatched(&path);
+                }
+                if phase == Phase::Sealed {
                     self.forget(slot);
                 } else {
                     self.lose(slot, cause, missing_bytes);
@@ -607,12 +632,7 @@ impl<D: Disk> Tail<D> {
         };
         let generation = &log.generation;
         // A file that is still unpacked or compared may turn out to be a copy.
-        let may_continue = |unidentified: &UnidentifiedFile<_>| {
-            let is_copy = unidentified
-                .copy_of
-                .is_some_and(|(original, _)| original == slot);
-            is_copy || unidentified.found.stream == generation.stream && unidentified.unsaved() > 0
-        };
+        let may_continue = |key| self.unidentified_with(&key).next().is_some();
         // The log before this one in the same file is found first.
         let is_predecessor = |other: &Log<_>| {
             Some(other.generation.id) == generation.follows
@@ -620,8 +640,11 @@ impl<D: Disk> Tail<D> {
         };
         self.scans >= ended.scans + 2
             && self.is_quiet_for_long(log, now)
-            && !self.unidentified_files.values().any(may_continue)
-            && (generation.follows.is_none() || !self.logs.values().any(|log| is_predecessor(log)))
+            && !may_continue(Key::CopyOf(slot))
+            && !may_continue(Key::Unsaved(&generation.stream))
+            && !self
+                .logs_with(&Key::first_file(generation))
+                .any(is_predecessor)
     }
 
     /// Whether a log has lost its file long ago, and that file has not grown since.
@@ -766,8 +789,10 @@ impl<D: Disk> Tail<D> {
         let recent = old_log.recent.take();
         let due_since = old_log.due_since;
         let grown_ms = old_log.grown_ms;
+        let opening = old_log.opening;
+        let is_unwatched = std::mem::take(&mut old_log.is_unwatched);
         let state = old_log.state.hand_over();
-        new_generation.id.round = self.next_round(&new_generation);
+        new_generation.id.round = self.next_round(&new_generation, now);
         new_generation.day = day(now);
         new_generation.hour = hour(now);
         let inode = new_generation.inode;
@@ -777,6 +802,8 @@ impl<D: Disk> Tail<D> {
             log.recent = recent;
             log.due_since = due_since;
             log.grown_ms = grown_ms;
+            log.opening = opening;
+            log.is_unwatched = is_unwatched;
             log.wait_for_search(scans);
         }
 
@@ -784,8 +811,12 @@ impl<D: Disk> Tail<D> {
         if self.owners.get(&inode) == Some(&slot) {
             self.owners.insert(inode, successor);
         }
-        for unidentified in self.unidentified_files.values_mut() {
-            if let Some((original, _)) = &mut unidentified.copy_of
+        let copies = self
+            .unidentified_files
+            .with_hash(Key::CopyOf(slot).hashed());
+        for copy in copies.collect::<Vec<_>>() {
+            if let Some(unidentified) = self.unidentified_files.get_mut(&copy)
+                && let Some((original, _)) = &mut unidentified.copy_of
                 && *original == slot
             {
                 *original = successor;
@@ -846,14 +877,15 @@ impl<D: Disk> Tail<D> {
         let slot = self.next_slot;
         self.next_slot += 1;
         let log = Log::new(generation, state, now.ms);
-        self.logs.insert(slot, Box::new(log));
+        self.logs.insert(slot, log);
         slot
     }
 
     /// Returns a round number above those of all known logs in the same file and stream.
-    fn next_round(&self, new: &Generation) -> u32 {
+    fn next_round(&mut self, new: &Generation, now: Now) -> u32 {
+        self.update_lists(now);
         let mut round = 0;
-        for log in self.logs.values() {
+        for log in self.logs_with(&Key::first_file(new)) {
             let id = log.generation.id;
             let has_same_file = (id.file, id.born_ns) == (new.id.file, new.id.born_ns);
             if has_same_file && log.generation.stream == new.stream {
@@ -872,6 +904,17 @@ impl<D: Disk> Tail<D> {
             return;
         };
 
+        log.generation.gaps.push(Gap { cause, bytes });
+        let path = log.generation.path.clone();
+        self.count_loss(&path, cause, bytes);
+        self.write(slot);
+    }
+
+    /// Counts and reports lost bytes of the file that was at `path`.
+    fn count_loss(&mut self, path: &Path, cause: Cause, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
         let lost_bytes = self.lost.entry(cause).or_default();
         *lost_bytes += bytes;
         let total_bytes = *lost_bytes;
@@ -879,11 +922,9 @@ impl<D: Disk> Tail<D> {
             cause,
             bytes: total_bytes,
         });
-        log.generation.gaps.push(Gap { cause, bytes });
-        let path = log.generation.path.display();
+        let path = path.display();
         let cause = cause.as_str();
         tracing::error!(target: LOG_TARGET, %path, cause, bytes, "log lines were lost before they could be saved");
-        self.write(slot);
     }
 
     /// How long a file must stay unchanged before it counts as complete.

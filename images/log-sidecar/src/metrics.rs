@@ -60,6 +60,12 @@ pub(crate) fn read(
         .iter()
         .map(|(cause, bytes)| ([*cause], *bytes));
     families.counters("log_sidecar_lost_bytes_total", &["cause"], help, lost);
+    let help = "Log files that were deleted while they were closed for lack of file descriptors; their last lines may be lost unseen";
+    families.counter(
+        "log_sidecar_deleted_while_closed_total",
+        help,
+        snapshot.deleted_while_closed,
+    );
     let help = "Uploads that found an object of the same name from another process; two sidecars save to the same place in the store";
     families.counter("log_sidecar_conflicts_total", help, snapshot.conflicts);
     let help = "Files that were saved once more, because they were overwritten with the same lines, or may differ from what is in the store";

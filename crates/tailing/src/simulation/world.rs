@@ -86,6 +86,8 @@ struct State {
     moves_to_folder: bool,
     /// The file system knows no times of birth.
     has_no_birth_times: bool,
+    /// How many files the process may keep open.
+    open_max: usize,
     /// Distinguishes the lines of two machines that save to the same place.
     host: char,
 
@@ -172,6 +174,7 @@ impl World {
             adds_padding: seed.is_multiple_of(4),
             moves_to_folder: seed % 5 < 2,
             has_no_birth_times,
+            open_max: usize::MAX,
             host,
             synced_journal: Vec::new(),
             unsynced_journal: Vec::new(),
@@ -215,6 +218,10 @@ impl World {
     /// A random number below `end`.
     pub(super) fn below(&self, end: usize) -> usize {
         self.state().rng.below(end)
+    }
+
+    pub(super) fn set_open_max(&self, open_max: usize) {
+        self.state().open_max = open_max;
     }
 
     pub(super) fn set_saving(&self, is_saving: bool) {

@@ -69,7 +69,7 @@ pub(super) fn is_snapshot<F: File>(unidentified: &UnidentifiedFile<F>, log: &Log
         && is_born_later
         && has_enough_bytes
         && !was_written_later
-        && unidentified.file.writers() != Writers::Present
+        && unidentified.writers() != Writers::Present
 }
 
 /// Whether a program has given the copy the time at which the original was really written.

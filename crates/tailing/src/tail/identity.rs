@@ -25,7 +25,7 @@ use memchr::memrchr;
 use super::copies::ROTATION_MS;
 use super::log::{Log, State};
 use crate::disk::{File, Stat, Window, has_packed_ending};
-use crate::generation::{Generation, unescaped};
+use crate::generation::{Generation, UNCERTAIN_NS, unescaped};
 use crate::prefix::Prefix;
 
 /// Minimum number of equal bytes that identifies a copy without other evidence. Fewer prove nothing, because
@@ -247,13 +247,17 @@ impl<F: File> Log<F> {
             return false;
         };
         let rotation = archive.modified_ns..archive.modified_ns + ROTATION_MS * 1_000_000;
-        let original = followed.file.stat();
-        original.is_ok_and(|original| rotation.contains(&original.changed_ns))
+        let original = followed.file().and_then(|file| file.stat().ok());
+        original.is_some_and(|original| rotation.contains(&original.changed_ns))
     }
 
     /// Whether the log's file got its first line after the last write to another file, which is therefore not its
     /// copy.
     pub(super) fn is_younger_than(&self, other: &Stat) -> bool {
+        // Without the time of the last write, the birth of a file says nothing about an archive that has kept its time.
+        if self.modified_ns() == UNCERTAIN_NS && other.is_packed && other.has_kept_time() {
+            return false;
+        }
         // A file that was itself copied or restored has lines from before its birth.
         let first_write_ns = self.generation.inode.born_ns.min(self.modified_ns());
         let tolerance_ns = if other.has_kept_time() { COARSE_NS } else { 0 };

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use super::identity::file_name;
+use super::lookup::Opening;
 use super::recent::Recent;
 use crate::disk::{Source, Stat, Window};
-use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS};
+use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS, unescaped};
 use crate::prefix::Prefix;
 
 /// A log from its first line until it is rotated, emptied or deleted.
@@ -14,7 +16,11 @@ pub(super) struct Log<F> {
     pub(super) state: State<F>,
     /// The last bytes of the log, if they are in memory.
     pub(super) recent: Option<Box<Recent>>,
+    /// The first bytes of the log, by which its copies find it. Empty until a look has read them.
+    pub(super) opening: Opening,
     pub(super) upload: Upload,
+    /// Whether the file was closed for lack of descriptors, although it may get more lines.
+    pub(super) is_unwatched: bool,
     /// The last time at which the file was seen to have grown.
     pub(super) grown_ms: u64,
     /// Since when the oldest unsaved bytes have been waiting.
@@ -45,7 +51,7 @@ pub(super) enum Rotation {
 /// The state of a log's file.
 #[derive(Debug)]
 pub(super) enum State<F> {
-    /// log-sidecar has not found the file since it started, or has given it up.
+    /// log-sidecar has not found the file since it started or closed it, or has given it up.
     Missing(Ended),
     /// The file exists, perhaps under a new name, and may grow.
     Followed(Followed<F>),
@@ -70,16 +76,29 @@ pub(super) enum Event<F> {
     Unlinked,
     /// A check has shown that the file has different content.
     Replaced,
-    /// The deleted file was closed because deleted files hold too many unsaved bytes.
+    /// The deleted file was closed, because deleted files take too much space or too many descriptors.
     GivenUp,
+    /// The file was closed, and no search finds it again.
+    Vanished,
     /// The configuration has changed, and excludes the file.
     Excluded,
 }
 
-/// An open file.
+/// Whether a followed file is open; see `descriptors`.
+#[derive(Debug)]
+pub(super) enum Descriptor<F> {
+    Open(Arc<F>),
+    Closed {
+        since_ms: u64,
+    },
+    /// The file was closed and could not be opened again: it was moved or deleted, or may not be read.
+    Unreachable,
+}
+
+/// A file that is checked for new lines.
 #[derive(Debug)]
 pub(super) struct Followed<F> {
-    pub(super) file: Arc<F>,
+    pub(super) descriptor: Descriptor<F>,
     /// Size and times of the file at the last check.
     pub(super) stat: Stat,
     /// The window at the end of the file at the last check.
@@ -155,14 +174,14 @@ impl<F> State<F> {
     /// Returns the state after an event. An empty cell means that the state does not change: the file of a log
     /// that was succeeded, for example, belongs to its successor ([`State::hand_over`]).
     ///
-    /// | | `Found` | `Unlinked` | `Replaced` | `GivenUp` | `Excluded` |
-    /// | --- | --- | --- | --- | --- | --- |
-    /// | `Missing` | `Followed` | | | | `Excluded` |
-    /// | `Followed` | | `Deleted` | `Replaced` | | `Excluded` |
-    /// | `Deleted` | `Followed` | | `Replaced` | `Missing` | |
-    /// | `Replaced` | `Followed` | | | | |
-    /// | `Excluded` | `Followed` | | | | |
-    /// | `Succeeded` | | | | | |
+    /// | | `Found` | `Unlinked` | `Replaced` | `GivenUp` | `Vanished` | `Excluded` |
+    /// | --- | --- | --- | --- | --- | --- | --- |
+    /// | `Missing` | `Followed` | | | | | `Excluded` |
+    /// | `Followed` | | `Deleted` | `Replaced` | | `Missing` | `Excluded` |
+    /// | `Deleted` | `Followed` | | `Replaced` | `Missing` | | |
+    /// | `Replaced` | `Followed` | | | | | |
+    /// | `Excluded` | `Followed` | | | | | |
+    /// | `Succeeded` | | | | | | |
     pub(super) fn next(self, event: Event<F>, now_ms: u64, scans: u64) -> Self {
         let ended = |cause| Ended {
             since_ms: now_ms,
@@ -183,6 +202,7 @@ impl<F> State<F> {
                 cause: Cause::Pinned,
                 ..deletion
             }),
+            (Self::Followed(_), Event::Vanished) => Self::Missing(ended(Cause::Gone)),
             (Self::Missing(_) | Self::Followed(_), Event::Excluded) => Self::Excluded,
             (state, _) => state,
         }
@@ -232,19 +252,27 @@ impl<F> State<F> {
 
 impl<F> Followed<F> {
     /// Follows a file whose content is known up to offset `end`.
-    pub(super) fn new(file: Arc<F>, end: u64, edge: Window) -> Self {
+    pub(super) fn new(file: Option<Arc<F>>, end: u64, edge: Window) -> Self {
         let stat = Stat {
             size: end,
             links: 1,
             ..Stat::default()
         };
         Self {
-            file,
+            descriptor: file.map_or(Descriptor::Closed { since_ms: 0 }, Descriptor::Open),
             stat,
             edge,
             looked_ms: 0,
             trust: Trust::Unseen,
             has_vague_time: false,
+        }
+    }
+
+    /// The file, if it is open.
+    pub(super) fn file(&self) -> Option<&Arc<F>> {
+        match &self.descriptor {
+            Descriptor::Open(file) => Some(file),
+            Descriptor::Closed { .. } | Descriptor::Unreachable => None,
         }
     }
 }
@@ -257,7 +285,9 @@ impl<F> Log<F> {
             generation,
             state,
             recent: None,
+            opening: Opening::new(&[]),
             upload: Upload::default(),
+            is_unwatched: false,
             grown_ms: now_ms,
             due_since: None,
             is_unwritten: false,
@@ -268,6 +298,11 @@ impl<F> Log<F> {
     }
 
     pub(super) fn apply(&mut self, event: Event<F>, now_ms: u64, scans: u64) {
+        if matches!(event, Event::Found(_)) {
+            // A copy may be shorter than the log, and go on with other lines.
+            self.opening = Opening::new(&[]);
+            self.is_unwatched = false;
+        }
         self.state = self.state.hand_over().next(event, now_ms, scans);
     }
 
@@ -306,7 +341,9 @@ impl<F> Log<F> {
     /// Whether bytes that were seen cannot be read any more, and the store does not have the seal that says so.
     pub(super) fn has_unrecorded_loss(&self) -> bool {
         match self.generation.phase {
-            Phase::Open => self.state.is_searched() && self.generation.seen > self.end(),
+            Phase::Open => {
+                self.state.is_searched() && (self.generation.seen > self.end() || self.is_unwatched)
+            }
             Phase::Ending => !self.generation.gaps.is_empty(),
             Phase::Sealed => false,
         }
@@ -330,10 +367,13 @@ impl<F> Log<F> {
         }
     }
 
-    /// Whether the file may have unknown content, because it was not checked yet or is being compared.
+    /// Whether the file may have unknown content, because it was not checked yet, is being compared, or cannot be
+    /// opened again.
     pub(super) fn is_unseen(&self) -> bool {
         let followed = self.state.followed();
-        followed.is_some_and(|followed| followed.trust != Trust::Known)
+        followed.is_some_and(|followed| {
+            followed.trust != Trust::Known || matches!(followed.descriptor, Descriptor::Unreachable)
+        })
     }
 
     pub(super) fn is_uploading(&self) -> bool {
@@ -343,9 +383,10 @@ impl<F> Log<F> {
     /// Where the next part is read from.
     pub(super) fn source(&self) -> Source<F> {
         match &self.state {
-            State::Followed(followed) | State::Deleted(followed, _) => {
-                Source::File(Arc::clone(&followed.file))
-            }
+            State::Followed(followed) | State::Deleted(followed, _) => followed
+                .file()
+                .cloned()
+                .map_or(Source::Missing, Source::File),
             State::Replaced(_) => match &self.recent {
                 Some(recent) => Source::Memory(recent.start, recent.bytes.as_slice().into()),
                 None => Source::Missing,
@@ -393,6 +434,14 @@ impl<F> Log<F> {
         matches!(self.state, State::Missing(_)) && self.generation.saved == 0 && !is_sent
     }
 
+    /// Whether the log's file has another name than when the log began.
+    pub(super) fn is_renamed(&self) -> bool {
+        let name = file_name(&self.generation.path);
+        let first_name = &self.generation.name;
+        // Most names need no escapes, and are compared without an allocation.
+        name != first_name.as_bytes() && name != unescaped(first_name)
+    }
+
     /// Whether the log may still receive lines.
     pub(super) fn is_open(&self) -> bool {
         self.generation.phase == Phase::Open
@@ -404,7 +453,7 @@ mod tests {
     use super::*;
 
     fn followed() -> Followed<()> {
-        Followed::new(Arc::new(()), 10, Window::default())
+        Followed::new(Some(Arc::new(())), 10, Window::default())
     }
 
     fn ended(cause: Cause) -> Ended {
@@ -480,6 +529,17 @@ mod tests {
                 "missing",
                 "followed",
                 "missing",
+                "replaced",
+                "excluded",
+                "succeeded"
+            ]
+        );
+        assert_eq!(
+            after(|| Event::Vanished),
+            [
+                "missing",
+                "missing",
+                "deleted",
                 "replaced",
                 "excluded",
                 "succeeded"

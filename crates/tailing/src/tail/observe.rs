@@ -3,6 +3,7 @@
 use std::io;
 
 use super::log::{Followed, Log, Trust};
+use super::lookup::{Opening, read_opening};
 use super::recent::LOG_BYTES_MAX;
 use crate::disk::{File, Stat, WINDOW_BYTES, Window};
 use crate::generation::{Generation, UNCERTAIN_NS};
@@ -36,6 +37,8 @@ pub(super) enum Observation {
 pub(super) struct Seen {
     /// The window at the beginning of the file.
     pub(super) head: Window,
+    /// The first bytes of the file.
+    pub(super) opening: Opening,
     /// The window at the end of the file.
     pub(super) edge: Window,
     /// Bytes that were added since the last look, if there is room for them in memory.
@@ -53,6 +56,7 @@ impl<F: File> Log<F> {
     pub(super) fn observe(
         &self,
         followed: &Followed<F>,
+        file: &F,
         stat: &Stat,
         budget_bytes: usize,
         now_ms: u64,
@@ -74,20 +78,24 @@ impl<F: File> Log<F> {
                 Trust::Shorter { since_ms } => now_ms < since_ms + SHORTER_MS,
                 _ => true,
             };
-            return if is_waiting && self.begins_with(followed.file.as_ref(), stat.size) {
+            return if is_waiting && self.begins_with(file, stat.size) {
                 Observation::Shorter
             } else {
                 Observation::Replaced
             };
         }
 
-        let file = followed.file.as_ref();
         // The edge is read first and checked last. So it shows if the file is emptied between any two of these reads.
         let edge = file.window(stat.size);
         let head = file.window(stat.size.min(WINDOW_BYTES));
-        let added = self.read_added(followed, stat.size, budget_bytes);
+        let opening = if self.opening.may_grow(stat.size) {
+            read_opening(file, stat.size).map_or(self.opening, |bytes| Opening::new(&bytes))
+        } else {
+            self.opening
+        };
+        let added = self.read_added(followed, file, stat.size, budget_bytes);
         // This check comes after the reads, so that their bytes are known to belong to the same content.
-        match self.still_has_known(followed) {
+        match self.still_has_known(followed, file) {
             Ok(true) => {}
             Ok(false) => return Observation::Replaced,
             Err(_) => return Observation::Unclear,
@@ -120,6 +128,7 @@ impl<F: File> Log<F> {
             .is_ok_and(|later_stat| later_stat.modified_ns != stat.modified_ns);
         Observation::Known(Box::new(Seen {
             head,
+            opening,
             edge,
             added,
             compared,
@@ -138,8 +147,7 @@ impl<F: File> Log<F> {
     }
 
     /// Whether the file still has the remembered windows and unsaved bytes of the last check.
-    fn still_has_known(&self, followed: &Followed<F>) -> io::Result<bool> {
-        let file = followed.file.as_ref();
+    fn still_has_known(&self, followed: &Followed<F>, file: &F) -> io::Result<bool> {
         if !self.generation.head.is_in(file)? || !followed.edge.is_in(file)? {
             return Ok(false);
         }
@@ -154,6 +162,7 @@ impl<F: File> Log<F> {
     fn read_added(
         &self,
         followed: &Followed<F>,
+        file: &F,
         size: u64,
         budget_bytes: usize,
     ) -> Option<Vec<u8>> {
@@ -170,7 +179,7 @@ impl<F: File> Log<F> {
             return None;
         }
         let mut added = vec![0; length];
-        let read_bytes = followed.file.read_at(&mut added, from).ok()?;
+        let read_bytes = file.read_at(&mut added, from).ok()?;
         (read_bytes == length).then_some(added)
     }
 

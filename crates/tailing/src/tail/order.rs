@@ -4,9 +4,10 @@
 //! is read: it is in the copy then, and the file gets later lines. So the copy and the file exchange their numbers.
 //! A number cannot change after the first upload, so that upload waits for a search that would find such a copy.
 
-use super::Tail;
 use super::identity::{file_name, is_copy_name};
-use super::log::State;
+use super::log::{Log, State};
+use super::unidentified::UnidentifiedFile;
+use super::{Now, Tail};
 use crate::disk::{Disk, File, Found, Stat};
 
 impl<D: Disk> Tail<D> {
@@ -18,9 +19,11 @@ impl<D: Disk> Tail<D> {
 
     /// Returns the number for a file that would get `sequence`. If the file may be the copy of one that has a lower
     /// number and later lines, both exchange their numbers.
-    pub(super) fn order_before_original(&mut self, copy: &Found, sequence: u32) -> u32 {
-        self.exchange_with_log(copy, sequence)
-            .or_else(|| self.exchange_with_unidentified(copy, sequence))
+    pub(super) fn order_before_original(&mut self, copy: &Found, sequence: u32, now: Now) -> u32 {
+        self.update_lists(now);
+        let names = self.names_of_originals(copy);
+        self.exchange_with_log(copy, sequence, &names)
+            .or_else(|| self.exchange_with_unidentified(copy, sequence, &names))
             .unwrap_or(sequence)
     }
 
@@ -35,8 +38,8 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    fn exchange_with_log(&mut self, copy: &Found, sequence: u32) -> Option<u32> {
-        let (&slot, log) = self.logs.iter_mut().find(|(_, log)| {
+    fn exchange_with_log(&mut self, copy: &Found, sequence: u32, names: &[u64]) -> Option<u32> {
+        let is_original = |log: &Log<D::File>| {
             let State::Followed(followed) = &log.state else {
                 return false;
             };
@@ -51,25 +54,43 @@ impl<D: Disk> Tail<D> {
                 && is_unsent
                 && may_be_later
                 && is_copy_name(file_name(&generation.path), file_name(&copy.path), false)
-        })?;
+        };
+        let slots = self.logs.with_hashes(names);
+        let slot = slots
+            .filter(|slot| self.logs.get(slot).is_some_and(is_original))
+            .min()?;
 
+        let log = self.logs.get_mut(&slot)?;
         let earlier = std::mem::replace(&mut log.generation.sequence, sequence);
         self.write(slot);
         Some(earlier)
     }
 
-    fn exchange_with_unidentified(&mut self, copy: &Found, sequence: u32) -> Option<u32> {
-        let original = self.unidentified_files.values_mut().find(|unidentified| {
+    fn exchange_with_unidentified(
+        &mut self,
+        copy: &Found,
+        sequence: u32,
+        names: &[u64],
+    ) -> Option<u32> {
+        let is_original = |unidentified: &UnidentifiedFile<D::File>| {
             let found = &unidentified.found;
+            let stat = || match &unidentified.file {
+                Some(file) => file.stat(),
+                None => self.disk.stat(&found.path),
+            };
             found.stream == copy.stream
                 && unidentified.sequence.is_some_and(|own| own < sequence)
                 && !found.stat.is_packed
                 && is_copy_name(file_name(&found.path), file_name(&copy.path), false)
-                && unidentified
-                    .file
-                    .stat()
-                    .is_ok_and(|stat| has_later_lines(&stat, copy))
-        })?;
+                && stat().is_ok_and(|stat| has_later_lines(&stat, copy))
+        };
+        let files = &self.unidentified_files;
+        let inodes = files.with_hashes(names);
+        let inode = inodes
+            .filter(|inode| files.get(inode).is_some_and(is_original))
+            .min()?;
+
+        let original = self.unidentified_files.get_mut(&inode)?;
         original.sequence.replace(sequence)
     }
 }

@@ -1,11 +1,14 @@
 //! Deletes rotated logs whose content is in the store.
 
-use super::log::{Proof, Rotation, State};
+use super::log::{Descriptor, Proof, Rotation, State};
 use super::{Now, Tail};
 use crate::disk::{Disk, File};
 
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail::remove";
+
+/// A closed file that was kept for its writer is opened again after this time, to see whether the writer has left.
+const KEPT_CLOSED_MS: u64 = 600_000;
 
 impl<D: Disk> Tail<D> {
     /// Seals a saved log and deletes its file if `delete-after` is set, the application has moved to another file,
@@ -26,6 +29,26 @@ impl<D: Disk> Tail<D> {
         if !is_old || log.rotation == Rotation::None || log.generation.objects == 0 {
             return;
         }
+        if let Descriptor::Closed { since_ms } = followed.descriptor
+            && log.is_kept
+            && now.ms < since_ms + KEPT_CLOSED_MS
+        {
+            return;
+        }
+        if let Some(file) = self.reopen(slot, now) {
+            self.remove_old(slot, &file, now);
+        }
+    }
+
+    /// Takes the next step for a rotated log that is old enough to be deleted.
+    fn remove_old(&mut self, slot: usize, file: &D::File, now: Now) {
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        let State::Followed(followed) = &log.state else {
+            return;
+        };
+
         if !self.is_left_by_writers(log, now) {
             let path = log.generation.path.clone();
             if self.mark_kept(slot) {
@@ -37,6 +60,13 @@ impl<D: Disk> Tail<D> {
                 );
             }
             return;
+        }
+        if log.is_kept {
+            // The writer has left, so the next steps must not wait as those of a kept file do.
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.is_kept = false;
+            }
+            return self.remove_old(slot, file, now);
         }
         if log.is_open() {
             return self.end(slot);
@@ -55,10 +85,10 @@ impl<D: Disk> Tail<D> {
             .as_ref()
             .is_some_and(|content| content.end == followed.stat.size);
         if !has_saved_size {
-            return self.save_again(slot, now);
+            return self.save_again(slot, file, now);
         }
 
-        let Ok(Some(beginning)) = followed.file.beginning(followed.stat.size) else {
+        let Ok(Some(beginning)) = file.beginning(followed.stat.size) else {
             return;
         };
         let is_same = beginning
@@ -66,7 +96,7 @@ impl<D: Disk> Tail<D> {
             .zip(content.as_ref())
             .is_some_and(|(found, saved)| found.is_same(saved));
         if !is_same {
-            return self.save_again(slot, now);
+            return self.save_again(slot, file, now);
         }
         if beginning.modified_ns != followed.stat.modified_ns {
             // The next check will find out what was written since.
@@ -86,7 +116,7 @@ impl<D: Disk> Tail<D> {
 
     /// Writes to the journal that the last writer has closed a log that looks rotated. The process may be restarted
     /// before the file is old enough to be deleted.
-    fn note_closing(&mut self, slot: usize) {
+    pub(super) fn note_closing(&mut self, slot: usize) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -95,7 +125,7 @@ impl<D: Disk> Tail<D> {
         };
         let modified_ns = Some(followed.stat.modified_ns);
         let is_news = log.rotation != Rotation::None && log.generation.closed_ns != modified_ns;
-        if is_news && followed.file.was_closed() {
+        if is_news && followed.file().is_some_and(|file| file.was_closed()) {
             log.generation.closed_ns = modified_ns;
             self.write(slot);
         }
@@ -103,17 +133,17 @@ impl<D: Disk> Tail<D> {
 
     /// Finds the file of a log that rotation has given a name which no pattern matches.
     fn find_new_name(&mut self, slot: usize) {
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        let old_path = log.generation.path.clone();
+        let new_path = self.path_beside(&old_path, log.generation.inode);
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        let generation = &log.generation;
-        let neighbours = self.disk.neighbours(&generation.path);
-        let renamed = neighbours.into_iter().find(|neighbour| {
-            neighbour.number == generation.inode.number && log.may_be_beside_as(&neighbour.path)
-        });
-        match renamed {
-            Some(renamed) => {
-                log.generation.path = renamed.path;
+        match new_path.filter(|path| log.may_be_beside_as(path)) {
+            Some(path) => {
+                log.generation.path = path;
                 self.write(slot);
             }
             // The file was moved for another reason, and stays. The next search decides anew.
@@ -122,14 +152,11 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Saves a whole file again as a new log, because its content may differ from the saved content.
-    fn save_again(&mut self, slot: usize, now: Now) {
+    fn save_again(&mut self, slot: usize, file: &D::File, now: Now) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
-        let Some(followed) = log.state.followed() else {
-            return;
-        };
-        let Ok(stat) = followed.file.stat() else {
+        let Ok(stat) = file.stat() else {
             return;
         };
         let path = log.generation.path.display();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::log::{Ended, State};
+use super::log::{Ended, Log, State};
 use super::{Now, Tail};
 use crate::disk::{Disk, Inode};
 use crate::generation::{Cause, Generation, GenerationId, Phase};
@@ -115,6 +115,8 @@ impl<D: Disk> Tail<D> {
         }
         self.move_rounds_behind(&last_rounds);
 
+        // The open files come first, so that they count when descriptors are needed for the others.
+        adopted.sort_by_key(|(_, file)| matches!(file, Some((_, None))));
         for (generation, file) in adopted {
             let inode = generation.inode;
             let Some(slot) = self.remember(generation, now) else {
@@ -146,12 +148,12 @@ impl<D: Disk> Tail<D> {
             let stored_last = last_sequences.get(stream).copied().unwrap_or_default();
             stored_last.saturating_sub(recalled_last(stream))
         };
-        for unidentified in self.unidentified_files.values_mut() {
+        for (_, unidentified) in self.unidentified_files.iter_mut() {
             if let Some(sequence) = &mut unidentified.sequence {
                 *sequence += shift(&unidentified.found.stream);
             }
         }
-        for log in self.logs.values_mut() {
+        for (_, log) in self.logs.iter_mut() {
             let generation = &mut log.generation;
             if generation.sequence > recalled_last(&generation.stream) {
                 generation.sequence += shift(&generation.stream);
@@ -162,15 +164,15 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Takes an open file and its path away from the log or the unassigned file that has it, and forgets these.
-    fn take_file(&mut self, inode: Inode) -> Option<(PathBuf, Arc<D::File>)> {
+    /// Takes a file, if it is open, and its path away from the log or the unassigned file that has it, and forgets these.
+    fn take_file(&mut self, inode: Inode) -> Option<(PathBuf, Option<Arc<D::File>>)> {
         if let Some(unidentified) = self.unidentified_files.remove(&inode) {
             return Some((unidentified.found.path, unidentified.file));
         }
         let slot = *self.owners.get(&inode)?;
         let log = self.logs.get(&slot)?;
         let followed = log.state.followed();
-        let file = followed.map(|it| (log.generation.path.clone(), Arc::clone(&it.file)));
+        let file = followed.map(|it| (log.generation.path.clone(), it.file().cloned()));
         self.forget(slot);
         file
     }
@@ -178,7 +180,7 @@ impl<D: Disk> Tail<D> {
     /// Gives the logs of which nothing is saved round numbers above the last ones that the store has for their files.
     fn move_rounds_behind(&mut self, last_rounds: &BTreeMap<Key, u32>) {
         let mut moved_slots = Vec::new();
-        for (slot, log) in &mut self.logs {
+        for (slot, log) in self.logs.iter_mut() {
             let generation = &mut log.generation;
             if let Some(last_round) = last_rounds.get(&first_key(generation))
                 && !generation.is_begun()
@@ -197,13 +199,8 @@ impl<D: Disk> Tail<D> {
 
     /// Begins new logs in all files, because these are saved to another store from now on.
     pub fn begin_anew(&mut self, now: Now) {
-        let unsealed_slots: Vec<usize> = self
-            .logs
-            .iter()
-            .filter(|(_, log)| log.generation.phase != Phase::Sealed)
-            .map(|(slot, _)| *slot)
-            .collect();
-
+        let is_unsealed = |_: &usize, log: &Log<_>| log.generation.phase != Phase::Sealed;
+        let unsealed_slots = self.logs.select(is_unsealed);
         for slot in unsealed_slots {
             self.succeed(slot, now);
             self.forget(slot);

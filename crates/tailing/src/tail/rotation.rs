@@ -21,7 +21,7 @@ use super::identity::{file_name, letters, numbered_original};
 use super::log::{Log, Proof, Rotation, State};
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Stat, Writers};
-use crate::generation::unescaped;
+use crate::generation::{Phase, unescaped};
 
 /// Shortest time for which a quiet file is kept if it is not known whether a program will write to it again.
 const WRITER_TIMEOUT_MS: u64 = 86_400_000;
@@ -47,25 +47,52 @@ type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
 
 impl<D: Disk> Tail<D> {
     /// Notes for each log how rotation has replaced it. Only deleting and closing files, and saving an incomplete
-    /// line, depend on that.
-    pub(super) fn mark_rotated(&mut self) {
-        let is_concerned =
-            |log: &Log<_>| matches!(log.state, State::Deleted(..)) || log.has_only_unfinished();
-        if self.policy.delete_ms.is_none() && !self.logs.values().any(|log| is_concerned(log)) {
+    /// line, depend on that. `has_unnamed_files` says that files are followed which no pattern matches.
+    pub(super) fn mark_rotated(&mut self, has_unnamed_files: bool) {
+        let is_concerned = |log: &Log<_>| {
+            let is_open = log.state.followed().is_some_and(|it| it.file().is_some());
+            let mut originals = numbered_original(file_name(&log.generation.path));
+            matches!(log.state, State::Deleted(..))
+                || log.has_only_unfinished()
+                || is_open && (log.is_renamed() || originals.next().is_some())
+        };
+        let is_needed = self.policy.delete_ms.is_some()
+            || has_unnamed_files
+            || self.logs.values().any(is_concerned);
+        if !is_needed {
             return;
         }
 
         let mut successors = Successors::default();
-        for (slot, log) in &self.logs {
+        for (slot, log) in self.logs.iter() {
             successors.add(*slot, log);
         }
-        let logs = self.logs.iter();
-        let rotations: Vec<Rotation> = logs
-            .map(|(slot, log)| successors.rotation_of(*slot, log))
-            .collect();
-        for (log, rotation) in self.logs.values_mut().zip(rotations) {
-            log.rotation = rotation;
+        let mut changes = Vec::new();
+        for (slot, log) in self.logs.iter() {
+            let rotation = successors.rotation_of(*slot, log);
+            if rotation != log.rotation {
+                changes.push((*slot, rotation));
+            }
         }
+        for (slot, rotation) in changes {
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.rotation = rotation;
+            }
+        }
+    }
+
+    /// Whether no more lines are expected in the open file of a log: it was rotated and left, or is sealed and has been
+    /// quiet for long.
+    pub(super) fn needs_no_descriptor(&self, log: &Log<D::File>, now: Now) -> bool {
+        let State::Followed(followed) = &log.state else {
+            return false;
+        };
+        if log.rotation == Rotation::Superseded || followed.stat.is_packed {
+            return self.is_left_by_writers(log, now);
+        }
+        log.generation.phase == Phase::Sealed
+            && self.is_long_quiet(&followed.stat, now)
+            && !matches!(log.writers(), Writers::Present | Writers::Likely)
     }
 
     /// Whether the facts say that no program will write to the file of this log again.
@@ -153,13 +180,6 @@ impl<F: File> Log<F> {
         is_packed || self.rotation == Rotation::Superseded || self.is_renamed()
     }
 
-    fn is_renamed(&self) -> bool {
-        let name = file_name(&self.generation.path);
-        let first_name = &self.generation.name;
-        // Most names need no escapes, and are compared without an allocation.
-        name != first_name.as_bytes() && name != unescaped(first_name)
-    }
-
     /// Whether programs have the log's file open.
     pub(super) fn writers(&self) -> Writers {
         let Some(followed) = self.state.followed() else {
@@ -167,7 +187,11 @@ impl<F: File> Log<F> {
         };
         // A program like gzip gives an archive the time of its original when it has finished.
         let is_finished_archive = followed.stat.is_packed && followed.stat.has_kept_time();
-        match followed.file.writers() {
+        match followed
+            .file()
+            .map(|file| file.writers())
+            .unwrap_or_default()
+        {
             Writers::Unknown | Writers::Closed if is_finished_archive => Writers::Gone,
             writers => writers,
         }

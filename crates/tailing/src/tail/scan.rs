@@ -1,14 +1,15 @@
 //! Searches for files, and knows those that are followed already under other names.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tracing::debug;
 
 use super::identity::{Answer, file_name};
+use super::indexed::List;
 use super::log::{Event, Followed, Log, State};
+use super::lookup::{LOST_LOGS, read_opening};
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_packed_ending};
 use crate::generation::Cause;
@@ -18,6 +19,8 @@ const LOG_TARGET: &str = "log_sidecar::tail::scan";
 
 /// A file that was written within this time may be a copy whose original is still written to.
 const FRESH_MS: u64 = 10_000;
+/// However few descriptors there are, so many logs may be compared with the files beside them at the same time.
+const COMPARISONS_MIN: usize = 4;
 
 /// A file beside a log, whose name no pattern matches.
 struct Candidate<F> {
@@ -31,8 +34,10 @@ impl<D: Disk> Tail<D> {
     pub fn scan(&mut self, now: Now) {
         self.look(now);
         self.rescan = false;
-        for log in self.logs.values_mut() {
-            log.upload.awaits_search = false;
+        for slot in self.logs.all(List::AwaitsSearch) {
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.upload.awaits_search = false;
+            }
         }
         let (mut found, unread) = self.disk.find();
         self.unread = unread.into_iter().collect();
@@ -45,6 +50,7 @@ impl<D: Disk> Tail<D> {
             if self.is_known(&found, now) {
                 continue;
             }
+            self.forget_if_reused(&found);
             // Files have their places in the order in which they were written, however long it takes to know
             // what is in them.
             let unidentified = self.unidentified_files.get(&found.stat.inode);
@@ -52,7 +58,7 @@ impl<D: Disk> Tail<D> {
             if sequence.is_none() && found.stat.size > 0 {
                 // A packed copy takes a while to identify, and its original may be uploaded meanwhile.
                 let next = self.next_sequence(&found.stream);
-                sequence = Some(self.order_before_original(&found, next));
+                sequence = Some(self.order_before_original(&found, next, now));
             }
             if let Some(unidentified) = self.unidentified_files.get_mut(&found.stat.inode) {
                 // Rotation may have renamed it again.
@@ -72,17 +78,9 @@ impl<D: Disk> Tail<D> {
             is_fresh.then(|| (has_packed_ending(name), name.len()))
         });
         self.leave_excluded(now);
-        self.look_at_vanished(&inodes, now);
+        let has_unnamed_files = self.look_at_vanished(&inodes, now);
         self.look_at_unseen(now);
-
-        // A file that was deleted meanwhile may be all that is left of a log.
-        let mut unassigned = std::mem::take(&mut self.unidentified_files);
-        unassigned.retain(|inode, unidentified| {
-            unidentified.has_content()
-                || inodes.contains(inode)
-                || self.may_be_filled(unidentified, now)
-        });
-        self.unidentified_files = unassigned;
+        self.forget_vanished_files(&inodes, now);
         let wants_rescan = std::mem::take(&mut self.rescan);
         self.is_current = true;
         self.check_unidentified(now);
@@ -97,8 +95,40 @@ impl<D: Disk> Tail<D> {
             false => self.search_beside(now),
         }
         self.look_at_unseen(now);
-        self.mark_rotated();
+        self.mark_rotated(has_unnamed_files);
+        self.paths_beside.clear();
+        if self.scans == 0 {
+            // No upload is due before the first search.
+            self.outdate_lists();
+        }
         self.scans += 1;
+    }
+
+    /// Forgets a closed unidentified file whose number may belong to another file by now.
+    fn forget_if_reused(&mut self, found: &Found) {
+        let inode = found.stat.inode;
+        if let Some(unidentified) = self.unidentified_files.get(&inode)
+            && unidentified.file.is_none()
+            && inode.born_ns == 0
+            && unidentified.found.path != found.path
+        {
+            self.unidentified_files.remove(&inode);
+        }
+    }
+
+    /// Forgets the empty unidentified files that no search has found. A deleted file with content may be all that is
+    /// left of a log.
+    fn forget_vanished_files(&mut self, inodes: &BTreeSet<Inode>, now: Now) {
+        let is_vanished = |inode: &Inode, _: &_| !inodes.contains(inode);
+        for inode in self.unidentified_files.select(is_vanished) {
+            self.locate_closed_unidentified(inode);
+            if let Some(unidentified) = self.unidentified_files.get(&inode)
+                && !unidentified.has_content()
+                && !self.may_be_filled(unidentified, now)
+            {
+                self.unidentified_files.remove(&inode);
+            }
+        }
     }
 
     /// Whether a file belongs to a log that is followed. Notes its name.
@@ -107,34 +137,38 @@ impl<D: Disk> Tail<D> {
         let Some(slot) = self.owners.get(&inode).copied() else {
             return false;
         };
-        let Some(log) = self.logs.get_mut(&slot) else {
+        let Some(log) = self.logs.get(&slot) else {
             return false;
         };
         if matches!(log.state, State::Missing(_) | State::Excluded) {
             // The file was not looked at since the start.
-            if let Some(file) = self.open(found) {
-                self.take_own(slot, &found.path, Arc::new(file), now);
+            if !self.make_room(now) {
+                self.take_own(slot, &found.path, None, now);
+            } else if let Some(file) = self.open(&found.path, inode) {
+                self.take_own(slot, &found.path, Some(file), now);
             }
             return true;
         }
-        let Some(followed) = log.state.followed_mut() else {
+        let Some(followed) = log.state.followed() else {
             return true;
         };
         let is_quiet = found.stat.is_as_written(&followed.stat) && !log.is_unseen();
-        let is_renamed = log.generation.path != found.path && {
-            // The file may have a second name, such as a link that leads to the newest log.
-            let own = self.disk.open(&log.generation.path);
-            !own.is_ok_and(|file| file.stat().is_ok_and(|stat| stat.inode == inode))
-        };
-        if is_renamed {
-            log.generation.path.clone_from(&found.path);
+        // The file may have a second name, such as a link that leads to the newest log.
+        let path = &log.generation.path;
+        if *path != found.path && !self.is_at(path, inode) {
+            if followed.file().is_none() && inode.born_ns == 0 {
+                // Another file may have got the number, so the content must decide.
+                self.release(slot, Event::Vanished, now);
+                return false;
+            }
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.generation.path.clone_from(&found.path);
+            }
             self.write(slot);
         }
         if is_quiet {
-            // The search has just seen its size and time, so the next look can wait.
-            if let Some(followed) = self.followed_mut(slot) {
-                followed.looked_ms = now.ms;
-            }
+            // The search has just seen its size and time.
+            self.note_look(slot, now);
         } else {
             self.look_at(slot, now);
         }
@@ -142,14 +176,10 @@ impl<D: Disk> Tail<D> {
         true
     }
 
-    fn followed_mut(&mut self, slot: usize) -> Option<&mut Followed<D::File>> {
-        self.logs.get_mut(&slot)?.state.followed_mut()
-    }
-
     /// Stops following the files that the configuration excludes. The store keeps what was saved of them.
     fn leave_excluded(&mut self, now: Now) {
-        let slots: Vec<usize> = self.logs.keys().copied().collect();
-        for slot in slots {
+        let is_excluded = |_: &usize, log: &Log<_>| self.disk.is_excluded(&log.generation.path);
+        for slot in self.logs.select(is_excluded) {
             self.leave_if_excluded(slot, now);
         }
     }
@@ -174,45 +204,30 @@ impl<D: Disk> Tail<D> {
         self.write(slot);
     }
 
-    /// Looks at files that no search has found: they were deleted, or have a name that no pattern matches.
-    fn look_at_vanished(&mut self, inodes: &BTreeSet<Inode>, now: Now) {
-        let is_vanished = |log: &Log<_>| {
+    /// Looks at files that no search has found: they were deleted, or have a name that no pattern matches. Returns
+    /// whether there are any.
+    fn look_at_vanished(&mut self, inodes: &BTreeSet<Inode>, now: Now) -> bool {
+        let vanished = self.logs.select(|_, log| {
             matches!(log.state, State::Followed(_)) && !inodes.contains(&log.generation.inode)
-        };
-        let vanished = self.logs.iter().filter(|(_, log)| is_vanished(log));
-        let vanished: Vec<usize> = vanished.map(|(slot, _)| *slot).collect();
-        for slot in vanished {
-            self.look_at(slot, now);
-            self.settle(slot, now);
+        });
+        for slot in &vanished {
+            self.locate_closed(*slot, now);
+            self.look_at(*slot, now);
+            self.settle(*slot, now);
         }
-    }
-
-    /// Opens a file that was found. Another may have its name by now.
-    pub(super) fn open(&mut self, found: &Found) -> Option<D::File> {
-        let file = match self.disk.open(&found.path) {
-            Ok(file) => file,
-            Err(error) => {
-                self.unread.insert(found.path.clone(), error.to_string());
-                return None;
-            }
-        };
-        match file.stat() {
-            Ok(stat) if stat.inode == found.stat.inode => Some(file),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.unread.insert(found.path.clone(), error.to_string());
-                None
-            }
-            _ => {
-                self.rescan = true;
-                None
-            }
-        }
+        !vanished.is_empty()
     }
 
     /// Logs that have lost their file wait for another search.
     fn postpone_search(&mut self) {
         self.rescan = true;
-        for log in self.logs.values_mut() {
+        for slot in self.logs.select(|_, log| log.state.is_searched()) {
+            self.wait_for_search(slot);
+        }
+    }
+
+    fn wait_for_search(&mut self, slot: usize) {
+        if let Some(log) = self.logs.get_mut(&slot) {
             log.wait_for_search(self.scans);
         }
     }
@@ -220,56 +235,71 @@ impl<D: Disk> Tail<D> {
     /// Searches for logs that have lost their file in files whose names no pattern matches: rotation may
     /// have moved them, also into another folder.
     fn search_beside(&mut self, now: Now) {
-        let mut searched = Vec::new();
-        for (slot, log) in &mut self.logs {
-            if !log.may_be_beside() {
+        let mut folders = BTreeMap::<PathBuf, (Vec<Neighbour>, BTreeSet<usize>)>::new();
+        for slot in self.logs.select(|_, log| log.may_be_beside()) {
+            let Some(path) = self.logs.get(&slot).map(|log| &log.generation.path) else {
+                continue;
+            };
+            if path.ancestors().any(|path| self.unread.contains_key(path)) {
+                // The log may be in a folder that can be read later.
+                self.wait_for_search(slot);
                 continue;
             }
-            let path = &log.generation.path;
-            let is_unread = |unread: &PathBuf| path.starts_with(unread);
-            match self.unread.keys().any(is_unread) {
-                // The log may be in a folder that can be read later.
-                true => log.wait_for_search(self.scans),
-                false => searched.push(*slot),
-            }
+            let list = || (self.disk.neighbours(path), BTreeSet::new());
+            let (_, slots) = folders.entry(folder_of(path)).or_insert_with(list);
+            slots.insert(slot);
         }
-        if searched.is_empty() {
+        if folders.is_empty() {
             return;
         }
 
-        let mut folders = BTreeMap::<PathBuf, Vec<Neighbour>>::new();
-        for slot in &searched {
-            if let Some(log) = self.logs.get(slot) {
-                let path = &log.generation.path;
-                let neighbours = || self.disk.neighbours(path);
-                folders.entry(folder_of(path)).or_insert_with(neighbours);
-            }
-        }
         // Asked last: a file that has just got a name that matches is an unidentified file as soon as it is found.
         let (named, _) = self.disk.find();
         let named: BTreeSet<PathBuf> = named.into_iter().map(|found| found.path).collect();
-        for neighbours in folders.values_mut() {
-            neighbours.retain(|neighbour| !named.contains(&neighbour.path));
+        self.update_lists(now);
+        let mut neighbours_by_slot = BTreeMap::<usize, Vec<&Neighbour>>::new();
+        for (neighbours, slots) in folders.values() {
+            for neighbour in neighbours.iter().filter(|it| !named.contains(&it.path)) {
+                for slot in self.lost_logs_like(neighbour).intersection(slots) {
+                    neighbours_by_slot.entry(*slot).or_default().push(neighbour);
+                }
+            }
         }
-        for slot in searched {
-            let folder = self
-                .logs
-                .get(&slot)
-                .map(|log| folder_of(&log.generation.path));
-            let neighbours = folder.and_then(|folder| folders.get(&folder));
-            if let Some(neighbours) = neighbours {
-                self.search_in(slot, neighbours, now);
+
+        // Each file that is unpacked or compared in the background takes a descriptor.
+        let mut comparisons_left = (self.disk.open_max() / 8).max(COMPARISONS_MIN);
+        for (slot, neighbours) in neighbours_by_slot {
+            if comparisons_left == 0 || self.search_in(slot, &neighbours, now) == Answer::Later {
+                comparisons_left = comparisons_left.saturating_sub(1);
+                self.rescan = true;
+                self.wait_for_search(slot);
             }
         }
     }
 
-    /// Searches for a log in these files.
-    fn search_in(&mut self, slot: usize, neighbours: &[Neighbour], now: Now) {
+    /// The slots of the logs that have lost their file, and may continue in this one.
+    fn lost_logs_like(&self, neighbour: &Neighbour) -> BTreeSet<usize> {
+        let Neighbour { path, number } = neighbour;
+        let stat = Stat {
+            inode: Inode {
+                number: *number,
+                ..Inode::default()
+            },
+            is_packed: has_packed_ending(file_name(path)),
+            ..Stat::default()
+        };
+        let first_bytes = || read_opening(&self.disk.open(path)?, u64::MAX);
+        self.related_logs(LOST_LOGS, path, &stat, first_bytes)
+    }
+
+    /// Searches for a log in these files. Returns whether it continues in one of them.
+    fn search_in(&mut self, slot: usize, neighbours: &[&Neighbour], now: Now) -> Answer {
+        self.make_room(now);
         let mut best: Option<Candidate<D::File>> = None;
         let mut is_comparing = false;
         for neighbour in neighbours {
             let Some(log) = self.logs.get(&slot) else {
-                return;
+                return Answer::No;
             };
             let Some(candidate) = self.candidate(slot, log, neighbour) else {
                 continue;
@@ -277,7 +307,8 @@ impl<D: Disk> Tail<D> {
             let is_missing = matches!(log.state, State::Missing(_));
             let is_own = candidate.stat.inode == log.generation.inode;
             if is_missing && is_own && candidate.stat.inode.born_ns > 0 {
-                return self.take_own(slot, &candidate.path, Arc::new(candidate.file), now);
+                self.take_own(slot, &candidate.path, Some(Arc::new(candidate.file)), now);
+                return Answer::Yes;
             }
             if candidate.stat.unclear {
                 is_comparing = true;
@@ -300,13 +331,13 @@ impl<D: Disk> Tail<D> {
             }
         }
         if is_comparing {
-            self.rescan = true;
-            if let Some(log) = self.logs.get_mut(&slot) {
-                log.wait_for_search(self.scans);
-            }
-        } else if let Some(Candidate { path, file, .. }) = best {
-            self.take_copy(slot, &path, Arc::new(file), now);
+            return Answer::Later;
         }
+        let Some(Candidate { path, file, .. }) = best else {
+            return Answer::No;
+        };
+        self.take_copy(slot, &path, Arc::new(file), now);
+        Answer::Yes
     }
 
     /// Whether no other log has the content of this file. Many files may begin with the same lines.
@@ -315,7 +346,10 @@ impl<D: Disk> Tail<D> {
         let Some(stream) = self.logs.get(&slot).map(|log| &log.generation.stream) else {
             return Answer::No;
         };
-        for (other, log) in &self.logs {
+        for other in &self.related_logs(stream, path, stat, || read_opening(file, stat.size)) {
+            let Some(log) = self.logs.get(other) else {
+                continue;
+            };
             let may_be_copied = *other != slot
                 && log.generation.stream == *stream
                 && log.may_be_copied_to(path, stat);
@@ -356,8 +390,14 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Continues a log in its own file, which was found again after a restart. The first look tells whether
-    /// the file still has the log's content.
-    pub(super) fn take_own(&mut self, slot: usize, path: &Path, file: Arc<D::File>, now: Now) {
+    /// the file still has the log's content, and opens the file if none is given.
+    pub(super) fn take_own(
+        &mut self,
+        slot: usize,
+        path: &Path,
+        file: Option<Arc<D::File>>,
+        now: Now,
+    ) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -416,7 +456,7 @@ impl<D: Disk> Tail<D> {
         );
         self.memory_bytes -= log.memory_bytes();
         log.recent = None;
-        let followed = Followed::new(file, known_end, edge);
+        let followed = Followed::new(Some(file), known_end, edge);
         log.apply(Event::Found(followed), now.ms, self.scans);
         self.unidentified_files.remove(&stat.inode);
         self.owners.insert(stat.inode, slot);
@@ -425,7 +465,7 @@ impl<D: Disk> Tail<D> {
     }
 }
 
-fn folder_of(path: &Path) -> PathBuf {
+pub(super) fn folder_of(path: &Path) -> PathBuf {
     path.parent().unwrap_or(Path::new(".")).to_owned()
 }
 

@@ -1,15 +1,16 @@
 //! Decides which part of which log is uploaded next.
 
-use super::log::{Log, Proof, State, Trust};
+use super::indexed::List;
+use super::log::{Log, Proof, State};
 use super::{Job, Now, Tail, day, hour};
-use crate::disk::{Disk, Source};
+use crate::disk::Disk;
 use crate::generation::Phase;
 use crate::save::Part;
 
 /// The priority of an upload. Earlier variants are uploaded first; among equals, the upload that has waited
 /// longer comes first.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-enum Urgency {
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Urgency {
     /// An interrupted upload, whose object may have arrived already.
     Sent,
     /// Lines of a deleted or overwritten file, which are lost if this process ends.
@@ -22,22 +23,37 @@ enum Urgency {
     Proof,
 }
 
+impl From<Urgency> for u64 {
+    fn from(urgency: Urgency) -> Self {
+        match urgency {
+            Urgency::Sent => 0,
+            Urgency::Endangered => 1,
+            Urgency::Seal => 2,
+            Urgency::Lines(since_ms) => 3 + since_ms,
+            Urgency::Proof => Self::MAX,
+        }
+    }
+}
+
 impl<D: Disk> Tail<D> {
     /// Whether [`Tail::next`] would return a job.
-    pub fn is_due(&self, now: Now) -> bool {
-        self.logs
-            .values()
-            .any(|log| self.urgency(log, now).is_some())
+    pub fn is_due(&mut self, now: Now) -> bool {
+        self.update_lists(now);
+        self.logs.count(List::Upload) > 0
     }
 
     /// Returns the most urgent part to upload. The caller must report the outcome to [`Tail::finished`].
     pub fn next(&mut self, now: Now) -> Option<Job<D::File>> {
         let slot = loop {
-            let due = self
-                .logs
-                .iter()
-                .filter_map(|(slot, log)| Some((self.urgency(log, now)?, *slot)));
-            let (_, slot) = due.min()?;
+            self.update_lists(now);
+            let (_, slot) = self.logs.first(List::Upload)?;
+            let log = self.logs.get(&slot)?;
+            if log.is_open() && log.state.followed().is_some_and(|it| it.file().is_none()) {
+                // If the file cannot be opened, its upload is not due any longer.
+                if self.reopen(slot, now).is_none() {
+                    continue;
+                }
+            }
             let log = self.logs.get(&slot)?;
             let is_of_this_hour = log.generation.is_of_hour(day(now), hour(now));
             let may_end = log.is_open() && log.generation.intent.is_none();
@@ -79,14 +95,10 @@ impl<D: Disk> Tail<D> {
     }
 
     /// How urgent the next upload of a log is. `None` if nothing is due.
-    fn urgency(&self, log: &Log<D::File>, now: Now) -> Option<Urgency> {
-        let is_proven = log
-            .state
-            .followed()
-            .is_none_or(|followed| followed.trust == Trust::Known);
+    pub(super) fn urgency(&self, log: &Log<D::File>, now: Now) -> Option<Urgency> {
         let is_paused = log.is_uploading() || log.upload.retry_ms > now.ms;
         // Before the first search, it is unknown which files are copies.
-        if self.scans == 0 || is_paused || !is_proven {
+        if self.scans == 0 || is_paused || log.is_unseen() {
             return None;
         }
 
@@ -116,6 +128,18 @@ impl<D: Disk> Tail<D> {
             || unsaved >= self.policy.raw
             || since_ms + self.policy.age_ms <= now.ms;
         is_due.then_some(Urgency::Lines(since_ms))
+    }
+
+    /// The next time at which [`Tail::urgency`] or [`Tail::lacks_line_end`] may change for a log that stays as it is.
+    pub(super) fn next_deadline(&self, log: &Log<D::File>, now: Now) -> Option<u64> {
+        let line_deadlines = [
+            log.due_since.unwrap_or_default() + self.policy.age_ms,
+            log.grown_ms + self.quiet_timeout_ms(),
+            log.grown_ms + self.policy.idle_ms,
+        ];
+        let line_deadlines = line_deadlines.into_iter().filter(|_| log.unsaved() > 0);
+        let deadlines = line_deadlines.chain([log.upload.retry_ms]);
+        deadlines.filter(|deadline_ms| *deadline_ms > now.ms).min()
     }
 
     /// Whether all unsaved bytes of a log are a line without an end, for which an upload waits.
@@ -156,5 +180,5 @@ impl<D: Disk> Tail<D> {
 
 /// Whether the rest of a log is in memory, so that nothing can be added to it.
 fn is_in_memory<F>(log: &Log<F>) -> bool {
-    matches!(log.source(), Source::Memory(..))
+    matches!(log.state, State::Replaced(_)) && log.recent.is_some()
 }

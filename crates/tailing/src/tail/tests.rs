@@ -1,6 +1,8 @@
 //! Tests how often the disk is asked, which files are deleted, and clocks that jump.
 
+mod closing;
 mod copytruncate;
+mod growth;
 mod line_ends;
 
 use std::collections::BTreeMap;
@@ -13,6 +15,7 @@ use bytes::Bytes;
 use redaction::Redaction;
 
 use super::*;
+use crate::digest::Digest;
 use crate::disk::{File, Inode, Neighbour};
 use crate::generation::Compression;
 use crate::journal::{NullMedium, lock};
@@ -32,8 +35,9 @@ struct Files(Arc<Mutex<State>>);
 struct State {
     /// Text and time of the last write.
     texts: BTreeMap<PathBuf, (String, u64)>,
-    /// Number of `stat` calls on open files.
+    /// Number of `stat` calls on single files.
     asked: usize,
+    open_max: Option<usize>,
     deleted: Vec<PathBuf>,
     /// Deleted by others, and still open.
     unlinked: Vec<PathBuf>,
@@ -82,11 +86,7 @@ impl Files {
 }
 
 fn stat(path: &Path, (text, modified_ns): &(String, u64)) -> Stat {
-    let number = path
-        .as_os_str()
-        .as_encoded_bytes()
-        .iter()
-        .fold(0, |sum, byte| sum * 31 % 1_000_003 + u64::from(*byte));
+    let number = Digest::of(path.as_os_str().as_encoded_bytes()).short();
     let inode = Inode {
         device: 1,
         number,
@@ -137,8 +137,22 @@ impl Disk for Files {
         there.map(neighbour).collect()
     }
 
+    fn stat(&self, path: &Path) -> io::Result<Stat> {
+        let mut state = lock(&self.0);
+        state.asked += 1;
+        let file = state.texts.get(path);
+        let file = file.filter(|_| !state.unlinked.iter().any(|it| it == path));
+        Ok(stat(path, file.ok_or(io::ErrorKind::NotFound)?))
+    }
+
+    fn open_max(&self) -> usize {
+        lock(&self.0).open_max.unwrap_or(usize::MAX)
+    }
+
     fn open(&self, path: &Path) -> io::Result<Open> {
-        Ok(Open(self.clone(), path.to_owned()))
+        let exists = lock(&self.0).texts.contains_key(path);
+        let file = exists.then(|| Open(self.clone(), path.to_owned()));
+        file.ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn remove(&self, path: &Path, _: Inode) -> io::Result<bool> {
@@ -157,7 +171,7 @@ impl File for Open {
         let mut state = lock(&self.0.0);
         state.asked += 1;
         let there = state.texts.get(&self.1).map(|file| stat(&self.1, file));
-        let links = u32::from(!state.unlinked.contains(&self.1));
+        let links = u32::from(there.is_some() && !state.unlinked.contains(&self.1));
         Ok(Stat {
             links,
             ..there.unwrap_or_default()
@@ -356,16 +370,16 @@ fn a_drain_waits_for_an_incomplete_line() {
         ms: DAY_MS + ms,
         wall_ms: ms,
     };
-    let waits = |tail: &Tail<Files>, ms| {
+    let waits = |tail: &mut Tail<Files>, ms| {
         let lag = tail.lag(at(ms));
         lag.unsaved_bytes - lag.unfinished_bytes
     };
     save(&mut tail, &store, at(0));
     tail.drain(at(100));
     save(&mut tail, &store, at(100));
-    assert_eq!(waits(&tail, 999), 11);
+    assert_eq!(waits(&mut tail, 999), 11);
     save(&mut tail, &store, at(1100));
-    assert_eq!((waits(&tail, 1100), lock(&store.0).len()), (0, 1));
+    assert_eq!((waits(&mut tail, 1100), lock(&store.0).len()), (0, 1));
 }
 
 #[test]

@@ -1,14 +1,17 @@
 //! Decides whether a file that belongs to no log is a new log, or a copy that rotation has made.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tracing::debug;
 
 use super::copies::is_snapshot;
 use super::identity::{Answer, file_name, is_copy_name};
+use super::indexed::List;
 use super::log::{Followed, State};
-use super::{Now, Tail, day, hour, is_random, next_look};
-use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window};
+use super::lookup::{Key, read_opening};
+use super::{Now, Tail, day, hour, is_random};
+use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window, Writers};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::prefix::Prefix;
 
@@ -21,14 +24,15 @@ const WIPED_MS: u64 = 5_000;
 /// A file that belongs to no log yet.
 pub(super) struct UnidentifiedFile<F> {
     pub(super) found: Found,
-    pub(super) file: Arc<F>,
+    /// `None` while the file is closed for lack of descriptors.
+    pub(super) file: Option<Arc<F>>,
     /// The file's sequence number in its stream, if the file existed at startup.
     pub(super) sequence: Option<u32>,
     /// Size and times of the file at the last check.
     pub(super) stat: Stat,
     /// Since when the file has had its current size.
     pub(super) since_ms: u64,
-    looked_ms: u64,
+    pub(super) looked_ms: u64,
     /// The slot of the log that contains all of this file, and the file size at which that was verified.
     pub(super) copy_of: Option<(usize, u64)>,
     /// Whether more than its bytes shows that the file is a copy; see `copies`.
@@ -56,13 +60,10 @@ impl<D: Disk> Tail<D> {
         if self.owners.contains_key(&inode) || self.unidentified_files.contains_key(&inode) {
             return;
         }
-        let Some(file) = self.open(&found) else {
-            return;
-        };
 
         let unidentified = UnidentifiedFile {
             found,
-            file: Arc::new(file),
+            file: None,
             sequence,
             stat: Stat::default(),
             since_ms: now.ms,
@@ -74,34 +75,27 @@ impl<D: Disk> Tail<D> {
         self.decide(inode, now);
     }
 
-    /// Checks the unassigned files that may have changed. Returns when the next check is due.
-    pub(super) fn check_unidentified(&mut self, now: Now) -> u64 {
-        let mut next_ms = u64::MAX;
-        let mut due_inodes = Vec::new();
-        for (inode, unidentified) in &self.unidentified_files {
-            let look_ms = if unidentified.unsaved() > 0 || self.draining.is_some() {
-                0
-            } else {
-                next_look(unidentified.since_ms, unidentified.looked_ms, now)
-            };
-            next_ms = next_ms.min(look_ms);
-            if look_ms <= now.ms {
-                due_inodes.push(*inode);
-            }
-        }
-
-        for inode in due_inodes {
+    /// Checks the unassigned files that may have changed.
+    pub(super) fn check_unidentified(&mut self, now: Now) {
+        self.update_lists(now);
+        for inode in self.unidentified_files.up_to(List::Look, now.ms) {
             self.decide(inode, now);
         }
-        next_ms
     }
 
     /// Assigns a file to a new or an existing log, if enough is known about the file.
-    fn decide(&mut self, inode: Inode, now: Now) {
+    pub(super) fn decide(&mut self, inode: Inode, now: Now) {
+        if !self.reopen_unidentified(inode, now) {
+            return;
+        }
+        self.update_lists(now);
         let Some(mut unidentified) = self.unidentified_files.remove(&inode) else {
             return;
         };
-        let stat = match unidentified.file.stat() {
+        let Some(file) = unidentified.file.clone() else {
+            return;
+        };
+        let stat = match file.stat() {
             Ok(stat) => stat,
             Err(error) => {
                 self.unread
@@ -115,13 +109,12 @@ impl<D: Disk> Tail<D> {
         }
         unidentified.stat = stat;
         unidentified.looked_ms = now.ms;
-        let file = unidentified.file.as_ref();
-        if stat.links == 0 && stat.size > 0 && is_random(file) {
+        if stat.links == 0 && stat.size > 0 && is_random(file.as_ref()) {
             // A program like `shred` has overwritten the file and deleted it.
             return;
         }
 
-        let identity = match self.identify(&mut unidentified, now) {
+        let identity = match self.identify(&mut unidentified, &file, now) {
             Identity::New if !self.is_current => {
                 // The file may be a copy of a log whose own file has just vanished. The next search tells.
                 self.rescan = true;
@@ -137,7 +130,7 @@ impl<D: Disk> Tail<D> {
             unidentified.is_proven_copy = has_lost_file || is_snapshot(&unidentified, log);
         }
         let packed_copy = match identity {
-            Identity::New if stat.links == 0 => self.has_packed_copy(&unidentified),
+            Identity::New if stat.links == 0 => self.has_packed_copy(&unidentified, &file),
             _ => Answer::No,
         };
         match identity {
@@ -149,18 +142,13 @@ impl<D: Disk> Tail<D> {
             }
             Identity::New => {
                 let searched_stat = unidentified.found.stat;
-                let slot = self.begin(
-                    unidentified.found,
-                    unidentified.file,
-                    unidentified.sequence,
-                    now,
-                );
+                let slot = self.begin(unidentified.found, file, unidentified.sequence, now);
                 // Files that are found after this one are compared with its first lines.
                 self.look_at(slot, now);
                 self.await_search_if_changed(slot, &searched_stat);
             }
             Identity::Continues(slot) => {
-                self.take_copy(slot, &unidentified.found.path, unidentified.file, now);
+                self.take_copy(slot, &unidentified.found.path, file, now);
             }
             // This deleted copy is not needed, but another copy may replace it, so the original log waits
             // longer.
@@ -180,7 +168,7 @@ impl<D: Disk> Tail<D> {
 
     /// Whether a program may still write to an empty file that was deleted, or has a name that no pattern matches.
     pub(super) fn may_be_filled(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> bool {
-        let writers = unidentified.file.writers();
+        let writers = unidentified.writers();
         self.may_get_lines(writers, &unidentified.stat, unidentified.since_ms, now)
     }
 
@@ -189,16 +177,30 @@ impl<D: Disk> Tail<D> {
         let Some((slot, size)) = unidentified.copy_of else {
             return false;
         };
-        let original = self.logs.get(&slot);
-        size == unidentified.stat.size && original.is_some_and(|log| log.end() >= size)
+        let Some(log) = self.logs.get(&slot) else {
+            return false;
+        };
+        // A closed file may be gone by now.
+        let is_closed = log.state.followed().is_some_and(|it| it.file().is_none());
+        let safe_end = if is_closed {
+            log.generation.saved
+        } else {
+            log.end()
+        };
+        size == unidentified.stat.size && safe_end >= size
     }
 
-    fn identify(&self, unidentified: &mut UnidentifiedFile<D::File>, now: Now) -> Identity {
+    fn identify(
+        &self,
+        unidentified: &mut UnidentifiedFile<D::File>,
+        file: &D::File,
+        now: Now,
+    ) -> Identity {
         let stat = unidentified.stat;
         if stat.unclear || stat.size == 0 {
             return Identity::Unknown;
         }
-        if is_being_wiped(unidentified, now) {
+        if is_being_wiped(file, &stat, now) {
             return Identity::Unknown;
         }
         if let Some(identity) = self.identify_copy(unidentified, now) {
@@ -207,8 +209,13 @@ impl<D: Disk> Tail<D> {
 
         let mut is_comparing = false;
         let mut slot_with_same_head = None;
-        let file = unidentified.file.as_ref();
-        for (slot, log) in &self.logs {
+        let Found { path, stream, .. } = &unidentified.found;
+        let related_slots =
+            self.related_logs(stream, path, &stat, || read_opening(file, stat.size));
+        for slot in &related_slots {
+            let Some(log) = self.logs.get(slot) else {
+                continue;
+            };
             let has_lost_file = matches!(log.state, State::Missing(_) | State::Replaced(_));
             if !has_lost_file || log.generation.stream != unidentified.found.stream {
                 continue;
@@ -236,7 +243,7 @@ impl<D: Disk> Tail<D> {
             return Identity::Unknown;
         }
 
-        match self.original_of(unidentified, now) {
+        match self.original_of(unidentified, file, &related_slots, now) {
             Identity::CopyOf(original) => {
                 unidentified.copy_of = Some((original, stat.size));
                 return Identity::CopyOf(original);
@@ -244,28 +251,44 @@ impl<D: Disk> Tail<D> {
             Identity::Unknown => return Identity::Unknown,
             Identity::New | Identity::Continues(_) => {}
         }
-        if self.is_like_copy(unidentified) {
+        if self.is_like_copy(unidentified, file) || self.awaits_original(&unidentified.found) {
             return Identity::Unknown;
         }
         // A log that matches only by its first bytes has nothing saved, so a wrong match does no harm.
         slot_with_same_head.map_or(Identity::New, Identity::Continues)
     }
 
+    /// Whether a file from which this one may have been copied is not identified yet, as when it waits for a descriptor.
+    fn awaits_original(&self, found: &Found) -> bool {
+        let names = self.names_of_originals(found);
+        let files = &self.unidentified_files;
+        let mut others = files.with_hashes(&names).filter_map(|it| files.get(&it));
+        others.any(|other| {
+            let name = file_name(&other.found.path);
+            other.unsaved() > 0
+                && other.copy_of.is_none()
+                && is_copy_name(name, file_name(&found.path), false)
+        })
+    }
+
     /// Whether another file with the same size and end is about to continue a log. This file may be the compressed
     /// version of that copy.
-    fn is_like_copy(&self, unidentified: &UnidentifiedFile<D::File>) -> bool {
+    fn is_like_copy(&self, unidentified: &UnidentifiedFile<D::File>, file: &D::File) -> bool {
         let size = unidentified.stat.size;
-        let edge = |unidentified: &UnidentifiedFile<D::File>| {
-            unidentified.file.window(size).ok().flatten()
+        let edge = |file: &D::File| file.window(size).ok().flatten();
+        // A closed file is not opened for this question. The answer only delays the decision.
+        let may_have_same_end = |other: &UnidentifiedFile<D::File>| {
+            let other_file = other.file.as_deref();
+            other_file.is_none_or(|other_file| edge(other_file) == edge(file))
         };
         let will_continue = |other: &UnidentifiedFile<D::File>| {
             let original = other.copy_of.and_then(|(slot, _)| self.logs.get(&slot));
             original.is_some_and(|log| matches!(log.state, State::Missing(_) | State::Replaced(_)))
         };
         unidentified.copy_of.is_none()
-            && self.unidentified_files.values().any(|other| {
-                other.stat.size == size && will_continue(other) && edge(other) == edge(unidentified)
-            })
+            && self
+                .unidentified_with(&Key::CopySize(size))
+                .any(|other| will_continue(other) && may_have_same_end(other))
     }
 
     /// Decides about a file that was found to be a copy before.
@@ -304,10 +327,14 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Searches for the log of which this file is a copy, while the log's own file can still be read.
-    fn original_of(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> Identity {
-        let UnidentifiedFile {
-            found, file, stat, ..
-        } = unidentified;
+    fn original_of(
+        &self,
+        unidentified: &UnidentifiedFile<D::File>,
+        file: &D::File,
+        related_slots: &BTreeSet<usize>,
+        now: Now,
+    ) -> Identity {
+        let UnidentifiedFile { found, stat, .. } = unidentified;
         let Ok(Some(edge)) = file.window(stat.size) else {
             return Identity::Unknown;
         };
@@ -315,17 +342,18 @@ impl<D: Disk> Tail<D> {
         let head = file.window(stat.size.min(WINDOW_BYTES));
         let head = head.ok().flatten().unwrap_or_default();
         let mut is_comparing = false;
-        for (slot, log) in &self.logs {
+        for slot in related_slots {
+            let Some(log) = self.logs.get(slot) else {
+                continue;
+            };
             let generation = &log.generation;
-            // Comparing the first windows tells most logs apart, and is much faster than comparing thousands of
-            // names.
             if generation.head.end == head.end && generation.head != head {
                 continue;
             }
             let Some(followed) = log.state.followed() else {
                 continue;
             };
-            // Names are compared first: there may be thousands of logs, and windows are read from the disk.
+            // Names are compared first, because windows are read from the disk.
             if generation.stream != found.stream || !log.may_be_copied_to(&found.path, stat) {
                 continue;
             }
@@ -333,14 +361,18 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             // The log may have grown since it was copied.
-            let begins_alike = stat.size < generation.head.end
-                || generation.head.is_in(file.as_ref()).unwrap_or(false);
+            let begins_alike =
+                stat.size < generation.head.end || generation.head.is_in(file).unwrap_or(false);
             if !begins_alike {
                 continue;
             }
-            let log_file = followed.file.as_ref();
+            let Some(log_file) = self.borrow_file(log) else {
+                // The closed file was moved or deleted. The next search will show that.
+                return Identity::Unknown;
+            };
+            let log_file = log_file.as_ref();
             if edge.is_in(log_file).unwrap_or(false) {
-                match self.has_content_of(*slot, file.as_ref(), stat.size) {
+                match self.has_content_of(*slot, file, stat.size) {
                     Answer::Yes => return Identity::CopyOf(*slot),
                     Answer::No => {}
                     Answer::Later | Answer::AfterUpload => is_comparing = true,
@@ -366,10 +398,10 @@ impl<D: Disk> Tail<D> {
         };
         let log_content = match (log.content_at(size), log.state.followed()) {
             (Some(content), _) => Some(content),
-            (None, Some(followed)) => match followed.file.beginning(size) {
-                Ok(None) => return Answer::Later,
-                Ok(Some(beginning)) => beginning.prefix,
-                Err(_) => None,
+            (None, Some(_)) => match self.borrow_file(log).map(|file| file.beginning(size)) {
+                None | Some(Ok(None)) => return Answer::Later,
+                Some(Ok(Some(beginning))) => beginning.prefix,
+                Some(Err(_)) => None,
             },
             (None, None) => None,
         };
@@ -385,10 +417,19 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Whether a log is a packed copy of this deleted file.
-    fn has_packed_copy(&self, unidentified: &UnidentifiedFile<D::File>) -> Answer {
-        let name = file_name(&unidentified.found.path);
+    fn has_packed_copy(&self, unidentified: &UnidentifiedFile<D::File>, file: &D::File) -> Answer {
+        let Found { path, stream, .. } = &unidentified.found;
+        let name = file_name(path);
+        // The archive may have any name, so it is looked up as the original of an archive is.
+        let stat = Stat {
+            is_packed: true,
+            ..unidentified.stat
+        };
         let mut answer = Answer::No;
-        for (slot, log) in &self.logs {
+        for slot in &self.related_logs(stream, path, &stat, || read_opening(file, stat.size)) {
+            let Some(log) = self.logs.get(slot) else {
+                continue;
+            };
             let is_packed = log
                 .state
                 .followed()
@@ -399,7 +440,7 @@ impl<D: Disk> Tail<D> {
             if !may_be_copy {
                 continue;
             }
-            match self.has_content_of(*slot, unidentified.file.as_ref(), unidentified.stat.size) {
+            match self.has_content_of(*slot, file, stat.size) {
                 Answer::Yes => return Answer::Yes,
                 Answer::Later | Answer::AfterUpload => answer = Answer::Later,
                 Answer::No => {}
@@ -419,7 +460,7 @@ impl<D: Disk> Tail<D> {
         let empty_window = Window::nothing();
         let inode = found.stat.inode;
         let sequence = sequence.unwrap_or_else(|| self.next_sequence(&found.stream));
-        let sequence = self.order_before_original(&found, sequence);
+        let sequence = self.order_before_original(&found, sequence, now);
 
         let mut generation = Generation {
             id: GenerationId {
@@ -452,14 +493,14 @@ impl<D: Disk> Tail<D> {
             gaps: Vec::new(),
             phase: Phase::Open,
         };
-        generation.id.round = self.next_round(&generation);
+        generation.id.round = self.next_round(&generation, now);
         debug!(
             target: LOG_TARGET,
             path = %generation.path.display(),
             folder = generation.folder(),
             "found a new log"
         );
-        let state = State::Followed(Followed::new(file, 0, empty_window));
+        let state = State::Followed(Followed::new(Some(file), 0, empty_window));
         let slot = self.add(generation, state, now);
         if let Some(followed) = self
             .logs
@@ -479,9 +520,8 @@ impl<D: Disk> Tail<D> {
 
 /// Whether a program like `shred` is probably overwriting this file before it deletes it. Other files with
 /// random bytes are saved when they have not changed for a while.
-fn is_being_wiped<F: File>(unidentified: &UnidentifiedFile<F>, now: Now) -> bool {
-    let written_ms = unidentified.stat.modified_ns / 1_000_000;
-    written_ms + WIPED_MS > now.wall_ms && is_random(unidentified.file.as_ref())
+fn is_being_wiped(file: &impl File, stat: &Stat, now: Now) -> bool {
+    stat.modified_ns / 1_000_000 + WIPED_MS > now.wall_ms && is_random(file)
 }
 
 // === impl UnidentifiedFile ===
@@ -505,7 +545,15 @@ impl<F> UnidentifiedFile<F> {
         self.stat.unclear || self.stat.size > 0
     }
 
-    /// Whether the file is still being unpacked.
+    /// Whether programs have the file open.
+    pub(super) fn writers(&self) -> Writers
+    where
+        F: File,
+    {
+        self.file.as_deref().map(F::writers).unwrap_or_default()
+    }
+
+    /// Whether the file is still being unpacked, or waits for a descriptor.
     pub(super) fn is_unclear(&self) -> bool {
         self.stat.unclear
     }

@@ -76,6 +76,10 @@ pub(crate) struct Snapshot {
     pub(crate) conflicts: u64,
     /// Number of files that are saved once more.
     pub(crate) saved_again: u64,
+    /// Number of files that were deleted while they were closed for lack of descriptors.
+    pub(crate) deleted_while_closed: u64,
+    /// Whether a drain has put off the next search until its uploads are done. The drain cannot end before that search.
+    pub(super) is_search_postponed: bool,
     /// Why uploads fail.
     pub(crate) store_error: Option<String>,
     /// Why the test of the store failed at the start, until an upload has succeeded.
@@ -172,17 +176,24 @@ impl Tailer {
         let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
     }
 
-    pub(super) fn take_snapshot(&self, tail: &Tail<Local>) {
+    /// Copies the state after a look at files.
+    pub(super) fn take_snapshot(&self, tail: &mut Tail<Local>) {
+        self.snapshot.lock().unread.clone_from(tail.unread());
+        self.update_totals(tail);
+    }
+
+    /// Copies the totals, which takes the same time for any number of files.
+    pub(super) fn update_totals(&self, tail: &mut Tail<Local>) {
         let lost = Cause::ALL.map(|cause| (cause.as_str(), tail.lost(cause)));
-        let mut snapshot = self.snapshot.lock();
         let now = self.now();
         let lag = tail.lag(now);
+        let mut snapshot = self.snapshot.lock();
         snapshot.lag = lag;
         snapshot.overdue_without_pauses_ms = snapshot.pauses.subtract_from(lag.overdue_ms, now.ms);
-        snapshot.unread.clone_from(tail.unread());
         snapshot.lost = lost.into();
         snapshot.conflicts = tail.conflicts();
         snapshot.saved_again = tail.saved_again();
+        snapshot.deleted_while_closed = tail.deleted_while_closed();
         snapshot.has_searched = true;
     }
 
@@ -231,7 +242,7 @@ impl Tailer {
         if last_unsaved_bytes == 0 {
             let mut tail = self.lock();
             tail.look(self.now());
-            self.take_snapshot(&tail);
+            self.take_snapshot(&mut tail);
         }
 
         let snapshot = self.snapshot.lock();
@@ -275,7 +286,8 @@ impl Drain for Tailer {
         let lag = snapshot.lag;
         // An application that stops at the same time writes its last lines now.
         let quiet_ms = self.now().ms.saturating_sub(draining_ms.max(lag.grown_ms));
-        let is_waiting = !snapshot.has_searched || !lag.draining || quiet_ms < QUIET_MS;
+        let needs_search = !snapshot.has_searched || snapshot.is_search_postponed;
+        let is_waiting = needs_search || !lag.draining || quiet_ms < QUIET_MS;
         let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
         management::Load {
             // Without the record of a loss, `verify` would call the store complete.

@@ -105,7 +105,10 @@ impl Tailer {
                 tail.note_store(self.config.store.id(), fencing);
             }
             tail.finished(job.slot, outcome, self.now());
-            self.take_snapshot(&tail);
+            self.update_totals(&mut tail);
+            if !tail.is_due(self.now()) && self.snapshot.lock().is_search_postponed {
+                self.wake();
+            }
         }
     }
 

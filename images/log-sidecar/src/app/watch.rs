@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use management::Heartbeat;
+use management::duration::millis;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tailing::tail::Tail;
@@ -23,6 +24,9 @@ const SEARCH_EVERY: Duration = Duration::from_secs(10);
 /// The pause after a search is this multiple of the search's duration, so that searching takes at most a tenth
 /// of a CPU.
 const PAUSE_AFTER_SEARCH: u32 = 10;
+/// While a drain has uploads to do, the time between two searches is this long for each file. With a fixed time, ten
+/// times the files would cause ten times as many searches, each ten times as long.
+const DRAIN_SEARCH_PER_FILE: Duration = Duration::from_millis(1);
 
 impl Tailer {
     /// Looks at files until the process ends.
@@ -32,11 +36,12 @@ impl Tailer {
         let mut last_search: Option<Instant> = None;
         let mut has_event = true;
         let mut next_look_ms = 0;
+        let mut postponed_ms = None;
         while !self.is_ending() {
             heartbeat.beat();
             self.lock().disk().read_events();
-            let is_search_due =
-                last_search.is_none_or(|searched_at| searched_at.elapsed() >= SEARCH_EVERY);
+            let is_search_due = postponed_ms.is_none()
+                && last_search.is_none_or(|searched_at| searched_at.elapsed() >= SEARCH_EVERY);
             if !has_event && !is_search_due && self.now().ms < next_look_ms {
                 has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, LOOK_EVERY);
                 continue;
@@ -51,11 +56,11 @@ impl Tailer {
                 tail.undrain();
             }
             next_look_ms = 0;
-            let mut wants_search = has_event || is_search_due || tail.wants_scan();
+            let mut wants_search = has_event || is_search_due || tail.wants_scan(self.now());
             if !wants_search {
                 next_look_ms = tail.look(self.now());
                 // Some changes can only be explained by a search, and the lines may be gone a second later.
-                wants_search = tail.wants_scan();
+                wants_search = tail.wants_scan(self.now());
             }
             if wants_search {
                 let search_started = Instant::now();
@@ -73,7 +78,10 @@ impl Tailer {
                     }
                 }
             }
-            self.take_snapshot(&tail);
+            self.take_snapshot(&mut tail);
+            postponed_ms = self.postponed_search(&mut tail);
+            next_look_ms = postponed_ms.unwrap_or(next_look_ms);
+            self.snapshot.lock().is_search_postponed = postponed_ms.is_some();
             if self.may_upload() && tail.is_due(self.now()) {
                 self.changed.notify_all();
             }
@@ -87,6 +95,15 @@ impl Tailer {
             };
             has_event = self.wait_for_events(events.as_ref(), pause.min(interval), interval);
         }
+    }
+
+    /// The time until which a drain of many files leaves the processor to its uploads. The last upload ends that time.
+    fn postponed_search(&self, tail: &mut Tail<Local>) -> Option<u64> {
+        let now = self.now();
+        let lag = tail.lag(now);
+        let delay = DRAIN_SEARCH_PER_FILE * u32::try_from(lag.files).unwrap_or(u32::MAX);
+        let is_postponed = lag.draining && delay > LAST_LOOKS_EVERY && tail.is_due(now);
+        is_postponed.then(|| now.ms + millis(delay))
     }
 
     /// Waits up to `interval` for a change in a folder. During the initial `pause`, only [`Tailer::wake`] ends

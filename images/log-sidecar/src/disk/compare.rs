@@ -26,6 +26,8 @@ pub(super) struct Comparisons(Mutex<State>);
 #[derive(Default)]
 struct State {
     answers: BTreeMap<Key, Answer>,
+    /// Number of answers after old ones were last removed. They are removed again when that number has doubled.
+    cleaned_count: usize,
     waiting: VecDeque<Task>,
     /// Whether the thread with idle priority is running.
     is_running: bool,
@@ -94,7 +96,10 @@ impl Comparisons {
 
         let task = task()?;
         let is_wanted = |answer: &Answer| answer.beginning.is_none() || answer.at.elapsed() < KEPT;
-        state.answers.retain(|_, answer| is_wanted(answer));
+        if state.answers.len() > 2 * state.cleaned_count {
+            state.answers.retain(|_, answer| is_wanted(answer));
+            state.cleaned_count = state.answers.len();
+        }
         let answer = Answer {
             beginning: None,
             at: Instant::now(),

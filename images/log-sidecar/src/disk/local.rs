@@ -7,11 +7,13 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use management::listener::is_spare;
 use management::{LoggedReasons, lock};
 use rustix::fs::{AtFlags, CWD, OFlags, Statx, StatxFlags, StatxTimestamp, statx};
+use rustix::process::{Resource, getrlimit};
 use tailing::disk::text_end::TextEnd;
 use tailing::disk::{
     Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
@@ -30,8 +32,12 @@ use crate::pattern::Entry;
 const READ_AT_ONCE_BYTES: u64 = 256 * 1024;
 /// The times of files advance in steps of this length.
 const TICK_NS: u64 = 4_000_000;
-/// Maximum number of files to search for a log that rotation has moved.
+/// Maximum number of files to search for a log that rotation has moved, if no file matches a pattern.
 const NEIGHBOURS_MAX: usize = 10_000;
+/// For each file that matches a pattern, so many more files are searched: the file itself and its rotations.
+const NEIGHBOURS_PER_FILE: usize = 10;
+/// Fewest descriptors that are left for connections, uploads and comparisons.
+const SPARE_DESCRIPTORS_MIN: usize = 64;
 
 /// The files of this machine that the configuration names.
 pub(crate) struct Local {
@@ -41,7 +47,11 @@ pub(crate) struct Local {
     /// The folders that the last scan visited.
     folders: Mutex<Vec<PathBuf>>,
     /// Files and folders that match a pattern but are excluded.
-    excluded: Mutex<Vec<PathBuf>>,
+    excluded: Mutex<BTreeSet<PathBuf>>,
+    /// Number of files that the last scan found.
+    found_count: AtomicUsize,
+    /// See [`Disk::open_max`].
+    open_max: usize,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
     /// Only the disk of the process that saves logs observes their writers.
@@ -74,6 +84,8 @@ impl Local {
             stream: None,
             folders: Mutex::default(),
             excluded: Mutex::default(),
+            found_count: AtomicUsize::default(),
+            open_max: open_max(),
             contents: Arc::default(),
             comparisons: Arc::default(),
             writer_watch: None,
@@ -134,7 +146,7 @@ impl Local {
     /// Files that are left out though a pattern matches them, and folders with such files.
     #[must_use]
     pub(crate) fn excluded(&self) -> Vec<PathBuf> {
-        lock(&self.excluded).clone()
+        lock(&self.excluded).iter().cloned().collect()
     }
 
     /// Checks that an opened file is inside the folder of its pattern, unless `follow-links` is set. A link may
@@ -193,7 +205,8 @@ impl Disk for Local {
             watch.watch_folders(&folders);
         }
         *lock(&self.folders) = folders;
-        *lock(&self.excluded) = excluded;
+        *lock(&self.excluded) = excluded.into_iter().collect();
+        self.found_count.store(found.len(), Ordering::Relaxed);
         let asked = |stream: &str| self.stream.as_ref().is_none_or(|only| only == stream);
         found.retain(|_, (stream, _)| asked(stream));
         // No more memory is taken than they need.
@@ -214,7 +227,7 @@ impl Disk for Local {
 
     fn is_excluded(&self, path: &Path) -> bool {
         let excluded = lock(&self.excluded);
-        excluded.iter().any(|excluded| path.starts_with(excluded))
+        !excluded.is_empty() && path.ancestors().any(|path| excluded.contains(path))
     }
 
     fn neighbours(&self, path: &Path) -> Vec<Neighbour> {
@@ -223,6 +236,8 @@ impl Disk for Local {
         let folders = folders.map(|path| path.parent().unwrap_or(Path::new(".")).to_owned());
         let mut folders: VecDeque<PathBuf> = folders.collect();
         let mut visited_folders = BTreeSet::new();
+        let found_count = self.found_count.load(Ordering::Relaxed);
+        let neighbours_max = NEIGHBOURS_MAX + NEIGHBOURS_PER_FILE * found_count;
         let mut neighbours = Vec::new();
         while let Some(folder) = folders.pop_front() {
             if !visited_folders.insert(folder.clone()) {
@@ -239,12 +254,20 @@ impl Disk for Local {
                     }),
                     _ => {}
                 }
-                if neighbours.len() == NEIGHBOURS_MAX {
+                if neighbours.len() == neighbours_max {
                     return neighbours;
                 }
             }
         }
         neighbours
+    }
+
+    fn stat(&self, path: &Path) -> io::Result<Stat> {
+        stat(path)
+    }
+
+    fn open_max(&self) -> usize {
+        self.open_max
     }
 
     fn open(&self, path: &Path) -> io::Result<LocalFile> {
@@ -300,6 +323,14 @@ impl Disk for Local {
         }
         result
     }
+}
+
+/// How many logs may stay open: three quarters of the limit of this process, or fewer if that limit is tiny.
+fn open_max() -> usize {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let spare_descriptors = (limit / 4).max(SPARE_DESCRIPTORS_MIN);
+    limit.saturating_sub(spare_descriptors).max(limit / 8)
 }
 
 /// Deletes a file, unless another file has its path by now. Returns whether it was deleted.

@@ -38,6 +38,8 @@ pub(super) struct Contents(Mutex<State>);
 #[derive(Default)]
 struct State {
     entries: BTreeMap<Version, Entry>,
+    /// Number of entries after old ones were last removed. They are removed again when that number has doubled.
+    cleaned_count: usize,
     /// Files that are still to be read.
     queue: VecDeque<(Version, Arc<fs::File>, Format)>,
     has_thread: bool,
@@ -177,7 +179,10 @@ impl Contents {
 
         let is_remembered =
             |entry: &Entry| entry.content.is_none() || entry.used.elapsed() < REMEMBERED;
-        state.entries.retain(|_, entry| is_remembered(entry));
+        if state.entries.len() > 2 * state.cleaned_count {
+            state.entries.retain(|_, entry| is_remembered(entry));
+            state.cleaned_count = state.entries.len();
+        }
         state.entries.insert(version, Entry::new(None));
         state.queue.push_back((version, Arc::clone(file), format));
         if !state.has_thread {

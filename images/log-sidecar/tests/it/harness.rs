@@ -30,6 +30,8 @@ pub(crate) struct Rig {
     env: Vec<(String, String)>,
     /// Who the program runs as, if not as the user of the test.
     user: Option<u32>,
+    /// The hard limit of open files, if it is not that of the test.
+    descriptors: Option<u32>,
 }
 
 /// What `verify` found.
@@ -108,6 +110,7 @@ impl Rig {
             more: more.to_owned(),
             env,
             user: None,
+            descriptors: None,
         };
         rig.configure("*.log");
         rig
@@ -116,6 +119,12 @@ impl Rig {
     /// Gives the program a further environment variable.
     pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Gives the program a hard limit of open files.
+    pub(crate) fn with_descriptors(mut self, limit: u32) -> Self {
+        self.descriptors = Some(limit);
         self
     }
 
@@ -191,6 +200,9 @@ impl Rig {
         command
             .envs([NORMAL_PRIORITY])
             .envs(self.env.iter().cloned());
+        if let Some(limit) = self.descriptors {
+            command = child::through(&["prlimit", &format!("--nofile={limit}")], &command);
+        }
         match self.user {
             Some(user) => {
                 let ids = [format!("--reuid={user}"), format!("--regid={user}")];

@@ -16,6 +16,7 @@ mod layouts;
 
 mod commands;
 mod crashes;
+mod descriptors;
 mod environment;
 mod lifecycle;
 mod management;

@@ -64,6 +64,17 @@ impl Disk for SimDisk {
         neighbours.collect()
     }
 
+    fn stat(&self, path: &Path) -> io::Result<Stat> {
+        let mut state = self.0.state();
+        state.step()?;
+        let index = *state.paths.get(path).ok_or(io::ErrorKind::NotFound)?;
+        Ok(state.files[index].stat())
+    }
+
+    fn open_max(&self) -> usize {
+        self.0.state().open_max
+    }
+
     fn open(&self, path: &Path) -> io::Result<SimFile> {
         let mut state = self.0.state();
         state.step()?;

@@ -97,7 +97,7 @@ fn play(case: Case) -> Option<String> {
     lock(&files.0).interference = Some((case.accesses_before, Box::new(rotate)));
 
     tail.look(at(31));
-    if case.is_copied_early || tail.wants_scan() {
+    if case.is_copied_early || tail.wants_scan(at(31)) {
         tail.scan(at(31));
     }
     upload(&mut tail, &store, at(31));

@@ -175,8 +175,9 @@ impl Volume {
         self.passed_ms += days * DAY_MS;
     }
 
-    pub(super) fn lag(&self) -> Lag {
-        self.tail().lag(self.now())
+    pub(super) fn lag(&mut self) -> Lag {
+        let now = self.now();
+        self.process.as_mut().unwrap().tail.lag(now)
     }
 
     /// All lines in the store, sorted.

@@ -1,0 +1,357 @@
+//! Closes files and opens them again, so that there may be more logs than file descriptors.
+//!
+//! A rotated file is closed when it is saved and its writers have left it. Other files are closed only when
+//! descriptors run out: first saved ones, the quietest first. A closed file is checked by its path, and opened again
+//! when it has changed or is to be uploaded.
+//!
+//! Deleting a closed file destroys its content. Its log is then searched for in copies, as after a restart. If there is
+//! none, the unsaved bytes count as lost. The file may have got further lines unseen, which is reported too.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::indexed::List;
+use super::log::{Descriptor, Event, Log, Proof, State, Trust};
+use super::scan::folder_of;
+use super::unidentified::UnidentifiedFile;
+use super::{LOG_TARGET, Now, Tail};
+use crate::disk::{Disk, File, Inode, Stat};
+use crate::generation::Cause;
+
+/// A rotated file stays open for this long after its last line, because its writer may not have moved on yet.
+const ROTATED_OPEN_MS: u64 = 10_000;
+
+/// Added to the time of a file's last growth, these numbers give the order in which files are closed.
+const SAVED: u64 = 0;
+const DELETED_AND_SAVED: u64 = 1 << 60;
+const UNSAVED: u64 = 2 << 60;
+/// The rank of a file that another thread reads, or whose lines would be lost.
+const NEVER: u64 = u64::MAX;
+
+impl<D: Disk> Tail<D> {
+    /// Opens the file at `path` if it has this inode. Another file may have the name by now.
+    pub(super) fn open(&mut self, path: &Path, inode: Inode) -> Option<Arc<D::File>> {
+        let file = match self.disk.open(path) {
+            Ok(file) => file,
+            Err(error) if self.is_at(path, inode) => {
+                self.unread.insert(path.to_owned(), error.to_string());
+                return None;
+            }
+            Err(_) => {
+                self.rescan = true;
+                return None;
+            }
+        };
+        match file.stat() {
+            Ok(stat) if stat.inode == inode => Some(Arc::new(file)),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                self.unread.insert(path.to_owned(), error.to_string());
+                None
+            }
+            _ => {
+                self.rescan = true;
+                None
+            }
+        }
+    }
+
+    pub(super) fn is_at(&self, path: &Path, inode: Inode) -> bool {
+        self.disk.stat(path).is_ok_and(|stat| stat.inode == inode)
+    }
+
+    /// Returns the file of a log, which is opened again if it was closed.
+    pub(super) fn reopen(&mut self, slot: usize, now: Now) -> Option<Arc<D::File>> {
+        let log = self.logs.get(&slot)?;
+        let followed = log.state.followed()?;
+        if let Some(file) = followed.file() {
+            return Some(Arc::clone(file));
+        }
+
+        let path = log.generation.path.clone();
+        let inode = log.generation.inode;
+        // A first look may keep the file open for long. Known files must not wait: their uploads free descriptors.
+        let may_wait = followed.trust == Trust::Unseen;
+        if !self.make_room(now) && may_wait {
+            return None;
+        }
+        let file = self.open(&path, inode);
+
+        let log = self.logs.get_mut(&slot)?;
+        log.is_unwatched &= file.is_none();
+        log.state.followed_mut()?.descriptor = match &file {
+            Some(file) => Descriptor::Open(Arc::clone(file)),
+            None => Descriptor::Unreachable,
+        };
+        file
+    }
+
+    /// Returns the file of a log for one comparison. A closed file is open only until the result is dropped.
+    pub(super) fn borrow_file(&self, log: &Log<D::File>) -> Option<Arc<D::File>> {
+        if let Some(file) = log.state.followed()?.file() {
+            return Some(Arc::clone(file));
+        }
+        let file = self.disk.open(&log.generation.path).ok()?;
+        (file.stat().ok()?.inode == log.generation.inode).then(|| Arc::new(file))
+    }
+
+    /// Whether the file of a log is closed, and is still at its path as it was then.
+    pub(super) fn is_closed_and_unchanged(&self, log: &Log<D::File>) -> bool {
+        let Some(followed) = log.state.followed() else {
+            return false;
+        };
+        matches!(followed.descriptor, Descriptor::Closed { .. })
+            && followed.trust == Trust::Known
+            && self.is_unchanged(&log.generation.path, &followed.stat)
+    }
+
+    fn is_unchanged(&self, path: &Path, known: &Stat) -> bool {
+        self.disk.stat(path).is_ok_and(|stat| {
+            // The known size of a compressed file is that of its text.
+            let has_same_size = stat.size == known.size || known.is_packed;
+            stat.inode == known.inode && stat.modified_ns == known.modified_ns && has_same_size
+        })
+    }
+
+    /// Opens a closed unidentified file again, unless it is still empty. Returns whether the file is open.
+    pub(super) fn reopen_unidentified(&mut self, inode: Inode, now: Now) -> bool {
+        let Some(unidentified) = self.unidentified_files.get(&inode) else {
+            return false;
+        };
+        if unidentified.file.is_some() {
+            return true;
+        }
+
+        let path = unidentified.found.path.clone();
+        let is_unchanged = self.is_unchanged(&path, &unidentified.stat);
+        let is_still_empty = is_unchanged && !unidentified.has_content();
+        let may_open = !is_still_empty && self.make_room(now);
+        let file = may_open.then(|| self.open(&path, inode)).flatten();
+        if file.is_none() && self.unread.contains_key(&path) {
+            // Each search tries the file again, and reports it.
+            self.unidentified_files.remove(&inode);
+        }
+
+        let Some(unidentified) = self.unidentified_files.get_mut(&inode) else {
+            return false;
+        };
+        unidentified.looked_ms = now.ms;
+        if !is_unchanged && file.is_some() {
+            // Another file may have got the number of the copy.
+            unidentified.copy_of = None;
+        }
+        unidentified.stat.unclear |= !is_unchanged && file.is_none();
+        unidentified.file = file;
+        unidentified.file.is_some()
+    }
+
+    /// Closes files until another one may be opened. Returns `false` if too many files cannot be closed.
+    pub(super) fn make_room(&mut self, now: Now) -> bool {
+        loop {
+            self.update_lists(now);
+            let count = self.logs.count(List::Open) + self.unidentified_files.count(List::Open);
+            if count < self.disk.open_max() {
+                return true;
+            }
+
+            let (log_rank, slot) = self.logs.first(List::Open).unwrap_or((NEVER, 0));
+            match self.unidentified_files.first(List::Open) {
+                Some((rank, inode)) if rank < log_rank => self.close_unidentified(inode, rank, now),
+                _ if log_rank < NEVER => self.close_log(slot, log_rank, now),
+                _ => return false,
+            }
+        }
+    }
+
+    /// Closes the file of a log for lack of descriptors, unless a last look gives it another rank.
+    fn close_log(&mut self, slot: usize, rank: u64, now: Now) {
+        self.look_at(slot, now);
+        self.note_closing(slot);
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        if log.closing_rank() != Some(rank) {
+            return;
+        }
+
+        let is_deleted = matches!(log.state, State::Deleted(..));
+        let is_unwatched = if is_deleted {
+            self.must_hold(log, false, now)
+        } else {
+            !self.needs_no_descriptor(log, now)
+        };
+        if is_deleted {
+            self.release(slot, Event::GivenUp, now);
+        }
+        if let Some(log) = self.logs.get_mut(&slot) {
+            log.is_unwatched = is_unwatched;
+            log.close(now);
+        }
+    }
+
+    /// Closes an unidentified file for lack of descriptors, unless a last look gives it another rank.
+    fn close_unidentified(&mut self, inode: Inode, rank: u64, now: Now) {
+        self.decide(inode, now);
+        if let Some(unidentified) = self.unidentified_files.get_mut(&inode)
+            && unidentified.closing_rank() == Some(rank)
+        {
+            unidentified.file = None;
+        }
+    }
+
+    /// Closes the file of a saved log if no more lines are expected there.
+    pub(super) fn close_if_rotated(&mut self, slot: usize, now: Now) {
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        // A file that `delete-after` is about to delete must stay open for late lines.
+        let may_close = log.state.followed().is_some_and(|it| it.file().is_some())
+            && log.proof == Proof::Unasked
+            && log.grown_ms + ROTATED_OPEN_MS <= now.ms;
+        if !may_close || !self.needs_no_descriptor(log, now) {
+            return;
+        }
+
+        // The file may have grown, or lost its name, since the last look.
+        self.look_at(slot, now);
+        if let Some(log) = self.logs.get_mut(&slot)
+            && matches!(log.state, State::Followed(_))
+            && log.closing_rank().is_some_and(|rank| rank < UNSAVED)
+        {
+            log.close(now);
+        }
+    }
+
+    /// Finds the closed file of a log that the search has not found, or else notes that the log has lost its file.
+    pub(super) fn locate_closed(&mut self, slot: usize, now: Now) {
+        let Some(log) = self.logs.get(&slot) else {
+            return;
+        };
+        let path = log.generation.path.clone();
+        let inode = log.generation.inode;
+        if log.state.followed().is_none_or(|it| it.file().is_some()) || self.is_at(&path, inode) {
+            return;
+        }
+
+        // Without a time of birth, another file may have the number by now.
+        let new_path = (inode.born_ns > 0).then(|| self.path_beside(&path, inode));
+        match new_path.flatten().zip(self.logs.get_mut(&slot)) {
+            Some((new_path, log)) => {
+                log.generation.path = new_path;
+                self.write(slot);
+            }
+            None => self.release(slot, Event::Vanished, now),
+        }
+    }
+
+    /// Finds a closed unidentified file that the search has not found, or else reports its loss.
+    pub(super) fn locate_closed_unidentified(&mut self, inode: Inode) {
+        let Some(unidentified) = self.unidentified_files.get(&inode) else {
+            return;
+        };
+        let path = unidentified.found.path.clone();
+        if unidentified.file.is_some() || self.is_at(&path, inode) {
+            return;
+        }
+
+        if let Some(new_path) = self.path_beside(&path, inode) {
+            if let Some(unidentified) = self.unidentified_files.get_mut(&inode) {
+                unidentified.found.path = new_path;
+            }
+        } else if let Some(unidentified) = self.unidentified_files.remove(&inode)
+            && unidentified.copy_of.is_none()
+        {
+            let bytes = unidentified.stat.size.max(unidentified.found.stat.size);
+            self.count_loss(&path, Cause::Gone, bytes);
+            self.report_unwatched(&path);
+        }
+    }
+
+    /// Leaves a log without its file, whose inode number is free for other files from now on.
+    pub(super) fn release(&mut self, slot: usize, event: Event<D::File>, now: Now) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        self.memory_bytes -= log.memory_bytes();
+        log.recent = None;
+        log.apply(event, now.ms, self.scans);
+        if log.generation.inode.born_ns == 0 {
+            self.disown(slot);
+        }
+        // After a crash, the journal must know how much was seen.
+        self.write(slot);
+    }
+
+    /// Returns the path to which rotation has moved the file that was at `path`. Each folder is listed once in a look
+    /// or a search.
+    pub(super) fn path_beside(&mut self, path: &Path, inode: Inode) -> Option<PathBuf> {
+        let paths = self.paths_beside.entry(folder_of(path)).or_insert_with(|| {
+            let neighbours = self.disk.neighbours(path).into_iter();
+            let paths = neighbours.map(|neighbour| (neighbour.number, neighbour.path));
+            paths.collect::<BTreeMap<_, _>>()
+        });
+        let new_path = paths.get(&inode.number)?.clone();
+        self.is_at(&new_path, inode).then_some(new_path)
+    }
+
+    /// Reports a file that was deleted while it was closed for lack of descriptors.
+    pub(super) fn report_unwatched(&mut self, path: &Path) {
+        self.deleted_while_closed += 1;
+        tracing::warn!(
+            target: LOG_TARGET,
+            path = %path.display(),
+            "a log was deleted while it was closed for lack of file descriptors; any lines that it got after the last \
+             check are lost. Raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)"
+        );
+    }
+}
+
+// === impl Log ===
+
+impl<F> Log<F> {
+    /// The place of the log's file in the order of closing. `None` if no file is open.
+    pub(super) fn closing_rank(&self) -> Option<u64> {
+        let followed = self.state.followed()?;
+        followed.file()?;
+
+        let is_being_read =
+            self.is_uploading() || followed.stat.unclear || followed.trust == Trust::Comparing;
+        let is_saved = self.unsaved() == 0 && !self.is_unseen();
+        let is_deleted = matches!(self.state, State::Deleted(..));
+        Some(if is_being_read || is_deleted && !is_saved {
+            NEVER
+        } else if is_deleted {
+            DELETED_AND_SAVED + self.grown_ms
+        } else if is_saved {
+            SAVED + self.grown_ms
+        } else {
+            UNSAVED + self.grown_ms
+        })
+    }
+
+    fn close(&mut self, now: Now) {
+        if let Some(followed) = self.state.followed_mut() {
+            followed.descriptor = Descriptor::Closed { since_ms: now.ms };
+        }
+    }
+}
+
+// === impl UnidentifiedFile ===
+
+impl<F> UnidentifiedFile<F> {
+    /// The place of the file in the order of closing. `None` if it is closed.
+    pub(super) fn closing_rank(&self) -> Option<u64> {
+        self.file.as_ref()?;
+        let is_deleted = self.stat.links == 0;
+        Some(if self.stat.unclear || is_deleted && self.has_content() {
+            NEVER
+        } else if is_deleted {
+            DELETED_AND_SAVED + self.since_ms
+        } else if self.unsaved() == 0 {
+            SAVED + self.since_ms
+        } else {
+            UNSAVED + self.since_ms
+        })
+    }
+}

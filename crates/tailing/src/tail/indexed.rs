@@ -1,0 +1,204 @@
+//! A map whose items also stand in sorted lists, so that no question needs a walk through all items.
+//!
+//! The map notes which items were borrowed for a change. `lists` enters these anew before the next question.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The lists in which an item may stand. Each entry has a number, by which its list is sorted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum List {
+    /// Items whose other entries become outdated at this time.
+    Outdated,
+    /// Files that are checked for changes at this time.
+    Look,
+    /// Logs with an upload that is due, by urgency.
+    Upload,
+    /// Logs with whole lines that have waited since this time.
+    Waiting,
+    /// Logs whose content is not known yet.
+    Unseen,
+    /// Logs whose first upload waits for a search.
+    AwaitsSearch,
+    /// Logs with a loss that is not recorded yet.
+    UnrecordedLoss,
+    /// Items with so many unsaved bytes.
+    Unsaved,
+    /// Logs with an incomplete line of so many bytes.
+    Unfinished,
+    /// Deleted files with so many unsaved bytes.
+    Pinned,
+    /// Deleted files of this size that are saved and stay open.
+    Held,
+    /// Open files, in the order in which they are closed when descriptors run out.
+    Open,
+    /// Items by the hashes of their names and other keys.
+    Keys,
+}
+
+const LISTS: usize = List::Keys as usize + 1;
+
+/// The place of an item in a list.
+pub(super) type Entry = (List, u64);
+
+pub(super) struct Indexed<K, V> {
+    /// Boxed, because the map leaves half of its capacity unused.
+    items: BTreeMap<K, Box<Item<V>>>,
+    /// The items whose entries may be outdated.
+    changed: BTreeSet<K>,
+    lists: [BTreeSet<(u64, K)>; LISTS],
+    /// The sum of the numbers in each list. Sums of times and hashes wrap around, and are not used.
+    sums: [u64; LISTS],
+}
+
+struct Item<V> {
+    value: V,
+    entries: Box<[Entry]>,
+}
+
+#[cfg(test)]
+thread_local! {
+    /// How many items and entries this thread has visited. Tests of growth count these instead of time.
+    pub(super) static VISITS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+fn count_visit() {
+    #[cfg(test)]
+    VISITS.set(VISITS.get() + 1);
+}
+
+impl<K: Copy + Default + Ord, V> Indexed<K, V> {
+    pub(super) fn new() -> Self {
+        Self {
+            items: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            lists: Default::default(),
+            sums: [0; LISTS],
+        }
+    }
+
+    pub(super) fn contains_key(&self, key: &K) -> bool {
+        self.items.contains_key(key)
+    }
+
+    pub(super) fn get(&self, key: &K) -> Option<&V> {
+        count_visit();
+        self.items.get(key).map(|item| &item.value)
+    }
+
+    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        count_visit();
+        let item = self.items.get_mut(key)?;
+        self.changed.insert(*key);
+        Some(&mut item.value)
+    }
+
+    /// Adds an item under a key that is not in use.
+    pub(super) fn insert(&mut self, key: K, value: V) {
+        let entries = Box::default();
+        self.items.insert(key, Box::new(Item { value, entries }));
+        self.changed.insert(key);
+    }
+
+    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
+        self.enter(*key, &[]);
+        self.changed.remove(key);
+        self.items.remove(key).map(|item| item.value)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        let items = self.items.iter().inspect(|_| count_visit());
+        items.map(|(key, item)| (key, &item.value))
+    }
+
+    pub(super) fn values(&self) -> impl Iterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
+        self.outdate_all();
+        let items = self.items.iter_mut();
+        items.map(|(key, item)| (key, &mut item.value))
+    }
+
+    /// The keys of the items for which a condition holds.
+    pub(super) fn select(&self, condition: impl Fn(&K, &V) -> bool) -> Vec<K> {
+        let selected = self.iter().filter(|(key, value)| condition(key, value));
+        selected.map(|(key, _)| *key).collect()
+    }
+
+    /// Notes that a setting has changed on which the entries of all items depend.
+    pub(super) fn outdate_all(&mut self) {
+        self.changed = self.items.keys().copied().collect();
+    }
+
+    /// Returns an item that must be entered anew, because it has changed or its time has come.
+    pub(super) fn next_outdated(&mut self, now_ms: u64) -> Option<K> {
+        self.changed.pop_first().or_else(|| {
+            let (outdated_ms, key) = self.first(List::Outdated)?;
+            (outdated_ms <= now_ms).then_some(key)
+        })
+    }
+
+    /// Replaces the entries of an item.
+    pub(super) fn enter(&mut self, key: K, entries: &[Entry]) {
+        let Some(item) = self.items.get_mut(&key) else {
+            return;
+        };
+        for (list, number) in item.entries.iter().filter(|old| !entries.contains(old)) {
+            self.lists[*list as usize].remove(&(*number, key));
+            let sum = &mut self.sums[*list as usize];
+            *sum = sum.wrapping_sub(*number);
+        }
+        for (list, number) in entries.iter().filter(|new| !item.entries.contains(new)) {
+            self.lists[*list as usize].insert((*number, key));
+            let sum = &mut self.sums[*list as usize];
+            *sum = sum.wrapping_add(*number);
+        }
+        item.entries = entries.into();
+    }
+
+    fn list(&self, list: List) -> &BTreeSet<(u64, K)> {
+        debug_assert!(self.changed.is_empty(), "the lists are outdated");
+        &self.lists[list as usize]
+    }
+
+    pub(super) fn count(&self, list: List) -> usize {
+        self.list(list).len()
+    }
+
+    pub(super) fn sum(&self, list: List) -> u64 {
+        debug_assert!(self.changed.is_empty(), "the lists are outdated");
+        self.sums[list as usize]
+    }
+
+    /// The entry with the lowest number, and among these with the lowest key.
+    pub(super) fn first(&self, list: List) -> Option<(u64, K)> {
+        self.list(list).first().copied()
+    }
+
+    /// The items whose number in a list is at most `limit`, in the order of their keys.
+    pub(super) fn up_to(&self, list: List, limit: u64) -> Vec<K> {
+        let entries = self.list(list).iter();
+        let entries = entries.take_while(|(number, _)| *number <= limit);
+        let mut keys: Vec<K> = entries.map(|(_, key)| *key).collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    /// All items of a list, in the order of their keys.
+    pub(super) fn all(&self, list: List) -> Vec<K> {
+        self.up_to(list, u64::MAX)
+    }
+
+    /// The items that have this hash in [`List::Keys`], in the order of their keys.
+    pub(super) fn with_hash(&self, hash: u64) -> impl Iterator<Item = K> {
+        let entries = self.list(List::Keys).range((hash, K::default())..);
+        let entries = entries.take_while(move |(number, _)| *number == hash);
+        entries.inspect(|_| count_visit()).map(|(_, key)| *key)
+    }
+
+    /// The items that have any of these hashes in [`List::Keys`]. An item may come more than once.
+    pub(super) fn with_hashes(&self, hashes: &[u64]) -> impl Iterator<Item = K> {
+        hashes.iter().flat_map(|hash| self.with_hash(*hash))
+    }
+}

@@ -1,0 +1,117 @@
+//! Says in which sorted lists each log and each unidentified file stands, and reads the totals from these lists.
+
+use super::indexed::{Entry, List};
+use super::log::Log;
+use super::unidentified::UnidentifiedFile;
+use super::{Lag, Now, Tail, next_look};
+use crate::disk::Disk;
+
+impl<D: Disk> Tail<D> {
+    /// Returns how far the uploads are behind the log files.
+    #[must_use]
+    pub fn lag(&mut self, now: Now) -> Lag {
+        self.update_lists(now);
+        let logs = &self.logs;
+        let oldest_ms = logs.first(List::Waiting).map_or(now.ms, |(ms, _)| ms);
+        Lag {
+            files: self.owners.len(),
+            unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
+            unfinished_bytes: logs.sum(List::Unfinished),
+            overdue_ms: now.ms.saturating_sub(oldest_ms + self.policy.age_ms),
+            pinned_bytes: logs.sum(List::Pinned),
+            held_bytes: logs.sum(List::Held),
+            unrecorded_losses: logs.count(List::UnrecordedLoss) as u64,
+            grown_ms: self.grown_ms,
+            draining: self.draining.is_some(),
+        }
+    }
+
+    /// Brings the lists up to date. That takes time only for the logs and files that have changed.
+    pub(super) fn update_lists(&mut self, now: Now) {
+        let mut entries = Vec::new();
+        while let Some(slot) = self.logs.next_outdated(now.ms) {
+            entries.clear();
+            if let Some(log) = self.logs.get(&slot) {
+                self.grown_ms = self.grown_ms.max(log.grown_ms);
+                self.add_log_entries(log, now, &mut entries);
+                log.add_keys(&mut self.name_lengths, &mut entries);
+            }
+            self.logs.enter(slot, &entries);
+        }
+
+        while let Some(inode) = self.unidentified_files.next_outdated(now.ms) {
+            entries.clear();
+            if let Some(unidentified) = self.unidentified_files.get(&inode) {
+                self.add_file_entries(unidentified, now, &mut entries);
+                unidentified.add_keys(&mut self.name_lengths, &mut entries);
+            }
+            self.unidentified_files.enter(inode, &entries);
+        }
+    }
+
+    /// Notes that a setting has changed on which the entries of all logs and files depend.
+    pub(super) fn outdate_lists(&mut self) {
+        self.logs.outdate_all();
+        self.unidentified_files.outdate_all();
+    }
+
+    fn add_log_entries(&self, log: &Log<D::File>, now: Now, entries: &mut Vec<Entry>) {
+        let unsaved = log.unsaved();
+        // An incomplete line is not overdue while its end has not been written.
+        let has_lines = unsaved > 0 && !log.has_only_unfinished();
+        let is_unfinished = unsaved > 0 && self.lacks_line_end(log, now);
+        let nonzero = |bytes: u64| (bytes > 0).then_some(bytes);
+
+        let looked_ms = log.state.followed().map_or(0, |it| it.looked_ms);
+        let is_waiting = has_lines || log.is_unseen() || log.state.is_searched();
+        let look_ms = if is_waiting || self.draining.is_some() {
+            0
+        } else {
+            next_look(log.grown_ms, looked_ms, now)
+        };
+
+        let numbers = [
+            (List::Outdated, self.next_deadline(log, now)),
+            (List::Look, Some(look_ms)),
+            (List::Upload, self.urgency(log, now).map(u64::from)),
+            (List::Waiting, log.due_since.filter(|_| has_lines)),
+            (List::Unseen, log.is_unseen().then_some(0)),
+            (List::AwaitsSearch, log.upload.awaits_search.then_some(0)),
+            (List::UnrecordedLoss, log.has_unrecorded_loss().then_some(0)),
+            (List::Unsaved, nonzero(unsaved.max(log.is_unseen().into()))),
+            (List::Unfinished, is_unfinished.then_some(unsaved)),
+            (List::Pinned, nonzero(log.pinned())),
+            (List::Held, nonzero(log.held())),
+            (List::Open, log.closing_rank()),
+        ];
+        let present = |(list, number): (List, Option<u64>)| Some((list, number?));
+        entries.extend(numbers.into_iter().filter_map(present));
+    }
+
+    fn add_file_entries(
+        &self,
+        unidentified: &UnidentifiedFile<D::File>,
+        now: Now,
+        entries: &mut Vec<Entry>,
+    ) {
+        let unsaved = unidentified.unsaved();
+        let look_ms = if unsaved > 0 || self.draining.is_some() {
+            0
+        } else {
+            next_look(unidentified.since_ms, unidentified.looked_ms, now)
+        };
+        entries.push((List::Look, look_ms));
+        if unsaved > 0 {
+            entries.push((List::Unsaved, unsaved));
+        }
+        entries.extend(unidentified.closing_rank().map(|rank| (List::Open, rank)));
+    }
+
+    /// Panics if the lists lack an upload that has become due, or have one that is not due.
+    #[cfg(test)]
+    pub(crate) fn assert_lists_are_right(&mut self, now: Now) {
+        self.update_lists(now);
+        let due_slots = self.logs.select(|_, log| self.urgency(log, now).is_some());
+        assert_eq!(self.logs.all(List::Upload), due_slots);
+    }
+}

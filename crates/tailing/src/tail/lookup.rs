@@ -1,0 +1,278 @@
+//! Finds the few logs of which a file may be a copy, without comparing the file with all logs.
+//!
+//! Logs are found by their names and by their first bytes. Either may be the same for thousands of logs, as with an
+//! `app.log` in each folder or with a banner, so the lookup takes whichever gives fewer logs. The result may have too
+//! many logs: `identity` decides.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::path::Path;
+
+use super::Tail;
+use super::identity::file_name;
+use super::indexed::{Entry, List};
+use super::log::{Log, State};
+use super::scan::folder_of;
+use super::unidentified::UnidentifiedFile;
+use crate::disk::{Disk, File, Found, Stat};
+use crate::generation::{Generation, unescaped};
+
+/// Logs are found by this many of their first bytes.
+const OPENING_BYTES: usize = 64;
+/// Comparing a file with this many logs is quicker than reading its first bytes for a second lookup.
+const FEW_LOGS: usize = 8;
+/// A name that no stream or folder has. The logs of all streams that have lost their file are found under it.
+pub(super) const LOST_LOGS: &str = "";
+
+/// A property by which logs or unidentified files are found. Texts are names of streams.
+#[derive(Hash)]
+pub(super) enum Key<'k> {
+    /// The present or the first name of a file. Files of which nothing is uploaded also have it with their folder in
+    /// place of the stream.
+    Name(&'k str, &'k [u8]),
+    /// The [`Opening::hash`] of a log.
+    Opening(&'k str, u64),
+    /// Number and time of birth of the file in which a log began.
+    FirstFile(&'k str, u64, u64),
+    /// The last path of a log that has lost its file.
+    LostPath(&'k [u8]),
+    /// The inode number of the file that a log has lost.
+    LostInode(u64),
+    /// Logs that may continue in a file of any name; see [`Log::is_barely_known`].
+    BarelyKnown(&'k str),
+    /// Unidentified files with bytes that may have to be saved.
+    Unsaved(&'k str),
+    /// Unidentified files that are copies of the log in this slot.
+    CopyOf(usize),
+    /// Unidentified files of this size that are copies of any log.
+    CopySize(u64),
+}
+
+/// The first bytes of a log, as far as they were read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Opening {
+    length: usize,
+    hash: u64,
+}
+
+// === impl Tail ===
+
+impl<D: Disk> Tail<D> {
+    /// The slots of the logs of a stream that a file may continue or copy, in ascending order. `first_bytes` returns
+    /// what [`read_opening`] reads from the file.
+    pub(super) fn related_logs(
+        &self,
+        stream: &str,
+        path: &Path,
+        stat: &Stat,
+        first_bytes: impl FnOnce() -> io::Result<Vec<u8>>,
+    ) -> BTreeSet<usize> {
+        let name = file_name(path);
+        let mut names = self.original_names(stream, name);
+        if stat.is_packed || stat.has_kept_time() {
+            names.push(Key::Name(stream, name).hashed());
+        }
+        let other_keys = [
+            Key::LostPath(path.as_os_str().as_encoded_bytes()),
+            Key::LostInode(stat.inode.number),
+            Key::BarelyKnown(stream),
+        ];
+        names.extend(other_keys.map(|key| key.hashed()));
+        let by_name = || self.logs.with_hashes(&names);
+        let has_few_names = by_name().nth(FEW_LOGS).is_none();
+        // An archive may have any name.
+        if has_few_names && !stat.is_packed {
+            return by_name().collect();
+        }
+
+        let Ok(first_bytes) = first_bytes() else {
+            return by_name().collect();
+        };
+        // A log may have been shorter than its copy when it was last read.
+        let openings: Vec<u64> = (0..=first_bytes.len())
+            .map(|length| Key::Opening(stream, Opening::new(&first_bytes[..length]).hash).hashed())
+            .collect();
+        let by_opening = || self.logs.with_hashes(&openings);
+        // The first bytes of a tiny file do not find the logs that have grown since it was copied.
+        if has_few_names || first_bytes.len() < OPENING_BYTES {
+            let by_opening = by_opening().take_while(|_| stat.is_packed);
+            return by_name().chain(by_opening).collect();
+        }
+
+        let smaller_count = by_name().zip(by_opening()).count();
+        if stat.is_packed || by_opening().nth(smaller_count).is_none() {
+            by_opening().collect()
+        } else {
+            by_name().collect()
+        }
+    }
+
+    /// The hashed names of the files from which a new file may have been copied. If many files of the stream have such
+    /// names, only those in the new file's folder and above it count.
+    pub(super) fn names_of_originals(&self, copy: &Found) -> Vec<u64> {
+        let name = file_name(&copy.path);
+        let names = self.original_names(&copy.stream, name);
+        let has_few_logs = self.logs.with_hashes(&names).nth(FEW_LOGS).is_none();
+        if has_few_logs
+            && self
+                .unidentified_files
+                .with_hashes(&names)
+                .nth(FEW_LOGS)
+                .is_none()
+        {
+            return names;
+        }
+        let folders = copy.path.ancestors().skip(1);
+        folders
+            .flat_map(|folder| self.original_names(&folder.to_string_lossy(), name))
+            .collect()
+    }
+
+    /// The hashed [`Key::Name`] of each name from which rotation can make `name` by inserting a text.
+    fn original_names(&self, stream: &str, name: &[u8]) -> Vec<u64> {
+        let mut hashes = Vec::new();
+        let mut original = Vec::new();
+        for length in self.name_lengths.range(..name.len()) {
+            let inserted_length = name.len() - length;
+            for position in 0..=*length {
+                original.clear();
+                original.extend(&name[..position]);
+                original.extend(&name[position + inserted_length..]);
+                hashes.push(Key::Name(stream, &original).hashed());
+            }
+        }
+        hashes.dedup();
+        hashes
+    }
+
+    /// The logs that have a key, and rarely others.
+    pub(super) fn logs_with(&self, key: &Key<'_>) -> impl Iterator<Item = &Log<D::File>> {
+        let slots = self.logs.with_hash(key.hashed());
+        slots.filter_map(|slot| self.logs.get(&slot))
+    }
+
+    /// The unidentified files that have a key, and rarely others.
+    pub(super) fn unidentified_with(
+        &self,
+        key: &Key<'_>,
+    ) -> impl Iterator<Item = &UnidentifiedFile<D::File>> {
+        let inodes = self.unidentified_files.with_hash(key.hashed());
+        inodes.filter_map(|inode| self.unidentified_files.get(&inode))
+    }
+}
+
+/// Reads the bytes by which logs are found from a file whose text has this size.
+pub(super) fn read_opening(file: &impl File, size: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; OPENING_BYTES.min(usize::try_from(size).unwrap_or(usize::MAX))];
+    let length = file.read_at(&mut bytes, 0)?;
+    bytes.truncate(length);
+    Ok(bytes)
+}
+
+fn hashed(value: &(impl Hash + ?Sized)) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+// === impl Key ===
+
+impl<'k> Key<'k> {
+    /// The key of all logs that began in the same file as this one.
+    pub(super) fn first_file(generation: &'k Generation) -> Self {
+        let id = generation.id;
+        Self::FirstFile(&generation.stream, id.file, id.born_ns)
+    }
+
+    pub(super) fn hashed(&self) -> u64 {
+        hashed(self)
+    }
+}
+
+// === impl Opening ===
+
+impl Opening {
+    pub(super) fn new(bytes: &[u8]) -> Self {
+        Self {
+            length: bytes.len(),
+            hash: hashed(bytes),
+        }
+    }
+
+    /// Whether a file of this size has more bytes by which its log can be found.
+    pub(super) fn may_grow(&self, size: u64) -> bool {
+        self.length < OPENING_BYTES && (self.length as u64) < size
+    }
+}
+
+// === impl Log ===
+
+impl<F> Log<F> {
+    /// Adds the keys by which the log is found, and notes the lengths of its names.
+    pub(super) fn add_keys(&self, name_lengths: &mut BTreeSet<usize>, entries: &mut Vec<Entry>) {
+        let generation = &self.generation;
+        let mut add = |key: Key<'_>| entries.push((List::Keys, key.hashed()));
+        add(Key::first_file(generation));
+
+        let has_lost_file = matches!(self.state, State::Missing(_) | State::Replaced(_));
+        if has_lost_file {
+            add(Key::LostPath(
+                generation.path.as_os_str().as_encoded_bytes(),
+            ));
+            add(Key::LostInode(generation.inode.number));
+        }
+
+        let name = file_name(&generation.path);
+        let first_name = self.is_renamed().then(|| unescaped(&generation.name));
+        let is_empty = self.end() == 0 && generation.head.end == 0 && !self.is_unseen();
+        let streams = [
+            Some(&*generation.stream),
+            has_lost_file.then_some(LOST_LOGS),
+        ];
+        for stream in streams.into_iter().flatten() {
+            for name in [Some(name), first_name.as_deref()].into_iter().flatten() {
+                name_lengths.insert(name.len());
+                add(Key::Name(stream, name));
+            }
+            if !is_empty {
+                add(Key::Opening(stream, self.opening.hash));
+            }
+        }
+        if generation.objects == 0 {
+            add(Key::Name(
+                &folder_of(&generation.path).to_string_lossy(),
+                name,
+            ));
+        }
+        if self.is_barely_known() {
+            add(Key::BarelyKnown(&generation.stream));
+        }
+    }
+}
+
+// === impl UnidentifiedFile ===
+
+impl<F> UnidentifiedFile<F> {
+    /// Adds the keys by which the file is found, and notes the length of its name.
+    pub(super) fn add_keys(&self, name_lengths: &mut BTreeSet<usize>, entries: &mut Vec<Entry>) {
+        let stream = &self.found.stream;
+        let mut add = |key: Key<'_>| entries.push((List::Keys, key.hashed()));
+        if self.sequence.is_some() {
+            let name = file_name(&self.found.path);
+            name_lengths.insert(name.len());
+            add(Key::Name(stream, name));
+            add(Key::Name(
+                &folder_of(&self.found.path).to_string_lossy(),
+                name,
+            ));
+        }
+        if self.unsaved() > 0 {
+            add(Key::Unsaved(stream));
+        }
+        if let Some((slot, _)) = self.copy_of {
+            add(Key::CopyOf(slot));
+            add(Key::CopySize(self.stat.size));
+        }
+    }
+}
