@@ -2,11 +2,13 @@
 //! elsewhere.
 //!
 //! In reading order: `saver` has logs, log-sidecar and a store for them. The groups of measurements
-//! are `archive` (bytes saved per second of CPU), `reading` (reading logs back), `footprint` (size,
-//! memory, idle CPU, delay) and `spare` (how much an application on the same core slows down).
+//! are `archive` (bytes saved per second of CPU), `many_files` (a drain of 1,000 and of 10,000
+//! files), `reading` (reading logs back), `footprint` (size, memory, idle CPU, delay) and `spare`
+//! (how much an application on the same core slows down).
 
 mod archive;
 mod footprint;
+mod many_files;
 mod reading;
 mod saver;
 mod spare;
@@ -26,6 +28,7 @@ pub(crate) const IMAGE: Image = Image {
              minus lowest, in % of the median)",
     groups: &[
         ("archive", archive::run),
+        ("many-files", many_files::run),
         ("reading", reading::run),
         ("footprint", footprint::run),
         ("spare", spare::run),
