@@ -52,11 +52,14 @@ struct Recovery<'a, R> {
     /// Generations that were not found in any file yet.
     open: BTreeMap<GenerationKey, Objects>,
     /// The generations of `open` in each stream, beginning with the one that was uploaded last.
-    latest: BTreeMap<String, BTreeSet<(Reverse<Option<u64>>, GenerationKey)>>,
+    latest: BTreeMap<String, BTreeSet<LatestFirst>>,
     /// Number and time of birth of each file that the last search found.
     existing_files: BTreeSet<(u64, u64)>,
     recovered: JournalState,
 }
+
+/// A generation behind the time of its last upload, so that the latest one sorts first.
+type LatestFirst = (Reverse<Option<u64>>, GenerationKey);
 
 /// How a file is related to a generation.
 #[derive(Clone, Copy, PartialEq)]

@@ -495,7 +495,13 @@ impl<D: Disk> Tail<D> {
             }
             // The file may have grown just after the previous check, so the age of the new lines counts from
             // then.
-            log.due_since.get_or_insert(looked_ms);
+            // Lines that a first look finds are due at once at most, and are not overdue yet.
+            let earliest_ms = if is_first_look {
+                now.ms.saturating_sub(self.policy.age_ms)
+            } else {
+                0
+            };
+            log.due_since.get_or_insert(looked_ms.max(earliest_ms));
             // A file that was empty may have been filled, copied and emptied since.
             log.upload.awaits_search |= previous_size == 0 && !is_first_look;
         }
