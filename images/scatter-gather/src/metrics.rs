@@ -1,12 +1,14 @@
 //! The metrics of this image: requests, shards, hedges, and the traffic with each leaf.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use gathering::policy::OUTCOMES;
 use management::{Chart, Families, Listener, Metric, Traffic, TrafficKind, TrafficSource};
 
-use crate::client::Peer;
+use crate::client::{Counters, Peer};
 use crate::load_budget::LoadBudget;
 use crate::root::{Root, ServedRoute, ShardCounters};
 
@@ -233,29 +235,43 @@ impl Network {
 
 impl TrafficSource for Network {
     fn snapshot(&self) -> Vec<Traffic> {
-        let mut traffic = vec![self.clients()];
+        let mut peers = Vec::new();
         for served in self.root.served_routes().iter() {
-            traffic.extend(served.leaves.peers().iter().map(|peer| read_traffic(peer)));
+            peers.extend(served.leaves.peers());
             if let Some(container) = &served.merge {
-                traffic.extend(container.peers().iter().map(|peer| read_traffic(peer)));
+                peers.extend(container.peers());
             }
+        }
+
+        // A server has a peer for each of its shards and routes, and gets one row for all of them.
+        let mut servers: BTreeMap<_, Vec<&Peer>> = BTreeMap::new();
+        for peer in &peers {
+            let server = (&peer.target.authority, peer.address);
+            servers.entry(server).or_default().push(peer);
+        }
+        let mut traffic = vec![self.clients()];
+        for ((name, address), peers) in servers {
+            traffic.push(server_traffic(name, address, &peers));
         }
         traffic
     }
 }
 
-fn read_traffic(peer: &Peer) -> Traffic {
-    let counters = &peer.counters;
+fn server_traffic(name: &str, address: SocketAddr, peers: &[&Peer]) -> Traffic {
+    let sum = |counter: fn(&Counters) -> &AtomicU64| {
+        let counters = peers.iter().map(|peer| counter(&peer.counters));
+        counters.map(|counter| counter.load(Relaxed)).sum()
+    };
     Traffic {
         kind: TrafficKind::Upstream,
-        name: peer.target.authority.clone(),
-        address: peer.address.to_string(),
-        open: peer.open(),
-        connections: counters.connections.load(Relaxed),
-        bytes_in: counters.bytes_in.load(Relaxed),
-        bytes_out: counters.bytes_out.load(Relaxed),
-        messages_in: counters.answers.load(Relaxed),
-        messages_out: counters.sent.load(Relaxed),
-        errors: counters.errors.load(Relaxed),
+        name: name.to_owned(),
+        address: address.to_string(),
+        open: peers.iter().map(|peer| peer.open()).sum(),
+        connections: sum(|counters| &counters.connections),
+        bytes_in: sum(|counters| &counters.bytes_in),
+        bytes_out: sum(|counters| &counters.bytes_out),
+        messages_in: sum(|counters| &counters.answers),
+        messages_out: sum(|counters| &counters.sent),
+        errors: sum(|counters| &counters.errors),
     }
 }

@@ -1,5 +1,7 @@
 //! Collects metrics. Each metric is declared in the same call that reports its value.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -89,7 +91,8 @@ impl Families {
         );
     }
 
-    /// Adds a counter or a gauge that a [`Metric`] describes, with its samples.
+    /// Adds a counter or a gauge that a [`Metric`] describes, with its samples. Samples with equal labels are added up,
+    /// because Prometheus keeps only the first value of a series that a page repeats.
     pub fn put<const N: usize>(
         &mut self,
         metric: Metric,
@@ -99,7 +102,7 @@ impl Families {
             labels: labels.map(Into::into).into(),
             value: value.number(),
         });
-        self.0.push((metric, samples.collect()));
+        self.0.push((metric, sum_by_labels(samples.collect())));
     }
 
     /// The descriptions of all added metrics, for the documentation.
@@ -140,6 +143,22 @@ impl Families {
         }
         text.into_bytes()
     }
+}
+
+/// One sample for each set of labels, in the order of their first appearance.
+fn sum_by_labels(samples: Vec<Sample>) -> Vec<Sample> {
+    let mut sums: Vec<Sample> = Vec::with_capacity(samples.len());
+    let mut places: HashMap<Vec<String>, usize> = HashMap::new();
+    for sample in samples {
+        match places.entry(sample.labels.clone()) {
+            Entry::Occupied(place) => sums[*place.get()].value += sample.value,
+            Entry::Vacant(place) => {
+                place.insert(sums.len());
+                sums.push(sample);
+            }
+        }
+    }
+    sums
 }
 
 /// Appends labels as `{name="value",other="value"}`. A sample without labels gets no braces.

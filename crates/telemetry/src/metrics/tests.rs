@@ -29,6 +29,22 @@ fn values_follow_the_text_format() {
 }
 
 #[test]
+fn samples_with_equal_labels_are_added_up() {
+    let mut families = Families::default();
+    let samples = [(["b"], 1.0), (["a"], 2.0), (["b"], 4.0)];
+    families.counters("calls_total", &["server"], "Calls", samples);
+    let text = String::from_utf8(families.text()).unwrap();
+    let series: Vec<&str> = text.lines().skip(2).collect();
+    assert_eq!(
+        series,
+        [
+            r#"calls_total{server="b"} 5"#,
+            r#"calls_total{server="a"} 2"#
+        ]
+    );
+}
+
+#[test]
 fn metrics_of_an_image_are_sorted_and_those_without_samples_are_left_out() {
     let metrics = ImageMetrics::default();
     metrics.set(|families| {

@@ -1,5 +1,6 @@
 //! Tests output that other programs read, such as metrics.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -14,8 +15,8 @@ with open(sys.argv[1], encoding='utf-8', newline='') as page:
     assert list(text_string_to_metric_families(page.read()))
 ";
 
-/// `promtool` has no complaints about the metrics page. The page is sent as `OpenMetrics` if the request asks for that
-/// format, and a strict parser accepts it.
+/// The metrics page has each series once, and `promtool` has no complaints about it. The page is sent as `OpenMetrics`
+/// if the request asks for that format, and a strict parser accepts it.
 ///
 /// # Panics
 /// There are complaints, or the format is another one.
@@ -26,6 +27,7 @@ pub fn metrics_as_prometheus_wants_them(subject: &Subject) {
         port.visit();
     }
     let page = http::get(instance.probe, "/metrics").unwrap();
+    assert_each_series_once(&page.text());
     let (_, output) = promtool::check(&page.text());
     let mut complaints: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
     for (metric, _) in subject.misnamed {
@@ -45,6 +47,15 @@ pub fn metrics_as_prometheus_wants_them(subject: &Subject) {
         let mut command = Command::new(programs.join("python"));
         command.args(["-c", READ_STRICTLY]).arg(file.path());
         python::checked(&mut command).unwrap();
+    }
+}
+
+/// Prometheus drops the later values of a repeated series, and `promtool` does not report that.
+fn assert_each_series_once(page: &str) {
+    let mut seen = HashSet::new();
+    let samples = page.lines().filter(|line| !line.starts_with('#'));
+    for (series, _) in samples.filter_map(|line| line.rsplit_once(' ')) {
+        assert!(seen.insert(series), "the page repeats the series {series}");
     }
 }
 

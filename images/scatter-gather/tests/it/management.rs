@@ -24,7 +24,9 @@ fn subject() -> Subject {
 
 fn setup(folder: &Path, host: &str) -> Setup {
     let (file, requests) = (folder.join("routes.yml"), free_address());
-    let route = format!("{{path: /search, leaf: {{url: 'http://{host}:1'}}, merge: raw}}");
+    // Both shards are on one server, whose metrics must still appear once.
+    let leaf = format!("{{url: 'http://{host}:1?part={{shard}}'}}");
+    let route = format!("{{path: /search, shards: 2, leaf: {leaf}, merge: raw}}");
     std::fs::write(&file, format!("routes: [{route}]\n")).unwrap();
     // Nobody serves that path, and the root says so.
     let ask = "GET /none HTTP/1.1\r\nHost: localhost\r\n\r\n";
