@@ -31,6 +31,9 @@ const PAUSES: RetryPolicy = RetryPolicy {
 };
 /// Weight of the newest latency in the average latency of a leaf.
 const NEWEST_WEIGHT: f64 = 0.3;
+/// The latency of a leaf counts as smaller by this factor for each call that a faster replica gets instead. So the
+/// leaf is measured again, and one slow answer does not exclude it for ever.
+const PASSED_OVER_FACTOR: f64 = 0.96;
 /// Weight of the newest call in the share of bad calls of a leaf.
 const NEWEST_CALL_WEIGHT: f64 = 1.0 / 16.0;
 /// The chance that a leaf passes a call on is this multiple of the amount by which its share of bad calls is larger.
@@ -39,7 +42,7 @@ const PASS_ON_FACTOR: f64 = 2.0;
 const PASS_ON_CHANCE_MAX: f64 = 15.0 / 16.0;
 /// Load and speed are ignored if the share of a kind of answers differs by this amount between two replicas.
 const KINDS_EXCESS_MAX: f64 = 1.0 / 3.0;
-/// A leaf is frozen if it does not answer within this multiple of its usual latency, plus [`FROZEN_US`].
+/// A leaf is frozen if it does not answer within this multiple of the usual latency, plus [`FROZEN_US`].
 const FROZEN_FACTOR: f64 = 4.0;
 const FROZEN_US: f64 = 10_000.0;
 
@@ -62,6 +65,8 @@ pub struct Endpoint {
     pub in_flight: u32,
     /// Average latency, in which newer answers count more than older ones.
     pub latency_us: f64,
+    /// How many calls a faster replica got instead, since the last call to this leaf ended.
+    passed_over: u16,
     /// Number of answered calls.
     pub answers: u64,
     /// Number of failed calls.
@@ -157,16 +162,22 @@ impl Fleet {
     }
 
     /// Two leaves, the one with fewer calls in progress first. If both have equally many, the faster one is first.
-    fn by_load(&self, first: usize, second: usize) -> (usize, usize) {
+    fn by_load(&mut self, first: usize, second: usize) -> (usize, usize) {
         let load = |endpoint: usize| {
             let endpoint = &self.endpoints[endpoint];
-            (endpoint.in_flight, endpoint.latency_us)
+            (endpoint.in_flight, endpoint.expected_latency_us())
         };
-        if load(second) < load(first) {
+        let (lighter, heavier) = if load(second) < load(first) {
             (second, first)
         } else {
             (first, second)
+        };
+
+        if self.endpoints[lighter].in_flight == self.endpoints[heavier].in_flight {
+            let slower = &mut self.endpoints[heavier];
+            slower.passed_over = slower.passed_over.saturating_add(1);
         }
+        (lighter, heavier)
     }
 
     /// Whether another replica of the shard has at most `load_share` times as many calls in progress as `endpoint`.
@@ -186,12 +197,15 @@ impl Fleet {
         !endpoints.is_empty() && endpoints.iter().all(has_failed)
     }
 
-    /// Whether a leaf that has not answered for this time has probably stopped working. A short timeout of a client
-    /// does not show that.
+    /// Whether a leaf of this shard that has not answered for this time has probably stopped working. A short timeout
+    /// of a client does not show that. The fastest replica sets the usual latency, because a single slow answer raises
+    /// the average of a leaf, and a frozen leaf sends no answer that lowers it.
     #[must_use]
-    pub(crate) fn is_frozen(&self, endpoint: usize, waited_us: u64) -> bool {
-        let endpoint = self.endpoints.get(endpoint);
-        let usual_us = endpoint.map_or(0.0, |endpoint| endpoint.latency_us);
+    pub(crate) fn is_frozen(&self, shard: usize, waited_us: u64) -> bool {
+        let replicas = self.shards[shard].iter();
+        let latencies_us = replicas.map(|&replica| self.endpoints[replica].latency_us);
+        let known_us = latencies_us.filter(|&latency_us| latency_us > 0.0);
+        let usual_us = known_us.reduce(f64::min).unwrap_or(0.0);
         waited_us as f64 > FROZEN_FACTOR * usual_us + FROZEN_US
     }
 
@@ -208,6 +222,7 @@ impl Fleet {
             Ending::Cancelled => endpoint.latency_us = endpoint.latency_us.max(took_us as f64),
             Ending::Failed => endpoint.add_failure(now_us),
         }
+        endpoint.passed_over = 0;
     }
 
     /// Records the kind of a leaf's successful answer.
@@ -249,7 +264,13 @@ impl Endpoint {
         self.failures_in_a_row < FAILURES_MAX || is_test_due
     }
 
+    /// The average latency, which counts less the longer the leaf was passed over.
+    fn expected_latency_us(&self) -> f64 {
+        self.latency_us * PASSED_OVER_FACTOR.powi(self.passed_over.into())
+    }
+
     fn add_answer(&mut self, took_us: f64) {
+        self.latency_us = self.expected_latency_us();
         self.count_answer(took_us);
         self.update_bad_share(false);
     }
@@ -279,6 +300,10 @@ impl Endpoint {
     fn add_failure(&mut self, now_us: u64) {
         self.update_bad_share(true);
         self.failures += 1;
+        // Calls that fail during a pause are mostly from the burst that caused it, so they do not make it longer.
+        if now_us < self.paused_until_us {
+            return;
+        }
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         if let Some(further_failures) = self.failures_in_a_row.checked_sub(FAILURES_MAX) {
             self.paused_until_us = now_us + PAUSES.pause_us(further_failures);
@@ -413,11 +438,46 @@ mod tests {
 
     #[test]
     fn a_fast_leaf_whose_answers_are_like_those_of_its_peer_is_preferred() {
-        assert_eq!(calls_to_fastest(2, |_, _| Kind::TEXT), 999);
+        assert!(calls_to_fastest(2, |_, _| Kind::TEXT) > 990);
         for period in [1, 3] {
             let calls = calls_to_fastest(2, |_, call| empty_if(call % period == 0));
             assert!(calls > 900, "{calls}");
         }
+    }
+
+    #[test]
+    fn one_slow_answer_does_not_exclude_a_leaf() {
+        let mut fleet = fleet(2);
+        fleet.end(0, Ending::Answered, 1_000_000, 0);
+        let mut calls = [0; 2];
+        for _ in 0..300 {
+            let leaf = fleet.choose(0, &[], 0).unwrap();
+            fleet.end(leaf, Ending::Answered, [10_000, 20_000][leaf], 0);
+            calls[leaf] += 1;
+        }
+        assert!(calls[0] > calls[1], "{calls:?}");
+    }
+
+    #[test]
+    fn one_slow_answer_does_not_hide_that_a_leaf_is_frozen() {
+        let mut fleet = fleet(2);
+        fleet.end(0, Ending::Answered, 800_000, 0);
+        assert!(!fleet.is_frozen(0, 900_000));
+        fleet.end(1, Ending::Answered, 5_000, 0);
+        assert!(fleet.is_frozen(0, 900_000));
+    }
+
+    #[test]
+    fn a_burst_of_failures_causes_only_the_first_pause() {
+        let mut fleet = fleet(2);
+        for _ in 0..100 {
+            fleet.end(0, Ending::Failed, 10, 0);
+        }
+        let test_us = PAUSES.pause_us(0);
+        assert!(fleet.endpoints[0].is_available(test_us));
+
+        fleet.end(0, Ending::Failed, 10, test_us);
+        assert!(!fleet.endpoints[0].is_available(2 * test_us));
     }
 
     #[test]

@@ -167,7 +167,7 @@ impl Gather {
 
     /// Makes the first call for a shard.
     fn call_first(&mut self, place: usize, fleet: &mut Fleet, now_us: u64, steps: &mut Vec<Step>) {
-        fleet.hedging.earn();
+        fleet.hedging.earn(1);
         let has_leaf = self.call(place, false, fleet, now_us, steps);
         if !has_leaf {
             self.settle(place, Status::Rejected, fleet, now_us, steps);
@@ -289,6 +289,7 @@ impl Gather {
         let may_retry = is_safe
             && shard.calls.len() - shard.unreached < CALLS_MAX
             && now_us < self.deadline_us
+            && shard.has_uncalled_replica(fleet)
             && (is_free || fleet.hedging.spend());
         if may_retry && self.call(place, false, fleet, now_us, steps) {
             fleet.hedging.counters.retries += 1;
@@ -318,7 +319,7 @@ impl Gather {
             }
             call.open = false;
             let took_us = now_us - call.begun_us;
-            let is_frozen = status == Status::Timeout && fleet.is_frozen(call.endpoint, took_us);
+            let is_frozen = status == Status::Timeout && fleet.is_frozen(shard.number, took_us);
             let ending = match is_frozen {
                 true => Ending::Failed,
                 false => Ending::Cancelled,
@@ -481,6 +482,11 @@ impl Answer {
 // === impl Shard ===
 
 impl Shard {
+    fn has_uncalled_replica(&self, fleet: &Fleet) -> bool {
+        let was_called = |&replica: &usize| self.calls.iter().any(|call| call.endpoint == replica);
+        !fleet.shards[self.number].iter().all(was_called)
+    }
+
     /// When a hedge for this shard is considered. `None` if the shard gets no hedge: only a single open call is
     /// hedged, and only if no replica was busy.
     fn hedge_due_us(&self, delay_us: u64) -> Option<u64> {

@@ -5,11 +5,21 @@
 //! then nearly every call is that late. Without a limit, the hedges would add load and keep the leaves slow. So each
 //! first call adds a small amount to a budget, and hedges and retries are paid from that budget. While the root
 //! itself is busy, no hedges are sent (Dean and Barroso, "The Tail at Scale", 2013; gRPC proposal A6).
+//!
+//! Each estimate follows both the calls and the clock, so that it also suits a quiet route and the time after a burst.
 
 use hdrhistogram::Histogram;
 
-/// Latencies are recorded for this time. Then the next window begins, and the previous one is kept.
-const WINDOW_US: u64 = 30_000_000;
+/// Shortest time for which latencies are recorded. Then the next window begins, and the previous one is kept.
+const WINDOW_US: u64 = 5_000_000;
+/// A window lasts until it has this number of latencies, however long that takes on a quiet route.
+const WINDOW_SAMPLES_MIN: u64 = 64;
+/// Weight of the newest request in the average load, if requests follow each other quickly.
+const NEWEST_LOAD_WEIGHT: f64 = 1.0 / 64.0;
+/// A route without requests for this time is idle, so its earlier load says nothing about its leaves.
+const IDLE_US: u64 = 1_000_000;
+/// Each [`IDLE_US`] without requests adds as much to the budget as this number of first calls.
+const IDLE_CALLS: u64 = 10;
 /// Longer latencies are recorded as this one.
 const LATENCY_US_MAX: u64 = 600_000_000;
 
@@ -40,7 +50,11 @@ pub struct Hedging {
     windows: [Histogram<u32>; 2],
     /// When the current window began.
     window_begun_us: u64,
+    /// Number of latencies since the route was loaded.
+    samples: u64,
     delay_us: Option<u64>,
+    /// When the last request began.
+    last_request_us: u64,
     /// Moving average of the share of allowed requests that is in progress.
     load: f64,
     /// Numbers for the metrics.
@@ -71,21 +85,28 @@ impl Hedging {
             config,
             windows: [empty_window(), empty_window()],
             window_begun_us: 0,
+            samples: 0,
             delay_us: None,
+            last_request_us: 0,
             load: 0.0,
             counters: Counters::default(),
         }
     }
 
-    /// Reports which share of the allowed requests is in progress as a new request begins. The average changes
+    /// Reports that a request begins, and which share of the allowed requests is in progress. The average load changes
     /// slowly, so a short quiet moment does not count as low load.
-    pub fn observe_load(&mut self, load: f64) {
-        self.load += (load - self.load) / 64.0;
+    pub fn observe_request(&mut self, load: f64, now_us: u64) {
+        let pause_us = now_us.saturating_sub(self.last_request_us);
+        self.last_request_us = now_us;
+
+        let weight = (pause_us as f64 / IDLE_US as f64).clamp(NEWEST_LOAD_WEIGHT, 1.0);
+        self.load += weight * (load - self.load);
+        self.earn(pause_us / IDLE_US * IDLE_CALLS);
     }
 
-    /// Adds to the budget, because a first call is made.
-    pub(crate) fn earn(&mut self) {
-        let budget_left = self.budget_left + self.config.budget;
+    /// Adds to the budget for this number of first calls.
+    pub(crate) fn earn(&mut self, calls: u64) {
+        let budget_left = self.budget_left + calls as f64 * self.config.budget;
         self.budget_left = budget_left.min(self.config.burst);
     }
 
@@ -110,30 +131,34 @@ impl Hedging {
     /// Records the latency of a first call. A call that was cancelled, because its hedge was faster, counts with the
     /// time that it had taken until then. Without such calls, the delay of hedges would become shorter and shorter.
     pub fn record(&mut self, took_us: u64, now_us: u64) {
-        if now_us.saturating_sub(self.window_begun_us) >= WINDOW_US {
+        let is_window_over = now_us.saturating_sub(self.window_begun_us) >= WINDOW_US
+            && self.windows[0].len() >= WINDOW_SAMPLES_MIN;
+        if is_window_over {
             self.windows.swap(0, 1);
             self.windows[0].reset();
             self.window_begun_us = now_us;
         }
         self.windows[0].saturating_record(took_us);
+        self.samples += 1;
 
         // Computing a percentile takes longer than handling an answer, so the delay is updated only now and then.
-        let count = self.windows[0].len();
-        let is_first_delay = self.delay_us.is_none() && count >= self.config.min_samples;
-        if count.is_multiple_of(64) || is_first_delay {
-            let p95_us = self.latency_us(0.95);
-            self.delay_us = p95_us.map(|p95_us| p95_us.max(self.config.min_delay_us));
+        let is_due =
+            self.delay_us.is_none() || self.windows[0].len().is_multiple_of(WINDOW_SAMPLES_MIN);
+        if is_due && self.samples >= self.config.min_samples {
+            self.update_delay();
         }
     }
 
-    /// A quantile of the latency of first calls. `None` until enough latencies are known.
-    #[must_use]
-    pub fn latency_us(&self, quantile: f64) -> Option<u64> {
-        let has_enough = self.fuller_window().len() >= self.config.min_samples;
-        has_enough.then(|| self.rough_latency_us(quantile))?
+    /// Takes the delay from the faster window. One slow request or a burst would otherwise put off all hedges.
+    fn update_delay(&mut self) {
+        let samples_min = WINDOW_SAMPLES_MIN.min(self.samples);
+        let windows = self.windows.iter();
+        let filled = windows.filter(|window| window.len() >= samples_min);
+        let p95_us = filled.map(|window| window.value_at_quantile(0.95)).min();
+        self.delay_us = p95_us.map(|p95_us| p95_us.max(self.config.min_delay_us));
     }
 
-    /// The same quantile for operators, who also want it if there are too few latencies to plan hedges.
+    /// A quantile of the latency of first calls, for operators. `None` before the first answer.
     #[must_use]
     pub fn rough_latency_us(&self, quantile: f64) -> Option<u64> {
         let window = self.fuller_window();
@@ -181,5 +206,89 @@ impl Default for HedgeConfig {
             burst: 100.0,
             max_load: 0.7,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND_US: u64 = 1_000_000;
+    const FAST_US: u64 = 5_000;
+
+    /// A route with hedges, and its clock.
+    struct Route {
+        hedging: Hedging,
+        now_us: u64,
+    }
+
+    impl Route {
+        fn new() -> Self {
+            let config = HedgeConfig {
+                enabled: true,
+                ..HedgeConfig::default()
+            };
+            Self {
+                hedging: Hedging::new(config),
+                now_us: 0,
+            }
+        }
+
+        /// Records `count` calls with this latency, each after a pause.
+        fn call(&mut self, count: u64, took_us: u64, pause_us: u64) {
+            for _ in 0..count {
+                self.now_us += pause_us;
+                self.hedging.record(took_us, self.now_us);
+            }
+        }
+
+        fn hedges_early(&self) -> bool {
+            let delay_us = self.hedging.delay_us();
+            delay_us.is_some_and(|delay_us| delay_us < 2 * FAST_US)
+        }
+    }
+
+    #[test]
+    fn hedges_begin_after_enough_calls_and_go_on_at_any_rate() {
+        let pauses_us = [100, SECOND_US / 10, SECOND_US, 3600 * SECOND_US];
+        for first_pause_us in pauses_us {
+            let mut route = Route::new();
+            route.call(999, FAST_US, first_pause_us);
+            assert_eq!(route.hedging.delay_us(), None);
+
+            for pause_us in pauses_us {
+                for _ in 0..1000 {
+                    route.call(1, FAST_US, pause_us);
+                    assert!(route.hedges_early(), "{first_pause_us}, {pause_us}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_delay_follows_lasting_changes_but_not_a_slow_burst() {
+        let mut route = Route::new();
+        route.call(1024, FAST_US, SECOND_US);
+        route.call(1, FAST_US, SECOND_US);
+        route.call(10_000, SECOND_US, 10);
+        assert!(route.hedges_early());
+
+        route.call(3 * WINDOW_SAMPLES_MIN, SECOND_US, SECOND_US);
+        assert!(!route.hedges_early());
+        route.call(2 * WINDOW_SAMPLES_MIN, FAST_US, SECOND_US);
+        assert!(route.hedges_early());
+    }
+
+    #[test]
+    fn load_and_budget_recover_in_a_pause_but_not_in_steady_traffic() {
+        let mut hedging = Hedging::default();
+        while hedging.spend() {}
+        for request in 0..1000 {
+            hedging.observe_request(1.0, request * SECOND_US / 100);
+        }
+        assert!(!hedging.spend());
+
+        hedging.observe_request(0.0, 12 * SECOND_US);
+        assert!(hedging.may_hedge());
     }
 }

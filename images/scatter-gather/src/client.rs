@@ -36,6 +36,10 @@ const PING_EVERY: Duration = Duration::from_secs(20);
 pub(crate) const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
 /// Many leaves answer at once: the bytes that one may send before they are read.
 const BUFFER_BYTES: usize = 16 * 1024;
+/// Bytes that a leaf may send over HTTP/2 for one answer before they are read.
+const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+/// The same for all answers on a connection. It is large, so that answers that wait for memory do not stop the others.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 /// Errors of the system that say that this process cannot open further connections: it has no file descriptor (EMFILE),
 /// the machine has none (ENFILE), or no port is free (EADDRNOTAVAIL).
 const NO_ROOM: [i32; 3] = [24, 23, 99];
@@ -251,6 +255,8 @@ impl Peer {
                 let stream = self.stream(connect_within).await?;
                 let handshake = http2::Builder::new(TokioExecutor::new())
                     .timer(TokioTimer::new())
+                    .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                    .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                     .keep_alive_interval(PING_EVERY)
                     .keep_alive_while_idle(true)
                     .handshake(TokioIo::new(stream));

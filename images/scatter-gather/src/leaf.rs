@@ -14,9 +14,9 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::sync::Semaphore;
 
+use crate::answer_memory::AnswerMemory;
 use crate::client::{Error, Peer, describe, may_be_cut};
 use crate::coding::{DecodeError, codings, decoded};
-use crate::load_budget::AnswerMemory;
 
 /// Bytes of an answer that one turn to read allows.
 pub(crate) const TURN_BYTES: u64 = 64 * 1024;
@@ -315,6 +315,7 @@ async fn read(answer: Response<Incoming>, limits: &Limits<'_>) -> Result<Bytes, 
         if let Some(answer_memory) = limits.answer_memory {
             answer_memory
                 .add(length)
+                .await
                 .map_err(|error| (Answer::Overloaded, error))?;
         }
         // Most answers come in one piece, which need not be copied.

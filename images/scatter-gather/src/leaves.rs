@@ -175,6 +175,19 @@ impl Leaves {
         self.with(|fleet| fleet.shards.iter().position(Vec::is_empty))
     }
 
+    /// Says why a shard has no address, with the host names that the user has to check.
+    pub(crate) fn why_no_address(&self, shard: usize) -> String {
+        let state = self.state.lock();
+        let targets = state.targets.get(shard).into_iter().flatten();
+        let mut names: Vec<&str> = targets.map(|target| target.authority.as_str()).collect();
+        names.dedup();
+        if names.is_empty() {
+            return "the file of leaves has no URL for it".to_owned();
+        }
+        let names = names.join(", ");
+        format!("DNS has given no address for {names}; check the host name in the URL")
+    }
+
     /// The shards for which the last call to every leaf has failed, with the addresses of these leaves.
     pub(crate) fn failing_shards(&self) -> Vec<(usize, Vec<SocketAddr>)> {
         let state = self.state.lock();

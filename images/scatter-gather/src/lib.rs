@@ -9,7 +9,7 @@
 //! - The crate [`gathering`] decides which leaves are called and when there are enough answers, and merges them.
 //! - `leaves`, `connection`, `client`, `coding` and `leaf` look up the leaves and call them.
 //! - `merge_container` lets a container of the user merge the answers instead.
-//! - `load_budget` limits the load, and `root` handles a request from its arrival to its answer.
+//! - `load_budget` and `answer_memory` limit the load, and `root` handles a request from its arrival to its answer.
 //! - [`app`] starts the process.
 
 pub mod app;
@@ -24,6 +24,7 @@ mod merge_container;
 mod missing_shards;
 mod service;
 
+mod answer_memory;
 mod load_budget;
 mod metrics;
 mod root;

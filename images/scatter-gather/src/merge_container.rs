@@ -59,6 +59,25 @@ struct ForwardedBody {
     end: Instant,
 }
 
+/// A call to the merge container. Dropping it ends the call in the statistics of the replica, also after a timeout or
+/// when the client has disconnected.
+struct OpenCall<'a, Clock: Fn() -> u64> {
+    container: &'a Leaves,
+    endpoint: usize,
+    now_us: &'a Clock,
+    begun_us: u64,
+    ending: Ending,
+}
+
+impl<Clock: Fn() -> u64> Drop for OpenCall<'_, Clock> {
+    fn drop(&mut self) {
+        let now_us = (self.now_us)();
+        let took_us = now_us - self.begun_us;
+        self.container
+            .with(|fleet| fleet.end(self.endpoint, self.ending, took_us, now_us));
+    }
+}
+
 // === impl Feed ===
 
 impl Feed {
@@ -221,10 +240,16 @@ pub(crate) async fn merge(
     let unsent_body = Mutex::new(body());
     let mut calls = 0;
     let mut tried = Vec::new();
-    let mut last_error = "no address is known for the merge container".to_owned();
+    let mut last_error = None;
     while let Some(endpoint) = container.with(|fleet| fleet.choose(0, &tried, now_us())) {
         tried.push(endpoint);
-        let begun_us = now_us();
+        let mut call = OpenCall {
+            container,
+            endpoint,
+            now_us: &now_us,
+            begun_us: now_us(),
+            ending: Ending::Cancelled,
+        };
         let peer = container.peer(endpoint);
         let uri = peer.uri(&peer.target.path, &peer.target.query)?;
         let make_request = || {
@@ -263,17 +288,16 @@ pub(crate) async fn merge(
             }
             Err(error) => Err(error.to_string()),
         };
-        let ending = match &result {
+        call.ending = match &result {
             Ok((answer, _)) if answer.status().is_success() => Ending::Answered,
             Ok(_) => Ending::Deficient,
             Err(_) => Ending::Failed,
         };
-        let ended_us = now_us();
-        container.with(|fleet| fleet.end(endpoint, ending, ended_us - begun_us, ended_us));
+        drop(call);
 
         match result {
             Ok((answer, lease)) => return forward(answer, peer, lease, end).await,
-            Err(error) => last_error = error,
+            Err(error) => last_error = Some(error),
         }
         let mut next_body = lock(&unsent_body);
         *next_body = next_body.take().or_else(&body);
@@ -281,7 +305,10 @@ pub(crate) async fn merge(
             break;
         }
     }
-    Err(last_error)
+    Err(last_error.unwrap_or_else(|| {
+        let reason = container.why_no_address(0);
+        format!("no address is known for the merge container: {reason}")
+    }))
 }
 
 /// Makes the client's answer from the answer of the merge container.

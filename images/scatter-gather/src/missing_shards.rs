@@ -38,8 +38,9 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Stri
     for served in served_routes {
         if let Some(shard) = served.leaves.shard_without_address() {
             let path = &served.route.path;
+            let reason = served.leaves.why_no_address(shard);
             return Err(format!(
-                "no address is known for shard {shard} of the route {path}"
+                "no address is known for shard {shard} of the route {path}: {reason}"
             ));
         }
     }

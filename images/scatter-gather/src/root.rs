@@ -27,19 +27,17 @@ use axum::response::IntoResponse;
 use hyper::body::{Frame, SizeHint};
 use management::NamedMutex;
 
+use crate::answer_memory::AnswerMemory;
 use crate::config::Route;
-use crate::load_budget::{AnswerMemory, LoadBudget};
+use crate::load_budget::LoadBudget;
 use crate::trace::{Context, Exporter, Ids, Span};
 use cors::Cors;
 pub(crate) use counters::ShardCounters;
 use leaf_request::Plan;
 use merging::TimeLimit;
-use refusal::Refusal;
 pub(crate) use refusal::reply_without_room;
+use refusal::{LEAVES_BUSY, Refusal};
 pub(crate) use served_route::ServedRoute;
-
-/// Share of the remaining time that a request may wait until other requests have finished their calls to leaves.
-const WAITING_SHARE: f64 = 0.5;
 
 /// All routes, and the limits that they share.
 pub(crate) struct Root {
@@ -195,13 +193,12 @@ impl Root {
         }
         if self.in_flight.fetch_add(1, Relaxed) >= self.in_flight_max {
             self.in_flight.fetch_sub(1, Relaxed);
-            self.refused.fetch_add(1, Relaxed);
             let detail = format!(
                 "{} requests are in progress, and more are not accepted (--in-flight-max); try \
                  again later",
                 self.in_flight_max
             );
-            return Refusal::busy(detail).into_response();
+            return self.refuse(detail).into_response();
         }
         let admitted = Arc::new(Admitted {
             in_flight: Arc::clone(&self.in_flight),
@@ -232,6 +229,12 @@ impl Root {
         })
     }
 
+    /// Counts a request that is refused because this process is busy.
+    fn refuse(&self, detail: String) -> Refusal {
+        self.refused.fetch_add(1, Relaxed);
+        Refusal::busy(detail)
+    }
+
     /// The number of trace spans that did not arrive at the collector; `None` without a collector.
     pub(crate) fn lost_spans(&self) -> Option<&AtomicU64> {
         self.exporter.as_ref().map(Exporter::lost)
@@ -260,14 +263,11 @@ impl Root {
             timeout: checked.timeout,
         };
 
-        let waiting_max = time.left().mul_f64(WAITING_SHARE);
-        let reserving =
-            self.load_budget
-                .take(checked.shards.len(), served.usual_bytes(), waiting_max);
-        let (calls, answer_memory) = reserving.await.map_err(|detail| {
-            self.refused.fetch_add(1, Relaxed);
-            Refusal::busy(detail)
-        })?;
+        let reserving = self
+            .load_budget
+            .take(checked.shards.len(), time.end().into());
+        let (calls, answer_memory) = reserving.await.map_err(|detail| self.refuse(detail))?;
+        let answer_memory = admitted.answer_memory.get_or_init(|| answer_memory);
 
         let has_own_scope =
             checked.shards.len() < served.route.shards || checked.policy != served.route.policy;
@@ -286,10 +286,15 @@ impl Root {
             bodies: checked.bodies,
             path: checked.path,
             trace,
-            answer_memory: admitted.answer_memory.get_or_init(|| answer_memory),
+            answer_memory,
         };
         let merging = self.gather_and_merge(plan, checked.page_merger, time);
-        let mut answer = Box::pin(merging).await?;
+        let mut answer = match Box::pin(merging).await {
+            Err(refusal) if refusal.kind == LEAVES_BUSY && answer_memory.was_crowded_out() => {
+                return Err(self.refuse(refusal.detail));
+            }
+            result => result?,
+        };
         drop(calls);
 
         if has_own_scope {

@@ -207,7 +207,7 @@ impl Simulation {
         self.schedule(pause_us, Event::Arrival, usize::MAX);
 
         let load = self.in_flight as f64 / IN_FLIGHT_MAX;
-        self.fleet.hedging.observe_load(load);
+        self.fleet.hedging.observe_request(load, self.now_us);
         self.in_flight += 1;
         let timeout_us = match self.world.bug {
             Some(Bug::DeadlineWithoutQueue) => 10 * TIMEOUT_US,

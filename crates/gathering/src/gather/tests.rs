@@ -69,6 +69,24 @@ fn replicas_that_are_gone_use_up_neither_the_budget_nor_the_calls_of_a_shard() {
 }
 
 #[test]
+fn a_failing_shard_without_replicas_leaves_the_budget_to_other_shards() {
+    let one_retry = HedgeConfig {
+        burst: 1.0,
+        ..HedgeConfig::default()
+    };
+    let mut fleet = fleet(2, 2, one_retry);
+    fleet.shards[0].pop();
+    let mut steps = Vec::new();
+    let mut gather = gather(2, Needs::BestEffort);
+    gather.begin(&mut fleet, 0, &mut steps);
+
+    steps.clear();
+    gather.answered(0, 0, Answer::Failed, &mut fleet, 10, &mut steps);
+    gather.answered(1, 0, Answer::Failed, &mut fleet, 10, &mut steps);
+    assert_eq!(steps, [Step::Call(1, 1)]);
+}
+
+#[test]
 fn late_calls_are_cancelled_and_unsafe_calls_are_not_repeated() {
     let mut fleet = fleet(3, 2, HedgeConfig::default());
     let mut steps = Vec::new();

@@ -216,7 +216,7 @@ impl<'a> OpenRequest<'a> {
         let in_flight = self.root.in_flight.load(Relaxed) as f64;
         let load = in_flight / self.root.in_flight_max as f64;
         self.with(|gather, fleet, now_us, steps| {
-            fleet.hedging.observe_load(load);
+            fleet.hedging.observe_request(load, now_us);
             gather.begin(fleet, now_us, steps);
         });
     }
@@ -280,6 +280,7 @@ impl<'a> OpenRequest<'a> {
     /// Completes the result: records the shards that have not answered, ends the stream to the merge container, and
     /// updates the statistics of the route.
     async fn finish(mut self, mut enough: bool) -> Gathered {
+        self.plan.answer_memory.complete();
         self.record_missing_shards();
         let served = self.plan.served;
         let mut records = std::mem::take(&mut self.records);
@@ -291,7 +292,6 @@ impl<'a> OpenRequest<'a> {
             Some(feed) => feed.abort().await,
             None => {
                 enough = enough && self.is_enough_without_misfits(&mut records, &mut coverage);
-                served.learn_size(self.plan.answer_memory.bytes());
             }
         }
 
@@ -325,7 +325,10 @@ impl<'a> OpenRequest<'a> {
             record.error = match shard.status {
                 Status::Timeout => Some(format!("no answer within {} ms", record.took_us / 1000)),
                 Status::Rejected => {
-                    Some("no address is known for the leaves of this shard".to_owned())
+                    let reason = self.plan.served.leaves.why_no_address(shard.number);
+                    Some(format!(
+                        "no address is known for the leaves of this shard: {reason}"
+                    ))
                 }
                 _ => None,
             };

@@ -12,10 +12,10 @@ use gathering::query;
 use gathering::record::ClientRequest;
 
 use super::ServedRoute;
+use crate::answer_memory::AnswerMemory;
 use crate::client::Peer;
 use crate::config::Target;
 use crate::leaf::Reply;
-use crate::load_budget::AnswerMemory;
 use crate::trace::{Attribute, Context, STATUS_CODE, Span};
 
 // These headers are the same in all calls for a request.

@@ -14,6 +14,8 @@ use super::typed;
 
 /// Highest number of shards whose errors are named in `detail`.
 const EXAMPLES_MAX: usize = 5;
+/// The error that shards are missing because their leaves, or this process, had too much to do.
+pub(super) const LEAVES_BUSY: &str = "leaves_busy";
 
 /// Why there is no answer.
 pub(super) struct Refusal {
@@ -208,6 +210,15 @@ impl Gathered {
     /// The error that too few shards have answered.
     fn not_enough(self) -> Refusal {
         let count = |status| self.coverage.count(status);
+        // A shard is rejected without any call only if it has no address.
+        let is_unknown =
+            |record: &&Record| record.status == Status::Rejected && record.attempts == 0;
+        let unknown = self.records.iter().filter(is_unknown).count();
+        let rejection = if 2 * unknown > count(Status::Rejected) {
+            "leaves_unknown"
+        } else {
+            LEAVES_BUSY
+        };
         let causes = [
             (
                 count(Status::Failed) + count(Status::TooLarge),
@@ -222,7 +233,7 @@ impl Gathered {
             (
                 count(Status::Rejected),
                 StatusCode::SERVICE_UNAVAILABLE,
-                "leaves_busy",
+                rejection,
             ),
         ];
         // The most frequent one, and of equal ones the first.

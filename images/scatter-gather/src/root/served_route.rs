@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::mem::{Discriminant, discriminant};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -35,8 +35,6 @@ pub(crate) struct ServedRoute {
     pub(crate) merge: Option<Arc<Leaves>>,
     /// For each HTTP method, when a request was last answered.
     last_successes: Mutex<BTreeMap<String, Instant>>,
-    /// Estimated size of all answers to one request.
-    usual_bytes: AtomicU64,
     /// The kinds of findings that were logged for this route.
     logged_findings: Mutex<HashSet<Discriminant<Finding>>>,
     pub(crate) counters: Counters,
@@ -62,7 +60,6 @@ impl ServedRoute {
             leaves,
             merge,
             last_successes: Mutex::default(),
-            usual_bytes: AtomicU64::new(0),
             logged_findings: Mutex::default(),
             counters: Counters::new(route.shards),
             route,
@@ -72,19 +69,6 @@ impl ServedRoute {
     /// Whether requests for this path belong to the route.
     pub(super) fn takes(&self, path: &str) -> bool {
         self.route.below(path).is_some()
-    }
-
-    /// Updates the estimate of [`ServedRoute::usual_bytes`]. The estimate rises at once and falls slowly, so that it is
-    /// rarely too low.
-    pub(super) fn learn_size(&self, bytes: u64) {
-        let usual = self.usual_bytes.load(Relaxed);
-        let reduced = usual - usual / 8;
-        self.usual_bytes.store(bytes.max(reduced), Relaxed);
-    }
-
-    /// How many bytes the answers of all leaves to one request probably have.
-    pub(super) fn usual_bytes(&self) -> u64 {
-        self.usual_bytes.load(Relaxed)
     }
 
     /// Logs the first finding of each kind. Most requests of the route would repeat it.

@@ -96,6 +96,34 @@ fn excess_requests_are_refused_at_once_and_waiting_ones_are_served() {
     }
 }
 
+/// Sends requests at the same time, and lets the leaf answer only when it has all their calls. Returns the statuses.
+fn burst(root: &Root, leaf: &Server, requests: usize, path: &str) -> Vec<u16> {
+    let calls = leaf.requests() + 2 * requests;
+    leaf.set_open(false);
+    thread::scope(|scope| {
+        let send = |_| scope.spawn(|| http::get(root.at, path).unwrap().status);
+        let clients: Vec<_> = (0..requests).map(send).collect();
+        wait::until("the leaf has all calls", || leaf.requests() == calls);
+        leaf.set_open(true);
+        clients.into_iter().map(|it| it.join().unwrap()).collect()
+    })
+}
+
+#[test]
+fn after_a_large_answer_small_requests_pass_and_large_ones_take_turns() {
+    let leaf = Server::streaming(|request, stream| {
+        let length = if request.path == "/large" { 300_000 } else { 1 };
+        respond(stream, 200, "", "x".repeat(length))
+    });
+    let address = leaf.address;
+    let route = format!("path: /, shards: 2, leaf: {{url: 'http://{address}'}}, merge: concat");
+    let root = Root::start_as(&[&route], &["--answers-max", "1MiB"], |command| command);
+    assert_eq!(root.get("/large").status, 200);
+
+    assert_eq!(burst(&root, &leaf, 20, "/small"), [200; 20]);
+    assert_eq!(burst(&root, &leaf, 8, "/large"), [200; 8]);
+}
+
 #[test]
 fn a_lack_of_descriptors_is_not_blamed_on_leaves() {
     let leaf = slow_leaf(Duration::from_millis(200));

@@ -101,3 +101,39 @@ fn check_reports_the_routes_that_it_found() {
         "ok, routes: /a (shards: 3, replicas in all: 3), /b (shards: 1, replicas in all: 2)\n"
     );
 }
+
+#[test]
+fn shards_and_routes_on_one_server_share_its_traffic_counters() {
+    let leaf = leaf();
+    let url = format!("http://{}/?part={{shard}}", leaf.address);
+    let route = |path| format!("path: {path}, shards: 3, leaf: {{url: '{url}'}}, merge: raw");
+    let root = Root::start(&[&route("/a"), &route("/b")]);
+    assert_eq!(root.get("/a").status, 200);
+    assert_eq!(root.get("/b").status, 200);
+
+    let network = http::get(root.admin, "/mgmt/v1/network").unwrap().json();
+    let rows = network["traffic"].as_array().unwrap();
+    assert_eq!(rows.len(), 2, "the listener and the server: {rows:?}");
+    assert_eq!(rows[1]["messages_out"], 6);
+}
+
+#[test]
+fn errors_name_the_host_that_has_no_address() {
+    // A name with an empty label is invalid, so no name server is asked.
+    let unknown = "{url: 'http://no..host:8000/'}";
+    let leaf = leaf();
+    let known = format!("{{url: 'http://{}/'}}", leaf.address);
+    let root = Root::start(&[
+        &format!("path: /leaf, leaf: {unknown}, merge: raw"),
+        &format!("path: /merge, leaf: {known}, merge: {unknown}"),
+    ]);
+    for (path, status, error) in [
+        ("/leaf", 503, "leaves_unknown"),
+        ("/merge", 502, "merge_failed"),
+    ] {
+        let answer = root.get(path);
+        assert_eq!(answer.status, status);
+        assert_eq!(answer.json()["error"], error);
+        assert!(answer.text().contains("no..host:8000"), "{}", answer.text());
+    }
+}

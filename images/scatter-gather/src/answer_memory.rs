@@ -1,0 +1,291 @@
+//! Limits the memory for the answers of leaves, for all requests together.
+//!
+//! Earlier requests do not tell how long the answers to a new one are. So a request reserves nothing, and its bytes
+//! are counted as they arrive. While memory is short, reading waits, and TCP makes the leaves wait too.
+//!
+//! If all requests filled the memory at the same pace, none of them could finish. So some memory is kept free for the
+//! request that has the most. That amount is an estimate, which can delay a request but never refuses one.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use management::lock;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use crate::load_budget::{WAITING_MAX, WAITING_SHARE};
+
+/// The memory is divided by this number. A request with at most one part is small, and waits only if the memory is full.
+const SMALL_PARTS: u64 = 1024;
+/// The memory is divided by this number. One part is left for small requests, and for errors of the estimate.
+const SPARE_PARTS: u64 = 8;
+
+/// The memory of all requests.
+pub(crate) struct MemoryPool {
+    bytes_max: u64,
+    ledger: Mutex<Ledger>,
+    /// Notified when a request has stopped reading, or has returned its memory.
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Ledger {
+    /// Bytes of all answers in memory.
+    used_bytes: u64,
+    /// The part of `used_bytes` whose requests need no further memory, because they are being merged or sent.
+    complete_bytes: u64,
+    /// The bytes and the number of each request that still reads answers and is not small.
+    large_readers: BTreeSet<(u64, u64)>,
+    /// Estimated size of the answers to a request that is not small. It rises at once and falls slowly.
+    usual_bytes: u64,
+    /// Number of requests that still read answers, and had to wait for memory.
+    delayed: usize,
+    last_number: u64,
+}
+
+/// The memory that the answers to one request take, until the client has got the merged answer.
+pub(crate) struct AnswerMemory {
+    pool: Arc<MemoryPool>,
+    number: u64,
+    /// The end of the request's timeout.
+    end: Instant,
+    account: Mutex<Account>,
+}
+
+#[derive(Default)]
+struct Account {
+    bytes: u64,
+    is_complete: bool,
+    /// Set when the request first waits for memory.
+    waits_until: Option<Instant>,
+    /// Whether an answer was dropped because other requests had the memory.
+    was_crowded_out: bool,
+}
+
+// === impl MemoryPool ===
+
+impl MemoryPool {
+    pub(crate) fn new(bytes_max: u64) -> Self {
+        Self {
+            bytes_max,
+            ledger: Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// Begins to count for a request whose timeout is over at `end`. `None` if too many requests wait for memory.
+    pub(crate) fn admit(self: &Arc<Self>, end: Instant) -> Option<AnswerMemory> {
+        let mut ledger = lock(&self.ledger);
+        if ledger.delayed >= WAITING_MAX && ledger.used_bytes > self.bytes_max / 2 {
+            return None;
+        }
+        ledger.last_number += 1;
+        Some(AnswerMemory {
+            pool: Arc::clone(self),
+            number: ledger.last_number,
+            end,
+            account: Mutex::default(),
+        })
+    }
+}
+
+// === impl AnswerMemory ===
+
+impl AnswerMemory {
+    /// Counts bytes of an answer. Waits while other requests need the memory.
+    ///
+    /// # Errors
+    /// The answers to all requests together would have more than is allowed.
+    pub(crate) async fn add(&self, bytes: u64) -> Result<(), String> {
+        loop {
+            let changed = self.pool.changed.notified();
+            let Some(waits_until) = self.try_add(bytes)? else {
+                return Ok(());
+            };
+            // After the timeout, the next try takes the memory or fails. Boxed, because it is seldom needed.
+            let _ = Box::pin(timeout_at(waits_until, changed)).await;
+        }
+    }
+
+    /// Counts the bytes, or returns until when the request may wait for them.
+    fn try_add(&self, bytes: u64) -> Result<Option<Instant>, String> {
+        let bytes_max = self.pool.bytes_max;
+        let mut ledger = lock(&self.pool.ledger);
+        let mut account = lock(&self.account);
+        let own_bytes = account.bytes + bytes;
+        let all_bytes = ledger.used_bytes + bytes;
+        let fits = all_bytes <= bytes_max;
+        let is_small = own_bytes <= bytes_max / SMALL_PARTS;
+
+        let should_wait = if is_small {
+            !fits
+        } else {
+            own_bytes <= bytes_max && ledger.should_wait(account.bytes, bytes, bytes_max)
+        };
+        if should_wait {
+            let now = Instant::now();
+            let waits_until = *account.waits_until.get_or_insert_with(|| {
+                ledger.delayed += 1;
+                now + self.end.duration_since(now).mul_f64(WAITING_SHARE)
+            });
+            if now < waits_until {
+                return Ok(Some(waits_until));
+            }
+        }
+        if !fits {
+            account.was_crowded_out = own_bytes <= bytes_max;
+            return Err(format!(
+                "the answers to all requests together have {all_bytes} bytes, and --answers-max \
+                 allows {bytes_max}"
+            ));
+        }
+
+        if !is_small {
+            ledger.large_readers.remove(&(account.bytes, self.number));
+            ledger.large_readers.insert((own_bytes, self.number));
+        }
+        account.bytes = own_bytes;
+        ledger.used_bytes = all_bytes;
+        Ok(None)
+    }
+
+    /// Reports that the request reads no further answers, so that no memory is kept free for it.
+    pub(crate) fn complete(&self) {
+        let mut ledger = lock(&self.pool.ledger);
+        let mut account = lock(&self.account);
+        if std::mem::replace(&mut account.is_complete, true) {
+            return;
+        }
+        ledger.complete_bytes += account.bytes;
+        ledger.delayed -= usize::from(account.waits_until.is_some());
+        if ledger.large_readers.remove(&(account.bytes, self.number)) {
+            let reduced_bytes = ledger.usual_bytes - ledger.usual_bytes / 8;
+            ledger.usual_bytes = account.bytes.max(reduced_bytes);
+            self.pool.changed.notify_waiters();
+        }
+    }
+
+    /// Whether an answer was dropped because other requests had the memory.
+    pub(crate) fn was_crowded_out(&self) -> bool {
+        lock(&self.account).was_crowded_out
+    }
+}
+
+impl Drop for AnswerMemory {
+    fn drop(&mut self) {
+        self.complete();
+        let mut ledger = lock(&self.pool.ledger);
+        let bytes = lock(&self.account).bytes;
+        ledger.used_bytes -= bytes;
+        ledger.complete_bytes -= bytes;
+        self.pool.changed.notify_waiters();
+    }
+}
+
+// === impl Ledger ===
+
+impl Ledger {
+    /// Whether a request that has `own_bytes` and is not small should wait before it takes `further_bytes`.
+    fn should_wait(&self, own_bytes: u64, further_bytes: u64, bytes_max: u64) -> bool {
+        let all_bytes = self.used_bytes + further_bytes;
+        let shared_bytes = bytes_max - bytes_max / SPARE_PARTS;
+        if all_bytes + self.usual_bytes <= shared_bytes {
+            return false;
+        }
+
+        let largest_bytes = self.large_readers.last().map_or(0, |&(bytes, _)| bytes);
+        if own_bytes < largest_bytes {
+            let kept_free_bytes = self.usual_bytes.saturating_sub(largest_bytes);
+            return all_bytes + kept_free_bytes > shared_bytes;
+        }
+        // The other readers wait for this request, so it can wait only for complete ones.
+        all_bytes > bytes_max && all_bytes - self.complete_bytes <= bytes_max
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    fn admit(pool: &Arc<MemoryPool>) -> Option<AnswerMemory> {
+        pool.admit(Instant::now() + TIMEOUT)
+    }
+
+    /// Runs `count` requests at once, whose answers arrive in 16 pieces. Returns how many of them got their memory.
+    async fn served(pool: &Arc<MemoryPool>, count: usize, bytes: u64) -> usize {
+        let request = || async {
+            let memory = admit(pool)?;
+            for _ in 0..16 {
+                memory.add(bytes / 16).await.ok()?;
+                assert!(lock(&pool.ledger).used_bytes <= pool.bytes_max);
+                sleep(Duration::from_millis(1)).await;
+            }
+            memory.complete();
+            sleep(Duration::from_millis(10)).await;
+            Some(())
+        };
+        let results = join_all((0..count).map(|_| request())).await;
+        results.into_iter().flatten().count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_fit_are_served_whatever_came_before() {
+        for earlier_bytes in [0, 28 * MIB, 64 * MIB] {
+            for (count, bytes) in [(200, 1024), (100, MIB / 4), (64, MIB), (2, 32 * MIB)] {
+                let pool = Arc::new(MemoryPool::new(64 * MIB));
+                assert_eq!(served(&pool, 1, earlier_bytes).await, 1);
+                assert_eq!(served(&pool, count, bytes).await, count);
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_do_not_fit_together_take_turns() {
+        for bytes in [4 * MIB, 28 * MIB, 60 * MIB] {
+            let pool = Arc::new(MemoryPool::new(64 * MIB));
+            assert!(served(&pool, 40, bytes).await > 0, "the size is unknown");
+            assert_eq!(served(&pool, 40, bytes).await, 40, "{bytes}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_hangs_cannot_keep_free_memory_from_others() {
+        let pool = Arc::new(MemoryPool::new(64 * MIB));
+        served(&pool, 1, 64 * MIB).await;
+        let hanging = admit(&pool).unwrap();
+        hanging.add(20 * MIB).await.unwrap();
+        assert_eq!(served(&pool, 4, 10 * MIB).await, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_are_refused_while_the_memory_stays_full() {
+        let pool = Arc::new(MemoryPool::new(MIB));
+        let unsent = admit(&pool).unwrap();
+        unsent.add(MIB).await.unwrap();
+        unsent.complete();
+
+        let begun = Instant::now();
+        let waiting: Vec<_> = (0..WAITING_MAX).map(|_| admit(&pool).unwrap()).collect();
+        for result in join_all(waiting.iter().map(|memory| memory.add(1))).await {
+            assert!(result.unwrap_err().contains("--answers-max"));
+        }
+        assert_eq!(begun.elapsed(), TIMEOUT / 2);
+        assert!(waiting[0].was_crowded_out());
+        assert!(admit(&pool).is_none());
+
+        drop((unsent, waiting));
+        assert_eq!(served(&pool, 1, MIB).await, 1);
+    }
+}
