@@ -111,7 +111,12 @@ impl Fleet {
 
     /// Chooses a replica of a shard that is not in `tried`, and counts a call to it as in progress.
     pub fn choose(&mut self, shard: usize, tried: &[usize], now_us: u64) -> Option<usize> {
-        let mut candidates = self.shards.get(shard)?.clone();
+        let replicas = self.shards.get(shard)?;
+        if let ([only], []) = (&replicas[..], tried) {
+            self.endpoints[*only].in_flight += 1;
+            return Some(*only);
+        }
+        let mut candidates = replicas.clone();
         candidates.retain(|endpoint| !tried.contains(endpoint));
 
         // If all replicas are paused, calling one of them is better than a missing shard.

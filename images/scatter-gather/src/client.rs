@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header};
+use axum::http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -43,6 +43,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 /// Errors of the system that say that this process cannot open further connections: it has no file descriptor (EMFILE),
 /// the machine has none (ENFILE), or no port is free (EADDRNOTAVAIL).
 const NO_ROOM: [i32; 3] = [24, 23, 99];
+
+static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
 /// An address, and the connections to it.
 pub(crate) struct Peer {
@@ -152,17 +154,17 @@ impl Peer {
 
     /// Sends a request, which `make` makes, and waits for the head of the answer. One that met a
     /// connection as it was being closed is sent again on a new one, if it cannot have been carried out or
-    /// may be so twice. A new connection must be there after `connect_within`.
+    /// may be so twice. A new connection must be there after the time that `connect_within` returns.
     pub(crate) async fn send(
         &self,
         make: impl Fn() -> Request<Body>,
         idempotent: bool,
-        connect_within: Duration,
+        connect_within: impl FnOnce() -> Duration,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         self.counters.sent.fetch_add(1, Relaxed);
         let sent = match self.protocol {
             Protocol::H2c => {
-                let answer = Box::pin(self.send_shared(make, connect_within)).await;
+                let answer = Box::pin(self.send_shared(make, connect_within())).await;
                 answer.map(|answer| (answer, Lease(None)))
             }
             Protocol::Http1 => self.send_alone(make, idempotent, connect_within).await,
@@ -185,28 +187,30 @@ impl Peer {
         &self,
         make: impl Fn() -> Request<Body>,
         idempotent: bool,
-        connect_within: Duration,
+        connect_within: impl FnOnce() -> Duration,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         // The request is made as late as possible, because its body may be a stream that another leaf must get.
-        let mut unsent = None;
+        // An unsent one is boxed, because it is large and seldom needed.
+        let mut unsent: Option<Box<Request<Body>>> = None;
         let idle_for = match idempotent {
             true => IDLE_FOR,
             false => FRESH_FOR,
         };
         while let Some(mut sender) = self.idle(idle_for) {
-            let request = unsent.take().unwrap_or_else(&make);
+            let request = unsent.take().map_or_else(&make, |request| *request);
             match sender.try_send_request(request).await {
                 Ok(answer) => return Ok(leased(answer, sender)),
                 Err(mut error) => match error.take_message() {
-                    Some(request) => unsent = Some(request),
+                    Some(request) => unsent = Some(Box::new(request)),
                     None if idempotent => break,
                     None => return Err(self.lost(&error.into_error())),
                 },
             }
         }
         // Boxed, because it is large and seldom needed.
-        let mut sender = Box::pin(self.connect(connect_within)).await?;
-        match sender.try_send_request(unsent.unwrap_or_else(make)).await {
+        let mut sender = Box::pin(self.connect(connect_within())).await?;
+        let request = unsent.map_or_else(make, |request| *request);
+        match sender.try_send_request(request).await {
             Ok(answer) => Ok(leased(answer, sender)),
             Err(error) => Err(self.lost(error.error())),
         }
@@ -361,7 +365,7 @@ fn leased(
     answer: Response<Incoming>,
     sender: http1::SendRequest<Body>,
 ) -> (Response<Incoming>, Lease) {
-    let told = answer.headers().get("keep-alive");
+    let told = answer.headers().get(&KEEP_ALIVE);
     let told = told.and_then(|value| value.to_str().ok());
     let seconds = told.and_then(|text| {
         let mut parameters = text.split(',').map(str::trim);

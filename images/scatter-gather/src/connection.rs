@@ -69,7 +69,11 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, parts)
+        match parts {
+            // The kernel needs less time for `send` than for `writev`, and most requests are only a head.
+            [part] => Pin::new(&mut self.0).poll_write(context, part),
+            _ => Pin::new(&mut self.0).poll_write_vectored(context, parts),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderMap, Request, Response, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
 use gathering::fields::is_true;
 use gathering::gather::Answer;
 use gathering::json::without_bom;
@@ -22,6 +22,11 @@ use crate::coding::{DecodeError, codings, decoded};
 pub(crate) const TURN_BYTES: u64 = 64 * 1024;
 /// Longer answers are decompressed by another thread, so that other requests go on.
 const DECODED_HERE_BYTES: usize = 64 * 1024;
+/// Shorter pieces of an answer are copied, so that they do not keep the connection's whole buffer in memory.
+const COPIED_BYTES_MAX: usize = 1024;
+
+static PARTIAL: HeaderName = HeaderName::from_static("scatter-partial");
+static DEGRADED: HeaderName = HeaderName::from_static("scatter-degraded");
 
 /// The result of a call.
 #[derive(Debug)]
@@ -46,7 +51,8 @@ pub(crate) struct Limits<'a> {
     /// Bytes of all answers to this request.
     pub(crate) gathered: &'a AtomicU64,
     /// Bodies that are read at the same time take so many of these as they have times [`TURN_BYTES`].
-    pub(crate) turns: &'a Semaphore,
+    /// `None` if all bodies may be read at once.
+    pub(crate) turns: Option<&'a Semaphore>,
     pub(crate) turns_max: u32,
 }
 
@@ -63,8 +69,8 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap) -> Answer {
             // A root below says that something is missing in the same words as we do.
             Answer::Ok {
                 partial: status == StatusCode::PARTIAL_CONTENT
-                    || is_set("scatter-partial")
-                    || is_set("scatter-degraded"),
+                    || is_set(&PARTIAL)
+                    || is_set(&DEGRADED),
             }
         }
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Answer::Refused,
@@ -111,12 +117,12 @@ impl Reply {
     }
 }
 
-/// Calls an endpoint. A new connection must be there after `connect_within`.
+/// Calls an endpoint. A new connection must be there after the time that `connect_within` returns.
 pub(crate) async fn ask(
     peer: &Peer,
     make: impl Fn() -> Request<Body>,
     idempotent: bool,
-    connect_within: Duration,
+    connect_within: impl FnOnce() -> Duration,
     limits: &Limits<'_>,
 ) -> Reply {
     let (answer, lease) = match peer.send(make, idempotent, connect_within).await {
@@ -148,12 +154,8 @@ pub(crate) async fn ask(
     let may_be_cut = may_be_cut(&answer);
     let codings = codings(answer.headers());
 
-    // This semaphore is never closed.
-    let permits = declared(&answer)
-        .div_ceil(TURN_BYTES)
-        .clamp(1, limits.turns_max.into());
-    let turn = limits.turns.acquire_many(permits as u32).await;
-    let body = match read(answer, limits).await {
+    let declared = declared(&answer);
+    let body = match read(answer.into_body(), declared, limits).await {
         Ok(body) => {
             peer.keep(lease);
             body
@@ -166,7 +168,6 @@ pub(crate) async fn ask(
             };
         }
     };
-    drop(turn);
     peer.counters.bytes_in.fetch_add(body.len() as u64, Relaxed);
 
     match unpacked(body, codings, limits.leaf_bytes_max).await {
@@ -267,12 +268,24 @@ fn declared(answer: &Response<Incoming>) -> u64 {
         .unwrap_or(0)
 }
 
-async fn read(answer: Response<Incoming>, limits: &Limits<'_>) -> Result<Bytes, (Answer, String)> {
+async fn read(
+    mut body: Incoming,
+    declared: u64,
+    limits: &Limits<'_>,
+) -> Result<Bytes, (Answer, String)> {
+    let permits = declared
+        .div_ceil(TURN_BYTES)
+        .clamp(1, limits.turns_max.into());
+    let _turn = match limits.turns {
+        // This semaphore is never closed.
+        Some(turns) => turns.acquire_many(permits as u32).await.ok(),
+        None => None,
+    };
+
     let too_large = |what: &str, size: u64, setting: &str, max: u64| {
         let error = format!("{what} {size} bytes or more, and `{setting}` allows {max}");
         (Answer::TooLarge, error)
     };
-    let declared = declared(&answer);
     if declared > limits.leaf_bytes_max {
         return Err(too_large(
             "the leaf's answer has",
@@ -282,7 +295,6 @@ async fn read(answer: Response<Incoming>, limits: &Limits<'_>) -> Result<Bytes, 
         ));
     }
 
-    let mut body = answer.into_body();
     let mut first = Bytes::new();
     let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -330,6 +342,7 @@ async fn read(answer: Response<Incoming>, limits: &Limits<'_>) -> Result<Bytes, 
         whole.extend_from_slice(&data);
     }
     Ok(match whole.is_empty() {
+        true if first.len() <= COPIED_BYTES_MAX => Bytes::copy_from_slice(&first),
         true => first,
         false => whole.into(),
     })

@@ -268,7 +268,7 @@ pub(crate) async fn merge(
         } else {
             CONNECTED_WITHIN
         };
-        let sent = peer.send(make_request, false, connect_within).await;
+        let sent = peer.send(make_request, false, || connect_within).await;
         calls += usize::from(!matches!(sent, Err(Error::Unreached(_))));
         let is_processed = |(answer, _): &(Response<_>, _)| !RETRIED.contains(&answer.status());
         if !sent.as_ref().is_ok_and(is_processed) {

@@ -24,8 +24,7 @@ use crate::config::{MergeConfig, micros};
 use crate::leaf::{Limits, TURN_BYTES};
 use crate::merge_container::Feed;
 
-/// Number of turns to read answers if there is no reason to read them one after the other. One turn is for
-/// [`TURN_BYTES`].
+/// Highest number of turns to read answers. One turn is for [`TURN_BYTES`].
 const TURNS_MAX: u64 = 1 << 20;
 
 /// The answers to a request.
@@ -86,10 +85,8 @@ impl Root {
         // Streamed answers stay in memory only for a short time. So their total size has no limit, but only a part of
         // them is read at the same time.
         let bytes_max = plan.served.route.gather_bytes_max;
-        let (gather_bytes_max, turns_max) = match feed {
-            Some(_) => (u64::MAX, (bytes_max / 16 / TURN_BYTES).clamp(1, TURNS_MAX)),
-            None => (bytes_max, TURNS_MAX),
-        };
+        let gather_bytes_max = if feed.is_some() { u64::MAX } else { bytes_max };
+        let turns_max = (bytes_max / 16 / TURN_BYTES).clamp(1, TURNS_MAX);
         let gathered_bytes = AtomicU64::new(0);
         let turns = Semaphore::new(turns_max as usize);
         let caller = Caller {
@@ -101,7 +98,7 @@ impl Root {
                 gather_bytes_max,
                 answer_memory: feed.is_none().then_some(plan.answer_memory),
                 gathered: &gathered_bytes,
-                turns: &turns,
+                turns: feed.is_some().then_some(&turns),
                 turns_max: turns_max as u32,
             },
             is_idempotent: plan.is_idempotent(),
@@ -236,11 +233,12 @@ impl<'a> OpenRequest<'a> {
         let answer = reply.answer;
         let was_pending = self.gather.shards()[id.place].status == Status::Pending;
         let is_success = was_pending && matches!(answer, Answer::Ok { .. });
-        let kind = is_success.then(|| Kind::of(&reply.kind, &reply.body, reply.json));
         self.with(|gather, fleet, now_us, steps| {
-            if let Some(kind) = kind {
-                let call = gather.shards()[id.place].calls[id.attempt];
-                fleet.add_kind(call.endpoint, kind);
+            // Kinds serve only to compare replicas.
+            let shard = &gather.shards()[id.place];
+            if is_success && fleet.shards[shard.number].len() > 1 {
+                let kind = Kind::of(&reply.kind, &reply.body, reply.json);
+                fleet.add_kind(shard.calls[id.attempt].endpoint, kind);
             }
             gather.answered(id.place, id.attempt, answer, fleet, now_us, steps);
         });

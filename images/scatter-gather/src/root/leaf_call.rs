@@ -1,7 +1,7 @@
 //! Calls one leaf for one shard: sends the request, follows redirects on the same server, and checks whether the
 //! answer can be merged.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, Method, Uri, header};
@@ -44,6 +44,14 @@ struct Attempt<'a> {
     tried: &'a [usize],
 }
 
+/// How long a call waits for a new connection.
+struct ConnectTimeout {
+    begun: Instant,
+    length: Duration,
+    /// Whether the time is short, so that another leaf can be called afterwards.
+    is_short: bool,
+}
+
 /// A call that has ended, with an answer or with an error.
 pub(super) struct FinishedCall {
     pub(super) id: CallId,
@@ -58,7 +66,7 @@ impl Caller<'_> {
     pub(super) async fn call(&self, id: CallId, call: Call, tried: Vec<usize>) -> FinishedCall {
         let peer = self.plan.served.leaves.peer(call.endpoint);
         let span = self.root.ids.draw();
-        let begun = Instant::now();
+        let traced_since = self.plan.trace.is_sampled().then(Instant::now);
 
         let reply = match self.plan.uri(&peer) {
             Ok(uri) => {
@@ -74,7 +82,7 @@ impl Caller<'_> {
             Err(error) => Reply::uncallable(error),
         };
 
-        if self.plan.trace.is_sampled() {
+        if let Some(begun) = traced_since {
             let took = begun.elapsed();
             self.root
                 .export(|| self.plan.span(span, id, took, &peer, &reply));
@@ -101,38 +109,59 @@ impl Caller<'_> {
     async fn send_or_look_up(&self, attempt: &Attempt<'_>, uri: &Uri) -> Reply {
         let leaves = &self.plan.served.leaves;
         let shard = self.plan.shards[attempt.id.place];
-        // The address of a pod that was removed often does not even refuse connections.
-        let mut has_short_timeout = leaves.may_have_other(shard, attempt.tried);
+        let mut is_first_try = true;
         loop {
-            let connect_within = if has_short_timeout {
-                short_timeout(self.time_left())
-            } else if leaves.has_replicas(shard) {
-                CONNECTED_WITHIN
-            } else {
-                self.time_left()
-            };
-            let begun = Instant::now();
+            // Most calls find an open connection, so the timeout is chosen only when it is needed.
+            let timeout = OnceLock::new();
+            let choose_timeout = || self.connect_timeout(attempt, is_first_try);
+            let connect_within = || timeout.get_or_init(choose_timeout).length;
             let reply = self.send(attempt, uri, connect_within).await;
             if !reply.answer.is_failure() {
                 return reply;
             }
+            let was_too_short =
+                |it: &ConnectTimeout| it.is_short && it.begun.elapsed() >= it.length;
             let has_timed_out =
-                reply.answer == Answer::Unreached && begun.elapsed() >= connect_within;
+                reply.answer == Answer::Unreached && timeout.get().is_some_and(was_too_short);
 
             let looking_up = leaves.look_up_after_failure(shard, attempt.tried, self.time_left());
             // Boxed, because it is large and seldom needed.
             Box::pin(looking_up).await;
             // Without another address, the same leaf gets a second attempt with the full timeout.
-            let is_repeated =
-                has_short_timeout && has_timed_out && !leaves.has_other(shard, attempt.tried);
+            let is_repeated = has_timed_out && !leaves.has_other(shard, attempt.tried);
             if !is_repeated {
                 return reply;
             }
-            has_short_timeout = false;
+            is_first_try = false;
         }
     }
 
-    async fn send(&self, attempt: &Attempt<'_>, uri: &Uri, connect_within: Duration) -> Reply {
+    fn connect_timeout(&self, attempt: &Attempt<'_>, is_first_try: bool) -> ConnectTimeout {
+        let leaves = &self.plan.served.leaves;
+        let shard = self.plan.shards[attempt.id.place];
+        // The address of a pod that was removed often does not even refuse connections.
+        let is_short = is_first_try && leaves.may_have_other(shard, attempt.tried);
+        let length = if is_short {
+            short_timeout(self.time_left())
+        } else if leaves.has_replicas(shard) {
+            CONNECTED_WITHIN
+        } else {
+            self.time_left()
+        };
+        ConnectTimeout {
+            begun: Instant::now(),
+            length,
+            is_short,
+        }
+    }
+
+    /// This is no `async fn`, which would store its arguments once more in each open call.
+    fn send(
+        &self,
+        attempt: &Attempt<'_>,
+        uri: &Uri,
+        connect_within: impl FnOnce() -> Duration,
+    ) -> impl Future<Output = Reply> {
         let &Attempt {
             peer,
             id,
@@ -142,7 +171,7 @@ impl Caller<'_> {
         } = attempt;
         let plan = self.plan;
         let time_left_us = micros(self.time_left());
-        let make_request = || {
+        let make_request = move || {
             let mut request = plan.leaf_request(&self.shared_headers, id.place);
             peer.aim(&mut request, uri);
             plan.add_call_headers(&mut request, id, is_hedge, time_left_us, span);
@@ -155,7 +184,6 @@ impl Caller<'_> {
             connect_within,
             &self.limits,
         )
-        .await
     }
 
     fn time_left(&self) -> Duration {

@@ -60,6 +60,31 @@ pub(super) struct CallId {
     pub(super) attempt: usize,
 }
 
+/// The values of the headers that depend only on the shard.
+pub(super) struct ShardHeaders {
+    shard: HeaderValue,
+    /// `Scatter-Path` for a request that has passed through no other root.
+    path: HeaderValue,
+}
+
+// === impl ShardHeaders ===
+
+impl ShardHeaders {
+    pub(super) fn for_all(shards: usize) -> Vec<Self> {
+        let headers = |shard: usize| Self {
+            shard: shard.into(),
+            path: path_header(None, shard, shards),
+        };
+        (0..shards).map(headers).collect()
+    }
+}
+
+/// The value of `Scatter-Path`. `received` was checked when the request arrived, so the value is valid.
+fn path_header(received: Option<&str>, shard: usize, shards: usize) -> HeaderValue {
+    let path = fields::path(received, shard, shards).unwrap_or_default();
+    HeaderValue::try_from(path).unwrap_or(HeaderValue::from_static(""))
+}
+
 // === impl Plan ===
 
 impl Plan<'_> {
@@ -88,10 +113,10 @@ impl Plan<'_> {
         }
         headers.insert(SHARDS, self.served.route.shards.into());
 
-        // Each call clones this map and then sets these headers. With empty values in it, the clone has room for them
-        // and does not need to grow.
+        // Each call clones this map and then sets these headers. With values in it, the clone has room for them
+        // and does not need to grow. First calls keep the attempt 0.
         for name in [SHARD, ATTEMPT, TIMEOUT, PATH] {
-            headers.insert(name, HeaderValue::from_static(""));
+            headers.insert(name, HeaderValue::from_static("0"));
         }
         headers
     }
@@ -103,9 +128,9 @@ impl Plan<'_> {
         let path_below_route = self.served.route.below(&self.request.path);
         let path_below_route = path_below_route.unwrap_or_default();
         let path = match target.path.as_str() {
-            "" => self.request.path.clone(),
-            path if path_below_route.is_empty() => path.to_owned(),
-            path => format!("{}/{path_below_route}", path.trim_end_matches('/')),
+            "" => Cow::Borrowed(self.request.path.as_str()),
+            path if path_below_route.is_empty() => Cow::Borrowed(path),
+            path => format!("{}/{path_below_route}", path.trim_end_matches('/')).into(),
         };
 
         let leaf_query = self.leaf_query(target);
@@ -133,7 +158,8 @@ impl Plan<'_> {
     /// A request for a shard, still without URI and without the headers of [`Plan::add_call_headers`].
     pub(super) fn leaf_request(&self, shared_headers: &HeaderMap, place: usize) -> Request<Body> {
         let body = self.bodies.get(place).or_else(|| self.bodies.first());
-        let mut request = Request::new(Body::from(body.cloned().unwrap_or_default()));
+        let body = body.filter(|body| !body.is_empty()).cloned();
+        let mut request = Request::new(body.map_or_else(Body::empty, Body::from));
         request.method_mut().clone_from(&self.method);
         request.headers_mut().clone_from(shared_headers);
         request
@@ -150,8 +176,11 @@ impl Plan<'_> {
     ) {
         let shard = self.shards[call.place];
         let headers = request.headers_mut();
-        headers.insert(SHARD, shard.into());
-        headers.insert(ATTEMPT, call.attempt.into());
+        let shard_headers = &self.served.shard_headers[shard];
+        headers.insert(SHARD, shard_headers.shard.clone());
+        if call.attempt > 0 {
+            headers.insert(ATTEMPT, call.attempt.into());
+        }
         headers.insert(TIMEOUT, (time_left_us / 1000).into());
         if let Some(parent) = self.trace.header(span) {
             headers.insert(TRACE_PARENT, parent);
@@ -159,10 +188,11 @@ impl Plan<'_> {
         if is_hedge {
             headers.insert(HEDGED, HeaderValue::from_static("?1"));
         }
-        let path = fields::path(self.path.as_deref(), shard, self.served.route.shards);
-        if let Ok(path) = HeaderValue::try_from(path.unwrap_or_default()) {
-            headers.insert(PATH, path);
-        }
+        let path = match self.path.as_deref() {
+            None => shard_headers.path.clone(),
+            received => path_header(received, shard, self.served.route.shards),
+        };
+        headers.insert(PATH, path);
     }
 
     /// The trace span of a call that has just ended.

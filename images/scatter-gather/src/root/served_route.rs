@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use super::counters::Counters;
+use super::leaf_request::ShardHeaders;
 use super::tls;
 use crate::config::{Leaf, MergeConfig, Route};
 use crate::leaves::Leaves;
@@ -37,6 +38,8 @@ pub(crate) struct ServedRoute {
     last_successes: Mutex<BTreeMap<String, Instant>>,
     /// The kinds of findings that were logged for this route.
     logged_findings: Mutex<HashSet<Discriminant<Finding>>>,
+    /// The headers for each shard. Writing them for each call would take longer.
+    pub(super) shard_headers: Vec<ShardHeaders>,
     pub(crate) counters: Counters,
 }
 
@@ -61,6 +64,7 @@ impl ServedRoute {
             merge,
             last_successes: Mutex::default(),
             logged_findings: Mutex::default(),
+            shard_headers: ShardHeaders::for_all(route.shards),
             counters: Counters::new(route.shards),
             route,
         })
