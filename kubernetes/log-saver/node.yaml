@@ -95,4 +95,5 @@ data:
   log-sidecar.yml: |
     logs: [{preset: kubernetes}]
     state: /state
+    layout: lines
     store: {url: "s3://logs/nodes/{host}/{namespace}/{pod}", endpoint: "http://store:8333"}

@@ -67,6 +67,8 @@ data:
     delete-after: 1s
     # Saves soon, so that the result can be seen. The default of a minute needs fewer requests.
     cut: {age: 1s}
+    layout: lines
+    date-from: lines
     # The folder for each day is useful for lifecycle rules and for query engines.
     store: {url: "s3://logs/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}
 ---

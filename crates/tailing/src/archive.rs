@@ -1,14 +1,15 @@
 //! Lists the generations in a store with their objects. Needs only the right to read.
 //!
 //! Keys are read from their end, so logs are found below any folder of the store:
-//! `…/STREAM/GENERATION/START.zst`, and `…/STREAM/GENERATION/seal`.
+//! `…/STREAM/GENERATION/START.zst`, and the seal beside them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::generation::{Compression, GenerationId, SEAL, seal_key};
+use crate::generation::{Compression, GenerationId};
 use crate::object::{Label, Seal};
+use crate::seal;
 use crate::store::{Failure, Listed, Reader};
 
 /// Number of concurrent requests to the store.
@@ -19,8 +20,8 @@ pub const REQUESTS: usize = 16;
 pub struct Objects {
     /// The objects with log lines, in the order of their content.
     pub objects: Vec<Object>,
-    /// Whether the generation is sealed.
-    pub sealed: bool,
+    /// Keys of the seals. There are two if the layout was changed after a crash that interrupted the sealing.
+    pub seal_keys: Vec<String>,
 }
 
 /// An object with content.
@@ -45,6 +46,8 @@ pub struct Saved {
     pub damaged: Vec<String>,
     /// Whether the generation has a seal, so that nothing is added to it.
     pub sealed: bool,
+    /// Keys of the objects that hold the seal.
+    pub seal_keys: Vec<String>,
 }
 
 /// The stream, the name and the folder of a generation.
@@ -74,7 +77,7 @@ impl Saved {
 }
 
 /// Parses a key into its generation and the object's offset in the log file. A seal has no offset.
-fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
+pub(crate) fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
     let (folder, file) = key.rsplit_once('/')?;
     let mut parts = folder.rsplit('/');
     let id = parts.next()?.parse().ok()?;
@@ -83,7 +86,7 @@ fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
         .next()
         .filter(|stream| !["", ".", ".."].contains(stream))?;
     let generation_key = (stream.to_owned(), id, folder.to_owned());
-    if file == SEAL {
+    if seal::NAMES.contains(&file) {
         return Some((generation_key, None));
     }
     Compression::of_key(file)?;
@@ -124,7 +127,7 @@ pub async fn list(
         let objects = all.entry(generation_key).or_default();
         match start {
             Some(start) => objects.objects.push(Object { start, listed }),
-            None => objects.sealed = true,
+            None => objects.seal_keys.push(listed.key),
         }
     }
     Ok(all)
@@ -139,19 +142,16 @@ pub async fn open(
     (stream, generation, folder): GenerationKey,
     Objects {
         mut objects,
-        sealed,
+        seal_keys,
     }: Objects,
 ) -> Result<Option<Saved>, Failure> {
     let mut seal: Option<Seal> = None;
     let mut damaged = Vec::new();
-    if sealed {
-        let key = seal_key(&folder);
-        seal = store
-            .read(&key)
-            .await?
-            .and_then(|text| serde_json::from_slice(&text).ok());
-        if seal.is_none() {
-            damaged.push(key);
+    for key in &seal_keys {
+        let object = store.read(key).await?;
+        match object.and_then(|object| Seal::parse(&object)) {
+            Some(readable_seal) => seal = Some(readable_seal),
+            None => damaged.push(key.clone()),
         }
     }
 
@@ -175,7 +175,8 @@ pub async fn open(
         seal,
         objects,
         damaged,
-        sealed,
+        sealed: !seal_keys.is_empty(),
+        seal_keys,
     }))
 }
 

@@ -198,6 +198,12 @@ pub trait Disk {
         false
     }
 
+    /// The folder in the store that [`Disk::find`] would name for a file at `path`. `None` if no pattern of this stream
+    /// matches the path.
+    fn folder(&self, _path: &Path, _stream: &str) -> Option<Arc<str>> {
+        None
+    }
+
     /// Lists the files to which rotation may have moved `path`: those in and below its folder, and in and below
     /// the folder of its target if it is a link.
     fn neighbours(&self, path: &Path) -> Vec<Neighbour>;

@@ -29,15 +29,6 @@ pub const PLACE_NAMES: [&str; 6] = ["date", "year", "month", "day", "hour", "fil
 /// The day from which the journal counts days.
 const EPOCH: Date = Date::constant(1970, 1, 1);
 
-/// Name of the object that ends a generation.
-pub(crate) const SEAL: &str = "seal";
-
-/// Key of the seal of a generation whose objects are in this folder.
-#[must_use]
-pub fn seal_key(folder: &str) -> String {
-    format!("{folder}/{SEAL}")
-}
-
 /// Identifies a generation in its stream by the inode number and the birth of its first file, and by the number of
 /// generations that this file had before. It has no random part, so a restarted process gets the same id from the file.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -100,9 +91,9 @@ pub struct Generation {
     /// Last known path of the file that has the content.
     #[serde(with = "any_path")]
     pub path: PathBuf,
-    /// Day on which the generation began, in days since the epoch.
+    /// Day that the folder names, in days since the epoch: that of the first upload, or that of the lines.
     pub day: u32,
-    /// Hour of the day in UTC at which the generation began. Only known if `place` has `{hour}`.
+    /// Hour of that day, in UTC. Only known if `place` has `{hour}`.
     #[serde(default)]
     pub hour: u8,
     /// Position of the first byte in the file.
@@ -280,7 +271,12 @@ impl Generation {
     /// Whether a generation that begins at this time would get the same folder for its date and hour.
     #[must_use]
     pub(crate) fn is_of_hour(&self, day: u32, hour: u8) -> bool {
-        self.day == day && (self.hour == hour || !self.place.contains("{hour}"))
+        self.day == day && (self.hour == hour || !self.has_hour_in_folder())
+    }
+
+    /// Whether each hour has a folder of its own.
+    pub(crate) fn has_hour_in_folder(&self) -> bool {
+        self.place.contains("{hour}")
     }
 
     /// The next generation in the same file, which begins at the position `from`. If nothing was saved of this one,
@@ -344,12 +340,6 @@ impl Generation {
             self.saved,
             compression.extension()
         )
-    }
-
-    /// Key of the seal.
-    #[must_use]
-    pub fn seal_key(&self) -> String {
-        seal_key(&self.folder())
     }
 }
 

@@ -5,10 +5,11 @@
 //! nor duplicates a line.
 //!
 //! Reading order: [`disk`] and [`store`] (the traits for files and objects), [`digest`] and [`prefix`] (hashes of
-//! content), [`generation`] (the content of a file until it is rotated), [`tail`] (rotation), [`object`] (the format
-//! of objects), [`save`] (the upload protocol), [`journal`] (the state that survives a crash), [`archive`] (listing
-//! what is saved) and [`recovery`] (restoring a lost journal). Files, requests, threads and clocks belong to the
-//! caller, so a simulation can play any order of events.
+//! content), [`generation`] (the content of a file until it is rotated), [`tail`] (rotation), [`object`] and
+//! [`seal`] (the format of objects), [`period`] (folders by the time of the lines), [`save`] (the upload protocol),
+//! [`journal`] (the state that survives a crash), [`archive`] (listing what is saved) and [`recovery`] (restoring a
+//! lost journal). Files, requests, threads and clocks belong to the caller, so a simulation can play any order of
+//! events.
 
 pub mod disk;
 pub mod store;
@@ -20,7 +21,9 @@ pub mod tail;
 
 pub mod journal;
 pub mod object;
+pub mod period;
 pub mod save;
+pub mod seal;
 
 pub mod archive;
 pub mod recovery;

@@ -145,6 +145,16 @@ impl Compression {
         }
     }
 
+    /// Compressed data without content. Some programs refuse an object that has nothing but a trailer.
+    pub(crate) fn empty_object(self) -> &'static [u8] {
+        match self {
+            Self::Zstd => &[0x28, 0xb5, 0x2f, 0xfd, 0x20, 0, 1, 0, 0],
+            Self::Gzip => &[
+                0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0,
+            ],
+        }
+    }
+
     /// The compression of the object with this key.
     #[must_use]
     pub fn of_key(key: &str) -> Option<Self> {
@@ -370,26 +380,8 @@ impl Label {
     pub fn append(&self, packed: &mut Vec<u8>, compression: Compression) {
         // Converting this type to JSON cannot fail. Names of files have at most 255 bytes, so a label is
         // never too long.
-        let mut text = serde_json::to_vec(self).unwrap_or_default();
-        let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        text.extend(length.to_le_bytes());
-        text.extend(MARK);
-        let length = length + 8;
-        match compression {
-            Compression::Zstd => {
-                packed.extend(SKIPPABLE);
-                packed.extend(length.to_le_bytes());
-                packed.extend(text);
-            }
-            Compression::Gzip => {
-                let [low, high, ..] = length.to_le_bytes();
-                let [all_low, all_high, ..] = (length + 4).to_le_bytes();
-                packed.extend(GZIP_EXTRA);
-                packed.extend([all_low, all_high, b'L', b'S', low, high]);
-                packed.extend(text);
-                packed.extend(GZIP_EMPTY);
-            }
-        }
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        append_trailer(packed, json, compression);
     }
 
     /// Whether the object with this key should have this label.
@@ -401,12 +393,40 @@ impl Label {
     /// Finds the label in the last bytes of an object. [`LABEL_BYTES_MAX`] bytes are enough.
     #[must_use]
     pub fn parse(end: &[u8]) -> Option<Self> {
-        let end = end.strip_suffix(&GZIP_EMPTY).unwrap_or(end);
-        let end = end.strip_suffix(MARK)?;
-        let (text, length) = end.split_last_chunk()?;
-        let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
-        serde_json::from_slice(&text[text.len().checked_sub(length)?..]).ok()
+        serde_json::from_slice(trailer(end)?).ok()
     }
+}
+
+/// Adds text to compressed content, at a place that programs which decompress the content skip.
+pub(crate) fn append_trailer(packed: &mut Vec<u8>, mut text: Vec<u8>, compression: Compression) {
+    let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
+    text.extend(length.to_le_bytes());
+    text.extend(MARK);
+    let length = length + 8;
+    match compression {
+        Compression::Zstd => {
+            packed.extend(SKIPPABLE);
+            packed.extend(length.to_le_bytes());
+            packed.extend(text);
+        }
+        Compression::Gzip => {
+            let [low, high, ..] = length.to_le_bytes();
+            let [all_low, all_high, ..] = (length + 4).to_le_bytes();
+            packed.extend(GZIP_EXTRA);
+            packed.extend([all_low, all_high, b'L', b'S', low, high]);
+            packed.extend(text);
+            packed.extend(GZIP_EMPTY);
+        }
+    }
+}
+
+/// Finds the text that [`append_trailer`] has added, in the last bytes of an object.
+pub(crate) fn trailer(end: &[u8]) -> Option<&[u8]> {
+    let end = end.strip_suffix(&GZIP_EMPTY).unwrap_or(end);
+    let end = end.strip_suffix(MARK)?;
+    let (text, length) = end.split_last_chunk()?;
+    let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
+    Some(&text[text.len().checked_sub(length)?..])
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! place.
 
 mod content;
+mod earlier_pods;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use redaction::Redaction;
 
 use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
 use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
-use crate::generation::{Generation, GenerationId, Phase, time_in_folder, unescaped};
+use crate::generation::{Generation, GenerationId, Origin, Phase, time_in_folder, unescaped};
 use crate::journal::JournalState;
 use crate::object::Packer;
 use crate::prefix::Prefix;
@@ -70,7 +71,8 @@ enum Relation {
     Copy,
 }
 
-/// Finds the generations of existing files that the journal does not know.
+/// Finds the generations of existing files that the journal does not know. `pod_parents` are the folders of the store
+/// in which each pod has a folder of its own.
 ///
 /// # Errors
 /// The store does not answer.
@@ -79,6 +81,7 @@ pub async fn recover(
     disk: &impl Disk,
     packing: Packing<'_>,
     known: &KnownFiles,
+    pod_parents: &BTreeSet<Arc<str>>,
 ) -> Result<JournalState, Failure> {
     let is_journal_lost = known.is_journal_lost;
     let mut decided_inodes = known.inodes.clone();
@@ -101,6 +104,10 @@ pub async fn recover(
         if pass == 0 {
             for folder in folders(&found) {
                 let listed = archive::list(store, folder, None).await?;
+                recovery.open.extend(listed);
+            }
+            for parent in pod_parents.iter().filter(|_| is_journal_lost) {
+                let listed = earlier_pods::list(store, parent, &found).await?;
                 recovery.open.extend(listed);
             }
         }
@@ -323,14 +330,10 @@ async fn compare(
 
     // Generations that had the same file before come first.
     while let Some(first) = objects.first().filter(|first| first.start > 0).cloned() {
-        let follows = label(first.clone())
-            .await?
-            .and_then(|label| label.origin.follows);
-        let is_predecessor =
-            |(key, _): &(&GenerationKey, &Objects)| key.0 == place.0 && Some(key.1) == follows;
-        let next_entry =
-            follows.and_then(|id| all.range((place.0.clone(), id, String::new())..).next());
-        let Some((_, predecessor)) = next_entry.filter(is_predecessor) else {
+        let Some(first_label) = label(first.clone()).await? else {
+            break;
+        };
+        let Some(predecessor) = predecessor(store, &first_label.origin, all).await? else {
             break;
         };
         let is_earlier = |object: &&Object| object.start < first.start;
@@ -361,6 +364,35 @@ async fn compare(
         }
     }
     Ok(Some(Common { end, content }))
+}
+
+/// Finds the objects of the generation that had the same file before this one.
+async fn predecessor<'a>(
+    store: &impl Reader,
+    origin: &Origin,
+    all: &'a BTreeMap<GenerationKey, Objects>,
+) -> Result<Option<&'a Objects>, Failure> {
+    let Some(id) = origin.follows else {
+        return Ok(None);
+    };
+    let first_key = (origin.stream.clone(), id, String::new());
+    let candidates = all
+        .range(first_key..)
+        .take_while(|(key, _)| key.0 == origin.stream && key.1 == id);
+    let candidates: Vec<&Objects> = candidates.map(|(_, objects)| objects).collect();
+
+    // Another log may have the same id in the folder of another day.
+    if candidates.len() > 1 {
+        for candidate in &candidates {
+            if let Some(Object { listed, .. }) = candidate.objects.last()
+                && let Some(label) = store.label(&listed.key, listed.bytes).await?
+                && label.origin.sequence == origin.sequence
+            {
+                return Ok(Some(candidate));
+            }
+        }
+    }
+    Ok(candidates.first().copied())
 }
 
 /// The state of the generation, as the journal would record it.
@@ -406,8 +438,7 @@ fn generation(
         gaps: seal.gaps,
         phase: if sealed { Phase::Sealed } else { Phase::Open },
     };
-    // An earlier `store.url` may have put the objects into another folder. The generation continues in that
-    // folder.
+    // An earlier pod or an earlier `store.url` may have put the objects into another folder.
     if generation.folder() != folder {
         let (place, _) = folder.rsplit_once('/')?;
         generation.place = place.into();

@@ -15,7 +15,9 @@ use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
 use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_NS};
 use crate::journal::{Entry, Journal};
 use crate::object::{Content, Label, Packer, Range, Seal};
+use crate::period::{self, Period, Run, Timestamps};
 use crate::prefix::Prefix;
+use crate::seal::{self, Layout};
 use crate::store::{Failure, Store, Stored};
 
 /// If at most this many bytes are saved, they are compared with the file before each upload. So a small file
@@ -52,6 +54,8 @@ pub enum Outcome {
     Saved(Box<Generation>),
     /// There is no whole line yet.
     Nothing,
+    /// The next line belongs into the folder of this other day or hour.
+    PeriodEnded(Period),
     /// The file has changed meanwhile, or cannot be read.
     Changed,
     /// The file was rewritten: it does not begin with the saved content.
@@ -73,6 +77,10 @@ pub struct Saver<'a, S> {
     pub journal: &'a Journal,
     /// How new objects are compressed.
     pub compression: Compression,
+    /// How new seals are written.
+    pub layout: Layout,
+    /// If set, the times in the lines choose the folder, and not the time of the upload.
+    pub timestamps: Option<&'a dyn Timestamps>,
     /// Reads, redacts and compresses lines.
     pub packer: Packer<'a>,
     /// Called after each failed request, with the number of earlier failures. The callback waits, and returns
@@ -115,12 +123,6 @@ impl<S: Store> Saver<'_, S> {
     /// Uploads lines for the first time.
     fn upload_new<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Result<Outcome, Stopped> {
         let generation = &part.generation;
-        // The journal does not know all names that the generations of a file had. If this name was used, its
-        // first generation has a seal.
-        let may_be_used = generation.objects == 0 && generation.id.round > 0;
-        if may_be_used && self.is_sealed(generation)? {
-            return Ok(Outcome::Conflict);
-        }
         if !has_saved_content(part) {
             // The file may have been emptied just now. The next check will show that.
             if !part.source.still_has(&part.edge) {
@@ -129,13 +131,25 @@ impl<S: Store> Saver<'_, S> {
             return Ok(Outcome::Rewritten);
         }
 
-        let range = Range {
-            from: generation.saved,
-            to: part.to,
-            whole: part.whole,
-            has_split: part.has_split,
+        let run = match self.timestamps {
+            Some(timestamps) => period::first_run(part, timestamps, &mut self.packer.piece),
+            None => Ok(Run::Until(part.to)),
         };
-        let Some(lines) = self.read(part, range, self.compression) else {
+        let period_end = match run {
+            Ok(Run::Until(offset)) => offset,
+            Ok(Run::BeginsIn(period)) if is_as_seen(part) => {
+                return Ok(Outcome::PeriodEnded(period));
+            }
+            Ok(Run::BeginsIn(_)) | Err(_) => return Ok(Outcome::Changed),
+        };
+
+        // The journal does not know all names that the generations of a file had. If this name was used, its
+        // first generation has a seal.
+        let may_be_used = generation.objects == 0 && generation.id.round > 0;
+        if may_be_used && self.is_sealed(generation)? {
+            return Ok(Outcome::Conflict);
+        }
+        let Some(lines) = self.read_new(part, period_end) else {
             return Ok(Outcome::Changed);
         };
         if lines.content.end == generation.saved {
@@ -151,6 +165,30 @@ impl<S: Store> Saver<'_, S> {
         self.journal
             .write_safely(&Entry::Generation(Box::new(generation_with_intent)));
         self.upload(part, upload)
+    }
+
+    /// Reads the lines of a new object, which end at `period_end` at the latest.
+    fn read_new<F: File>(&mut self, part: &Part<F>, period_end: u64) -> Option<Lines> {
+        let range = Range {
+            from: part.generation.saved,
+            to: part.to,
+            whole: part.whole,
+            has_split: part.has_split,
+        };
+        if period_end < part.to {
+            let shorter_range = Range {
+                to: period_end,
+                whole: false,
+                has_split: false,
+                ..range
+            };
+            let lines = self.read(part, shorter_range, self.compression)?;
+            // There is nothing if the period ends within a line that redaction must see whole.
+            if lines.content.end > range.from {
+                return Some(lines);
+            }
+        }
+        self.read(part, range, self.compression)
     }
 
     /// Repeats an upload that a crash or a failure has interrupted. The object may have arrived.
@@ -346,8 +384,15 @@ impl<S: Store> Saver<'_, S> {
     }
 
     fn is_sealed(&self, generation: &Generation) -> Result<bool, Stopped> {
-        let seal = self.retry(|| self.store.find(&generation.seal_key()))?;
-        Ok(seal.is_some())
+        // An earlier process may have had another layout or compression.
+        let folder = generation.folder();
+        for name in seal::NAMES {
+            let key = format!("{folder}/{name}");
+            if self.retry(|| self.store.find(&key))?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Writes the seal, which says that the log is complete.
@@ -367,10 +412,10 @@ impl<S: Store> Saver<'_, S> {
         // After a crash, the next process must know that nothing may follow.
         self.journal
             .write_safely(&Entry::Generation(Box::new(generation.clone())));
-        // Serializing a seal to JSON cannot fail.
-        let text = serde_json::to_vec(&seal).unwrap_or_default();
+        let (name, object) = self.layout.object(&seal, self.compression);
+        let key = format!("{}/{name}", generation.folder());
         // An existing seal is not a conflict: log-sidecar wrote it before a crash.
-        self.create(&generation.seal_key(), &text.into())?;
+        self.create(&key, &object.into())?;
         Ok(Outcome::Saved(Box::new(Generation {
             phase: Phase::Sealed,
             ..generation

@@ -6,6 +6,7 @@
 //! Whatever happens, each line must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
 //! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
 
+mod dates;
 mod judge;
 mod world;
 
@@ -19,7 +20,9 @@ use testing::rng::{amount, seeds};
 use crate::generation::Compression;
 use crate::journal::{Journal, JournalState};
 use crate::object::Packer;
+use crate::period::Timestamps;
 use crate::save::{Outcome, Saver};
+use crate::seal::Layout;
 use crate::store::Failure;
 use crate::store::pause::Pause;
 use crate::tail::{Job, Now, Policy, Tail};
@@ -61,6 +64,8 @@ enum Extra {
     Outage,
     /// The process may keep only one to four files open.
     FewDescriptors,
+    /// Lines are saved in the folder of their own day.
+    Dates,
 }
 
 /// A step of the simulated process. Each turn has one.
@@ -80,7 +85,14 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
     if life.extra == Some(Extra::FewDescriptors) {
         worlds[0].set_open_max(1 + worlds[0].below(4));
     }
+    let has_dates = life.extra == Some(Extra::Dates);
+    if has_dates {
+        worlds[0].use_date_folders();
+    }
     play_lives(&worlds[0], life);
+    if has_dates {
+        dates::check_folders(&worlds[0]);
+    }
     if seed.is_multiple_of(8) {
         // Another machine saves its logs to the same place. Its files have the same names, and where the file
         // system knows no times of birth, the same numbers.
@@ -109,6 +121,8 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     if life.extra == Some(Extra::Workers) {
         policy.delete_ms = Some(2_000);
     }
+    let has_dates = life.extra == Some(Extra::Dates);
+    policy.daily &= !has_dates;
     let disk = SimDisk(Arc::clone(world));
     let mut tail = Tail::new(disk, policy, Arc::clone(&journal), recorded, now(world));
 
@@ -129,6 +143,12 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         store: &store,
         journal: &journal,
         compression: Compression::Zstd,
+        layout: if has_dates {
+            Layout::Lines
+        } else {
+            Layout::Classic
+        },
+        timestamps: has_dates.then_some(&dates::Numbers as &dyn Timestamps),
         packer,
         wait: &wait,
     };
@@ -264,6 +284,11 @@ fn a_stop_during_an_outage_loses_no_line() {
 #[test]
 fn fewer_descriptors_than_files_lose_no_line() {
     play_seeds(SEEDS / 4, Some(Extra::FewDescriptors));
+}
+
+#[test]
+fn every_line_is_saved_once_in_the_folder_of_its_day() {
+    play_seeds(SEEDS / 4, Some(Extra::Dates));
 }
 
 fn play_seeds(count: u64, extra: Option<Extra>) {

@@ -99,7 +99,19 @@ pub trait Reader {
     ///
     /// # Errors
     /// The store does not answer, or refuses.
-    fn list(&self, folder: &str) -> impl Future<Output = Result<Vec<Listed>, Failure>>;
+    fn list(&self, folder: &str) -> impl Future<Output = Result<Vec<Listed>, Failure>> {
+        self.list_some(folder, &|_| true)
+    }
+
+    /// Lists as [`Reader::list`] does, and keeps only the objects whose keys are wanted.
+    ///
+    /// # Errors
+    /// The store does not answer, or refuses.
+    fn list_some(
+        &self,
+        folder: &str,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> impl Future<Output = Result<Vec<Listed>, Failure>>;
 
     /// Reads an object. Returns `None` if the key does not exist.
     ///

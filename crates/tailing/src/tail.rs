@@ -40,6 +40,7 @@ use std::sync::Arc;
 use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
 use crate::generation::{Cause, Gap, Generation, Phase, UNCERTAIN_NS};
 use crate::journal::{self, Entry, Journal, JournalState};
+use crate::period::Period;
 use crate::save::{Outcome, Part};
 use crate::store::Fencing;
 pub(crate) use identity::{may_be_copy, may_be_moved};
@@ -542,7 +543,7 @@ impl<D: Disk> Tail<D> {
             path: generation.path.clone(),
             stat,
             stream: Arc::clone(&generation.stream),
-            folder: Arc::clone(&generation.place),
+            folder: Arc::clone(log.new_place.as_ref().unwrap_or(&generation.place)),
         };
         let path = generation.path.display();
         let has_same_lines = matches!(followed.trust, Trust::WrittenAgain { .. })
@@ -668,6 +669,7 @@ impl<D: Disk> Tail<D> {
         match outcome {
             Outcome::Saved(generation) => self.saved(slot, *generation, begun_ms, now),
             Outcome::Nothing => log.upload.unfinished = log.upload.tried,
+            Outcome::PeriodEnded(period) => self.succeed_in(slot, period, now),
             Outcome::Changed => log.upload.retry_ms = now.ms + RETRY_MS,
             Outcome::Rewritten => {
                 log.doubt();
@@ -773,6 +775,11 @@ impl<D: Disk> Tail<D> {
     /// Begins a new log for the lines that the file gets from here on. If nothing was saved of the old one,
     /// the new one takes its place.
     fn succeed(&mut self, slot: usize, now: Now) {
+        self.succeed_in(slot, Period::at(now.wall_ms), now);
+    }
+
+    /// Begins a new log as [`Tail::succeed`] does, in the folder of this day or hour.
+    fn succeed_in(&mut self, slot: usize, period: Period, now: Now) {
         let scans = self.scans;
         let Some(old_log) = self.logs.get_mut(&slot) else {
             return;
@@ -792,6 +799,13 @@ impl<D: Disk> Tail<D> {
             new_generation.gaps = std::mem::take(&mut old_log.generation.gaps);
         }
 
+        let new_place = old_log.new_place.take();
+        // Another pod may still add to the log in the old folder, so this process writes no seal there.
+        let leaves_unsealed = new_place.is_some() && old_log.is_open();
+        if let Some(place) = new_place {
+            new_generation.place = place;
+        }
+
         let recent = old_log.recent.take();
         let due_since = old_log.due_since;
         let grown_ms = old_log.grown_ms;
@@ -799,8 +813,8 @@ impl<D: Disk> Tail<D> {
         let is_unwatched = std::mem::take(&mut old_log.is_unwatched);
         let state = old_log.state.hand_over();
         new_generation.id.round = self.next_round(&new_generation, now);
-        new_generation.day = day(now);
-        new_generation.hour = hour(now);
+        new_generation.day = period.day;
+        new_generation.hour = period.hour;
         let inode = new_generation.inode;
 
         let successor = self.add(new_generation, state, now);
@@ -829,7 +843,11 @@ impl<D: Disk> Tail<D> {
             }
         }
         self.write(successor);
-        self.end(slot);
+        if leaves_unsealed {
+            self.forget(slot);
+        } else {
+            self.end(slot);
+        }
     }
 
     /// Ends a log. The log is sealed next, or forgotten if it has no objects, gaps or pending upload.
@@ -1032,12 +1050,12 @@ fn next_look(since_ms: u64, looked_ms: u64, now: Now) -> u64 {
 
 /// Days since the epoch.
 fn day(now: Now) -> u32 {
-    u32::try_from(now.wall_ms / 86_400_000).unwrap_or(u32::MAX)
+    Period::at(now.wall_ms).day
 }
 
 /// The hour of the day, in UTC.
 fn hour(now: Now) -> u8 {
-    u8::try_from(now.wall_ms / 3_600_000 % 24).unwrap_or_default()
+    Period::at(now.wall_ms).hour
 }
 
 #[cfg(test)]

@@ -24,7 +24,6 @@ use management::duration::millis;
 use object_storage::Counters;
 use serde_json::json;
 use tailing::archive::{self, GenerationKey, Objects, REQUESTS, Saved};
-use tailing::generation::seal_key;
 use tailing::journal::JournalState;
 use tailing::store::Failure;
 
@@ -185,15 +184,14 @@ impl Asked<'_> {
         let mut objects = 0;
         for saved in &expired {
             objects += saved.objects.len();
-            let seal = saved.sealed.then(|| seal_key(&saved.folder));
             let keys = saved.objects.iter().map(|object| object.listed.key.clone());
             let delete = |key: String| async move { self.store.delete(&key).await };
             let deletions = stream::iter(keys).map(delete).buffer_unordered(REQUESTS);
             deletions.try_collect::<Vec<_>>().await?;
             // The seal is deleted last. If the command is interrupted, the seal still shows how many objects
             // are missing.
-            if let Some(seal) = seal {
-                self.store.delete(&seal).await?;
+            for key in &saved.seal_keys {
+                self.store.delete(key).await?;
             }
             progress.step(1);
         }

@@ -14,6 +14,7 @@ use management::settings::ProcessEnvironment;
 use management::{ConfigError, Environment, Invocation, LoadError, Loaded};
 use redaction::Redaction;
 use tailing::generation::Compression;
+use tailing::seal::Layout;
 use tailing::tail::Policy;
 
 use crate::IMAGE;
@@ -35,12 +36,24 @@ pub(crate) struct Config {
     pub(crate) policy: Policy,
     /// How objects are compressed.
     pub(crate) compression: Compression,
+    /// How seals are written.
+    pub(crate) layout: Layout,
+    /// Which time the date in a folder's name is.
+    pub(crate) date_from: DateFrom,
     /// Rules that replace secrets before the upload.
     pub(crate) redaction: Arc<Redaction>,
     /// Limits that keep the application fast.
     pub(crate) spare: Spare,
     /// Messages about values that are accepted, but probably do not mean what their author expects.
     pub(crate) warnings: Vec<String>,
+}
+
+/// The source of the date and the hour in the name of a folder.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) enum DateFrom {
+    #[default]
+    Upload,
+    Lines,
 }
 
 /// Limits for the use of the machine, so that log-sidecar does not slow the application down.
@@ -61,6 +74,9 @@ pub(crate) struct Logs {
     pub(crate) path: Pattern,
     /// Whether links may lead out of the pattern's folder.
     pub(crate) follow_links: bool,
+    /// The folder of the store in which each pod has a folder, if the place of these logs depends on the pod that
+    /// saves them.
+    pub(crate) pod_parent: Option<Arc<str>>,
     /// Name of the stream, with names in braces such as `{app}`.
     stream: Arc<str>,
     place: Arc<str>,

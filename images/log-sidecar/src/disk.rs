@@ -3,6 +3,7 @@
 mod archive_format;
 mod compare;
 pub(crate) mod local;
+pub(crate) mod mounts;
 mod packed;
 mod raw;
 mod writers;

@@ -135,6 +135,12 @@ impl Pattern {
         names.flatten()
     }
 
+    /// The texts that the names in braces match in a path. `None` if the pattern does not match the path.
+    pub(crate) fn captures(&self, path: &Path) -> Option<Captures> {
+        let names: Vec<&OsStr> = path.strip_prefix(&self.base).ok()?.iter().collect();
+        captures_in(&self.parts, &names)
+    }
+
     /// Searches for files and folders that match.
     pub(crate) fn walk(&self, found: &mut dyn FnMut(Entry<'_>)) {
         self.walk_folder(&self.base, &self.parts, &mut Captures::new(), found);
@@ -206,6 +212,25 @@ impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
+}
+
+/// Matches the parts of a pattern with the names of which a path consists.
+fn captures_in(parts: &[Part], names: &[&OsStr]) -> Option<Captures> {
+    let Some((first, rest)) = parts.split_first() else {
+        return names.is_empty().then(Captures::new);
+    };
+    let (name, later_names) = names.split_first()?;
+    let Part::Name(pattern, _) = first else {
+        return captures_in(rest, names).or_else(|| captures_in(parts, later_names));
+    };
+
+    let matched = pattern.captures(name.as_bytes())?;
+    let mut captures = captures_in(rest, later_names)?;
+    for name in pattern.capture_names().flatten() {
+        let text = escaped(&matched[name]);
+        captures.entry(name.to_owned()).or_insert(text);
+    }
+    Some(captures)
 }
 
 fn hidden(name: &OsStr) -> bool {

@@ -1,5 +1,6 @@
 //! Tells when each line of a log was written, from the timestamps in the lines.
 
+mod folders;
 mod json;
 mod moment;
 mod stamp;
@@ -14,6 +15,7 @@ use jiff::tz::TimeZone;
 use regex::bytes::Regex;
 
 use crate::container;
+pub(crate) use folders::FolderTimes;
 use json::JsonTime;
 pub(crate) use moment::Moment;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};

@@ -5,10 +5,11 @@ use std::io::Read;
 use std::sync::Arc;
 
 use super::world::World;
-use crate::generation::{Compression, GenerationId, Origin, SEAL};
+use crate::generation::{Compression, GenerationId, Origin};
 use crate::object::Label;
+use crate::seal;
 
-/// The text of each log: its stream, its first generation, and its content.
+/// The text of each log: its scope, its first generation, and its content.
 type Logs = BTreeMap<(String, GenerationId), Vec<u8>>;
 
 /// Panics if a line is missing in the store, is there twice, or was never written.
@@ -66,7 +67,7 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
 fn read_logs(world: &World) -> Logs {
     let mut objects = Vec::new();
     for (key, object) in world.objects() {
-        if !key.ends_with(SEAL) {
+        if !seal::NAMES.iter().any(|name| key.ends_with(name)) {
             let label = Label::parse(&object).expect("each object has a label");
             objects.push((key, label, object));
         }
@@ -77,14 +78,14 @@ fn read_logs(world: &World) -> Logs {
     let mut ends = BTreeMap::new();
     let mut first_generations = BTreeMap::new();
     for (key, label, object) in objects {
+        let scope = scope(&key, &label.origin);
         let Origin {
-            stream,
             generation,
             follows,
             ..
         } = label.origin;
         let previous_end = ends
-            .insert((stream.clone(), generation), label.end)
+            .insert((scope.clone(), generation), label.end)
             .unwrap_or(label.start);
         assert_eq!(previous_end, label.start, "{key} follows the one before");
 
@@ -92,16 +93,26 @@ fn read_logs(world: &World) -> Logs {
         // names of generations.
         let first = match follows {
             Some(previous) => *first_generations
-                .get(&(stream.clone(), previous))
+                .get(&(scope.clone(), previous))
                 .unwrap_or(&previous),
             None => generation,
         };
-        first_generations.insert((stream.clone(), generation), first);
-        let log = logs.entry((stream, first)).or_default();
+        first_generations.insert((scope.clone(), generation), first);
+        let log = logs.entry((scope, first)).or_default();
         let mut text = Compression::Zstd.unpack(&object[..]).unwrap();
         text.read_to_end(log).expect("an object can be read");
     }
     logs
+}
+
+/// The objects among which the id of a generation is unique: those of a stream. If each day has a folder, another
+/// log may have the same id on another day, so the number of the log counts too, as it does for `restore`.
+fn scope(key: &str, origin: &Origin) -> String {
+    if key.starts_with("p/") {
+        origin.stream.clone()
+    } else {
+        format!("{} {}", origin.stream, origin.sequence)
+    }
 }
 
 /// How often the store has each line.

@@ -88,6 +88,8 @@ struct State {
     has_no_birth_times: bool,
     /// How many files the process may keep open.
     open_max: usize,
+    /// The folders in the store name a day.
+    has_date_folders: bool,
     /// Distinguishes the lines of two machines that save to the same place.
     host: char,
 
@@ -175,6 +177,7 @@ impl World {
             moves_to_folder: seed % 5 < 2,
             has_no_birth_times,
             open_max: usize::MAX,
+            has_date_folders: false,
             host,
             synced_journal: Vec::new(),
             unsynced_journal: Vec::new(),
@@ -222,6 +225,10 @@ impl World {
 
     pub(super) fn set_open_max(&self, open_max: usize) {
         self.state().open_max = open_max;
+    }
+
+    pub(super) fn use_date_folders(&self) {
+        self.state().has_date_folders = true;
     }
 
     pub(super) fn set_saving(&self, is_saving: bool) {

@@ -84,6 +84,13 @@ impl<F: File> Log<F> {
             return Answer::No;
         }
 
+        // An interrupted upload may have sent more, and the file may differ from those bytes.
+        let intent = self.generation.intent;
+        let has_sent_more = intent.is_some_and(|intent| known_end < intent.end);
+        if !is_same_file && has_sent_more && known_end < stat.size {
+            return Answer::Later;
+        }
+
         let beginning = match file.beginning(known_end) {
             Ok(Some(beginning)) => beginning.prefix,
             Ok(None) => return Answer::Later,

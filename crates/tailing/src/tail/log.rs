@@ -34,6 +34,9 @@ pub(super) struct Log<F> {
     /// Whether the file stays only for a program that may write to it: it is held open after its deletion, or
     /// `delete-after` has spared it.
     pub(super) is_kept: bool,
+    /// The folder in the store for further lines, if an earlier process has saved the log in another one. That
+    /// happens when a new pod takes over a volume.
+    pub(super) new_place: Option<Arc<str>>,
 }
 
 /// The signs that an application has moved from a log to another file.
@@ -294,6 +297,7 @@ impl<F> Log<F> {
             proof: Proof::Unasked,
             rotation: Rotation::None,
             is_kept: false,
+            new_place: None,
         }
     }
 

@@ -76,8 +76,11 @@ impl<D: Disk> Tail<D> {
             scans: self.scans,
             cause: Cause::Gone,
         });
+        let place = self.disk.folder(&generation.path, &generation.stream);
+        let new_place = place.filter(|place| *place != generation.place);
         let slot = self.add(generation, missing, now);
         if let Some(log) = self.logs.get_mut(&slot) {
+            log.new_place = new_place;
             log.due_since = due_since;
         }
 

@@ -57,7 +57,8 @@ impl<D: Disk> Tail<D> {
             let log = self.logs.get(&slot)?;
             let is_of_this_hour = log.generation.is_of_hour(day(now), hour(now));
             let may_end = log.is_open() && log.generation.intent.is_none();
-            if !self.policy.daily || is_of_this_hour || !may_end {
+            let needs_new_folder = self.policy.daily && !is_of_this_hour || log.new_place.is_some();
+            if !needs_new_folder || !may_end {
                 break slot;
             }
             self.succeed(slot, now);

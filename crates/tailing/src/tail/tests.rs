@@ -21,6 +21,7 @@ use crate::generation::Compression;
 use crate::journal::{NullMedium, lock};
 use crate::object::{Label, Packer};
 use crate::save::Saver;
+use crate::seal::Layout;
 use crate::store::{Failure, Store, Stored};
 
 const DAY_MS: u64 = 86_400_000;
@@ -250,6 +251,8 @@ fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
         store,
         journal: &journal,
         compression,
+        layout: Layout::Classic,
+        timestamps: None,
         packer,
         wait: &wait,
     };

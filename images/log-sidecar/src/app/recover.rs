@@ -6,6 +6,7 @@ use tracing::warn;
 
 use super::tailer::Tailer;
 use crate::disk::local::Local;
+use crate::disk::mounts::ends_with_pod;
 
 impl Tailer {
     /// Recovers the logs that the journal does not know, tests the store, and then allows uploads. An earlier upload
@@ -42,7 +43,15 @@ impl Tailer {
             redaction: &self.config.redaction,
             raw: self.config.policy.raw,
         };
-        let request = recovery::recover(&self.store, &disk, packing, known);
+        let lasting_logs = self
+            .config
+            .logs
+            .iter()
+            .filter(|logs| !ends_with_pod(logs.path.base()));
+        let pod_parents = lasting_logs
+            .filter_map(|logs| logs.pod_parent.clone())
+            .collect();
+        let request = recovery::recover(&self.store, &disk, packing, known, &pod_parents);
         let recovered = self.store.wait(request)?;
         self.lock().learn(recovered, self.now());
         Ok(())

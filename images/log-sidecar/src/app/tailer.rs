@@ -207,6 +207,8 @@ impl Tailer {
             ("store", old.store != new.store),
             ("state", old.state != new.state),
             ("compression", old.compression != new.compression),
+            ("layout", old.layout != new.layout),
+            ("date-from", old.date_from != new.date_from),
             ("redact", has_new_redaction),
             ("spare", old.spare != new.spare),
         ];
@@ -217,10 +219,13 @@ impl Tailer {
             .collect();
 
         let report = json!({"logs": new.logs.len()});
-        let policy = Policy {
+        let mut policy = Policy {
             raw: old.policy.raw,
             ..new.policy
         };
+        if old.date_from != new.date_from {
+            policy.daily = old.policy.daily;
+        }
         let mut tail = self.lock();
         let disk = tail.disk().with_patterns(new.logs);
         tail.reconfigure(disk, policy);

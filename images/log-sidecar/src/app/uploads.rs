@@ -5,15 +5,19 @@ use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use jiff::tz::TimeZone;
 use management::lock;
 use tailing::object::Packer;
+use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
 use tailing::store::Failure;
 use tailing::store::pause::Pause;
 use tracing::{info, warn};
 
 use super::tailer::Tailer;
+use crate::config::DateFrom;
 use crate::spare;
+use crate::times::FolderTimes;
 
 impl Tailer {
     /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
@@ -65,10 +69,16 @@ impl Tailer {
             self.pace.wait(bytes, has_priority);
         };
         let wait = |attempt, failure: &Failure| self.wait_for_store(attempt, failure);
+        let folder_times = FolderTimes {
+            zone: TimeZone::system(),
+        };
+        let has_line_dates = self.config.date_from == DateFrom::Lines;
         let mut saver = Saver {
             store: &self.store,
             journal: &self.journal,
             compression: self.config.compression,
+            layout: self.config.layout,
+            timestamps: has_line_dates.then_some(&folder_times as &dyn Timestamps),
             packer: Packer::new(&self.config.redaction, self.config.policy.raw, &pace),
             wait: &wait,
         };

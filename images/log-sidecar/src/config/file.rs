@@ -13,7 +13,7 @@ use tailing::generation::PLACE_NAMES;
 use tailing::tail::Policy;
 
 use super::keys::{FileKeys, LogKeys, NAME, Preset, RedactValue, SpareValue};
-use super::{Config, Logs, Spare, StoreConfig, names, place_of_process};
+use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, place_of_process};
 use crate::pattern::{Exclude, Pattern};
 
 /// Default folder of the journal, on the volume of the logs.
@@ -79,11 +79,19 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     }
 
     let has_date = names(&store.prefix).any(|name| PLACE_NAMES.contains(&name) && name != "file");
+    let date_from = keys.date_from.0;
+    if let Some(field) = top.get("date-from")
+        && date_from == DateFrom::Lines
+        && !has_date
+    {
+        return Err(field.error("store.url has no date that the lines could fill; add one, as in s3://bucket/logs/dt={date}"));
+    }
+    let has_daily_folders = has_date || keys.roll.0 || keys.cut.roll.0;
     let policy = Policy {
         raw: keys.cut.raw.0,
         age_ms: keys.cut.age.millis(),
         idle_ms: keys.cut.idle.millis(),
-        daily: has_date || keys.roll.0 || keys.cut.roll.0,
+        daily: has_daily_folders && date_from == DateFrom::Upload,
         delete_ms: keys.delete_after.map(Time::millis),
         pinned_max: keys.max_pinned.map(|bytes| bytes.0),
         whole_lines: !redaction.is_none(),
@@ -98,6 +106,8 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
         store,
         policy,
         compression: keys.compression.0,
+        layout: keys.layout.0,
+        date_from,
         redaction: Arc::new(redaction),
         spare: Spare {
             rate: spare.rate.map(|bytes| bytes.0),
@@ -158,6 +168,8 @@ fn logs(
     let path = path.without(exclude);
     item.finish()?;
     let mut place = store.prefix.clone();
+    // The logs that the presets find belong to a machine, and do not move from pod to pod.
+    let pod_parent = pod_parent(&place, &path, env).filter(|_| keys.preset.is_none());
     for named in names(&format!("{stream}/{place}"))
         .map(str::to_owned)
         .collect::<Vec<_>>()
@@ -187,10 +199,30 @@ fn logs(
     Ok(Logs {
         path,
         follow_links: keys.follow_links,
+        pod_parent,
         stream: stream.into(),
         place,
         is_docker,
     })
+}
+
+/// Returns the folder of the store that has the folders of all pods. `None` if all pods save these files in one place.
+fn pod_parent(prefix: &str, path: &Pattern, env: &dyn Environment) -> Option<Arc<str>> {
+    let is_of_process = |name: &str| path.names().all(|known| known != name);
+    let depends_on_pod = |name: &str| ["pod", "host"].contains(&name) && is_of_process(name);
+    if !names(prefix).any(depends_on_pod) {
+        return None;
+    }
+
+    // A volume stays in its namespace.
+    let namespace = place_of_process("namespace", env).filter(|_| is_of_process("namespace"));
+    let prefix = match namespace {
+        Some(namespace) => prefix.replace("{namespace}", &namespace),
+        None => prefix.to_owned(),
+    };
+    let (fixed_part, _) = prefix.split_once('{')?;
+    let (parent, _) = fixed_part.rsplit_once('/').unwrap_or_default();
+    Some(parent.into())
 }
 
 /// Whether a name in braces is always written as a variable of a shell in this text, as in `${POD_NAME}`.

@@ -9,7 +9,9 @@ use schemars::{JsonSchema, json_schema};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tailing::generation::Compression;
+use tailing::seal::Layout;
 
+use super::DateFrom;
 use crate::pattern::Pattern;
 
 pub(super) const NAME: &str =
@@ -37,6 +39,14 @@ pub(super) struct FileKeys {
     /// `zstd` or `gzip`.
     #[serde(default)]
     pub(super) compression: CompressionWord,
+    /// `lines` makes each object a compressed file with nothing but log lines, so that query engines can read whole
+    /// folders. With `classic`, a JSON object named `seal` lies among them.
+    #[serde(default)]
+    pub(super) layout: LayoutWord,
+    /// Which time fills `{date}` and `{hour}` in the URL of the store: that of the `upload`, or the timestamps in the
+    /// `lines`.
+    #[serde(default)]
+    pub(super) date_from: DateFromWord,
     /// Secrets to replace before upload.
     pub(super) redact: Option<Deferred<Vec<RedactValue>>>,
     /// Delete rotated files that are saved, this long after their last line. Without this key, no file is deleted.
@@ -139,6 +149,16 @@ words!(
     #[derive(Default)]
     pub(super) CompressionWord(Compression),
     [("zstd", Compression::Zstd), ("gzip", Compression::Gzip)]
+);
+words!(
+    #[derive(Default)]
+    pub(super) LayoutWord(Layout),
+    [("classic", Layout::Classic), ("lines", Layout::Lines)]
+);
+words!(
+    #[derive(Default)]
+    pub(super) DateFromWord(DateFrom),
+    [("upload", DateFrom::Upload), ("lines", DateFrom::Lines)]
 );
 
 impl Default for CutKeys {

@@ -230,6 +230,13 @@ impl Disk for Local {
         !excluded.is_empty() && path.ancestors().any(|path| excluded.contains(path))
     }
 
+    fn folder(&self, path: &Path, stream: &str) -> Option<Arc<str>> {
+        self.logs.iter().find_map(|logs| {
+            let captures = logs.path.captures(path)?;
+            (*logs.stream(&captures) == *stream).then(|| logs.place(&captures))
+        })
+    }
+
     fn neighbours(&self, path: &Path) -> Vec<Neighbour> {
         let target = fs::canonicalize(path).ok();
         let folders = [Some(path), target.as_deref()].into_iter().flatten();

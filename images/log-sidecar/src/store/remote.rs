@@ -167,6 +167,9 @@ impl Remote {
         };
         let put = async { self.inner.put_opts(&path(key)?, payload, options).await };
         let result = put.await.map(drop);
+        if let Some(folder) = &self.folder {
+            folder.remove_leftovers(key);
+        }
         result.map_err(|error| failure(&error, &self.rights.write))
     }
 
@@ -222,7 +225,11 @@ impl Remote {
 }
 
 impl Reader for Remote {
-    async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
+    async fn list_some(
+        &self,
+        folder: &str,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<Vec<Listed>, Failure> {
         let folder = Path::parse(folder).map_err(|error| Failure::away(error.to_string()))?;
         let list = async || {
             let objects = self.inner.list(Some(&folder)).map_ok(|meta| Listed {
@@ -230,6 +237,7 @@ impl Reader for Remote {
                 bytes: meta.size,
                 stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
             });
+            let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
             let objects = objects.try_collect::<Vec<_>>().await;
             objects.map_err(|error| failure(&error, self.rights.list))
         };
@@ -333,6 +341,16 @@ impl Folder {
     /// Whether another folder has this path since the store was opened.
     fn was_replaced(&self) -> bool {
         self.identity.is_some() && identity(&self.path) != self.identity
+    }
+
+    /// Removes the temporary files `KEY#1`, `KEY#2` and so on, which uploads leave behind if the process is killed.
+    /// A program that reads the whole folder would count their lines twice.
+    fn remove_leftovers(&self, key: &str) {
+        for number in 1.. {
+            if std::fs::remove_file(self.path.join(format!("{key}#{number}"))).is_err() {
+                break;
+            }
+        }
     }
 }
 

@@ -84,6 +84,54 @@ impl Rig {
         Self::with(tempfile::tempdir().unwrap(), store, more, env)
     }
 
+    /// Saves below this folder of the store, which may have names in braces.
+    pub(crate) fn with_store_folder(mut self, folder: &str) -> Self {
+        self.store = self
+            .store
+            .replace("/store\"", &format!("/store/{folder}\""));
+        self.configure("*.log*");
+        self
+    }
+
+    /// The files in a store that is a folder, by their keys.
+    pub(crate) fn objects(&self) -> BTreeMap<String, Vec<u8>> {
+        let store = self.path("store");
+        let mut objects = BTreeMap::new();
+        let mut folders = vec![store.clone()];
+        while let Some(folder) = folders.pop() {
+            for entry in fs::read_dir(folder).unwrap() {
+                let path = entry.unwrap().path();
+                if path.is_dir() {
+                    folders.push(path);
+                } else {
+                    let key = path.strip_prefix(&store).unwrap().display().to_string();
+                    objects.insert(key, fs::read(path).unwrap());
+                }
+            }
+        }
+        objects
+    }
+
+    /// The saved lines by the first folder in their keys.
+    pub(crate) fn text_by_folder(&self) -> BTreeMap<String, String> {
+        let mut texts = BTreeMap::<String, String>::new();
+        for (key, object) in self.objects() {
+            if key.ends_with(".zst") {
+                let (folder, _) = key.split_once('/').unwrap();
+                let text = String::from_utf8(zstd::decode_all(&object[..]).unwrap()).unwrap();
+                texts.entry(folder.to_owned()).or_default().push_str(&text);
+            }
+        }
+        texts
+    }
+
+    /// Saves everything with the command `drain`.
+    pub(crate) fn drain(&self) {
+        let output = self.run(&["drain"]);
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{log}");
+    }
+
     /// Adds keys to `store:` of the configuration, such as `timeout: 1s`.
     pub(crate) fn with_store_keys(mut self, keys: &str) -> Self {
         let store = self.store.trim_end_matches('}');

@@ -1,7 +1,10 @@
 //! Where people have their logs, who may read them, and what the process does beside them.
 
+mod dates;
 mod excluded;
 mod notations;
+mod objects;
+mod pods;
 mod redaction;
 
 use std::fs::{self, Permissions};

@@ -44,10 +44,15 @@ impl Disk for SimDisk {
                 continue;
             }
             let stream: Arc<str> = path.file_name().unwrap().to_string_lossy()[..1].into();
+            let parent = if state.has_date_folders {
+                "{date}"
+            } else {
+                "p"
+            };
             found.push(Found {
                 path: path.clone(),
                 stat: state.files[*index].stat(),
-                folder: format!("p/{stream}").into(),
+                folder: format!("{parent}/{stream}").into(),
                 stream,
             });
         }

@@ -12,6 +12,7 @@ use tailing::generation::Compression;
 use tailing::journal::Journal;
 use tailing::object::Packer;
 use tailing::save::Saver;
+use tailing::seal::Layout;
 use tailing::tail::{Lag, Now, Tail};
 use tempfile::TempDir;
 
@@ -154,6 +155,8 @@ impl Volume {
             store: &self.store,
             journal: &process.journal,
             compression: Compression::Zstd,
+            layout: Layout::Lines,
+            timestamps: None,
             packer: Packer::new(&redaction, 4096, &|_| ()),
             wait: &|_, _| false,
         };

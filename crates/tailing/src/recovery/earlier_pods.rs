@@ -1,0 +1,72 @@
+//! Finds the folders in which earlier pods have saved the files of a volume that outlives its pods.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tracing::warn;
+
+use crate::archive::{self, GenerationKey, Objects};
+use crate::disk::Found;
+use crate::store::{Failure, Reader};
+
+/// Lists the generations of each pod below `parent` that has saved one of these files. That includes the generations
+/// of files that rotation has compressed since.
+pub(super) async fn list(
+    store: &impl Reader,
+    parent: &str,
+    files: &[Found],
+) -> Result<BTreeMap<GenerationKey, Objects>, Failure> {
+    let mut generations = BTreeMap::new();
+    let pod_folders = match pod_folders(store, parent, files).await {
+        // The rights of a pod may be limited to its own folder.
+        Err(Failure::Refused { reason }) => {
+            warn!(
+                folder = parent,
+                reason,
+                "the folders of other pods cannot be listed; lines that an earlier pod has saved may be saved again"
+            );
+            return Ok(generations);
+        }
+        result => result?,
+    };
+    for folder in pod_folders {
+        generations.extend(archive::list(store, &folder, None).await?);
+    }
+    Ok(generations)
+}
+
+/// Returns the folders in `parent` that have objects of these files.
+async fn pod_folders(
+    store: &impl Reader,
+    parent: &str,
+    files: &[Found],
+) -> Result<BTreeSet<String>, Failure> {
+    // Without a time of birth, the number of a file says nothing about the volume that it is on.
+    let file_ids: BTreeSet<(u64, u64)> = files
+        .iter()
+        .filter(|file| file.stat.size > 0 && file.stat.inode.born_ns > 0)
+        .map(|file| (file.stat.inode.number, file.stat.inode.born_ns))
+        .collect();
+    if file_ids.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+
+    let is_of_file = |key: &str| {
+        archive::parse(key).is_some_and(|((_, id, _), _)| file_ids.contains(&(id.file, id.born_ns)))
+    };
+    let mut folders = BTreeSet::new();
+    for object in store.list_some(parent, &is_of_file).await? {
+        let name_start = if parent.is_empty() {
+            0
+        } else {
+            parent.len() + 1
+        };
+        let name = object
+            .key
+            .get(name_start..)
+            .and_then(|rest| rest.split('/').next());
+        if let Some(name) = name {
+            folders.insert(object.key[..name_start + name.len()].to_owned());
+        }
+    }
+    Ok(folders)
+}

@@ -1,0 +1,56 @@
+//! Gives the times of lines to the uploads, for `date-from: lines`.
+
+use std::collections::HashSet;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use tailing::period::{LineClock, Timestamps};
+
+use super::{LineTimes, TimeFormat};
+use crate::container::Entry;
+
+/// The last day that the name of a folder can have, 9999-12-30, in milliseconds since the epoch.
+const LATEST_MS: u64 = 253_402_128_000_000;
+
+/// Reads timestamps as `cat --times auto` does.
+pub(crate) struct FolderTimes {
+    /// The time zone of timestamps that name none.
+    pub(crate) zone: TimeZone,
+}
+
+impl Timestamps for FolderTimes {
+    fn clock(&self, first_lines: &[u8], modified_ns: u64) -> LineClock {
+        let written = Timestamp::from_nanosecond(modified_ns.into()).ok();
+        let written = written.filter(|_| (1..u64::MAX).contains(&modified_ns));
+        let mut times = LineTimes::new(TimeFormat::Auto, self.zone.clone());
+        // Reading from memory cannot fail.
+        let _ = times.begin_part(first_lines, written.unwrap_or_else(Timestamp::now));
+
+        let mut unfinished_outputs = HashSet::new();
+        Box::new(move |line| {
+            // The parts of a line that a container runtime has split stay in one object.
+            let is_continuation = !unfinished_outputs.is_empty();
+            match container_entry(line) {
+                Some(entry) if !entry.is_complete => drop(unfinished_outputs.insert(entry.output)),
+                Some(entry) if is_continuation => drop(unfinished_outputs.remove(&entry.output)),
+                _ => {}
+            }
+            if is_continuation {
+                return None;
+            }
+
+            let time = times.own_time(line)?;
+            times.last = Some(time);
+            let time_ms = u64::try_from(time.as_millisecond()).ok()?;
+            (time_ms <= LATEST_MS).then_some(time_ms)
+        })
+    }
+}
+
+/// Reads a line of a container runtime, without parsing the JSON of other programs.
+fn container_entry(line: &[u8]) -> Option<Entry<'_>> {
+    if line.starts_with(b"{") && !line.starts_with(br#"{"log":"#) {
+        return None;
+    }
+    Entry::parse(line)
+}
