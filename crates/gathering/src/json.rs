@@ -29,10 +29,13 @@ impl Pointer {
         (text.is_empty() || text.starts_with('/')).then(|| Self(text.to_owned()))
     }
 
-    fn parts(&self) -> impl DoubleEndedIterator<Item = String> + '_ {
-        let name = |part: &str| part.replace("~1", "/").replace("~0", "~");
+    fn parts(&self) -> impl DoubleEndedIterator<Item = Cow<'_, str>> {
         let path = self.0.strip_prefix('/');
-        path.into_iter().flat_map(|path| path.split('/')).map(name)
+        let parts = path.into_iter().flat_map(|path| path.split('/'));
+        parts.map(|part| match part.contains('~') {
+            true => Cow::Owned(part.replace("~1", "/").replace("~0", "~")),
+            false => Cow::Borrowed(part),
+        })
     }
 
     /// The place of a member or an entry of the value at this place.
@@ -51,7 +54,7 @@ impl Pointer {
     pub fn of<'v>(&self, value: &'v RawValue) -> Option<&'v RawValue> {
         self.parts()
             .try_fold(value, |value, part| match value.get().as_bytes().first() {
-                Some(b'{') => object(value)?.get(part.as_str()).copied(),
+                Some(b'{') => object(value)?.get(part.as_ref()).copied(),
                 _ => list(value)?.get(part.parse::<usize>().ok()?).copied(),
             })
     }
@@ -82,7 +85,7 @@ impl Pointer {
     }
 
     /// The last name in the pointer. `None` for the top level.
-    pub(crate) fn name(&self) -> Option<String> {
+    pub(crate) fn name(&self) -> Option<Cow<'_, str>> {
         self.parts().next_back()
     }
 
@@ -94,7 +97,7 @@ impl Pointer {
 
     /// A document in which only this stands.
     pub fn document(&self, value: String) -> String {
-        let name = |part| Value::String(part).to_string();
+        let name = |part| Value::from(part).to_string();
         self.parts()
             .rev()
             .fold(value, |value, part| format!("{{{}:{value}}}", name(part)))
