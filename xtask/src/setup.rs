@@ -283,7 +283,11 @@ const LOG_WRITERS: [Need; 8] = [
 pub(crate) fn run() -> Result<()> {
     for_tests()?;
     // A test would install these too, but within its own time limit.
-    for package in [testing::python::REDIS_APPLICATIONS, testing::python::MOTO] {
+    for package in [
+        testing::python::REDIS_APPLICATIONS,
+        testing::python::MOTO,
+        testing::python::DUCKDB,
+    ] {
         testing::python::install(package).map_err(anyhow::Error::msg)?;
     }
     for_lints()?;

@@ -17,6 +17,9 @@ pub const REDIS_APPLICATIONS: &str = "celery==5.7.0 django==5.2.20 \
 /// which take minutes to install on a busy machine.
 pub const MOTO: &str = "moto[s3]==5.2.7 flask==3.1.3 flask-cors==6.0.5";
 
+/// Packages for DuckDB, and the client with which it reads S3 if it cannot download its extension `httpfs`.
+pub const DUCKDB: &str = "duckdb==2.0.0 s3fs==2026.9.0 aiobotocore==3.10.0";
+
 /// Arguments of pip. Python compiles the few modules that a test uses when it imports them.
 const INSTALL: [&str; 4] = [
     "install",

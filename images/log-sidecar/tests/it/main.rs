@@ -18,6 +18,7 @@ mod commands;
 mod crashes;
 mod descriptors;
 mod environment;
+mod in_place;
 mod lifecycle;
 mod management;
 mod offered;

@@ -1,0 +1,129 @@
+//! Reads an archive in a real store with other programs: DuckDB, `zstdcat` and `zcat`.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use testing::python::{self, checked};
+use testing::{Rng, child, seaweed};
+
+use crate::harness::{Rig, assert_same};
+
+const README: &str = include_str!("../../README.md");
+const READER: &str = include_str!("in_place/read.py");
+
+const DAYS: [&str; 3] = ["2024-02-28", "2024-02-29", "2024-03-01"];
+const RECORDS_PER_DAY: usize = 200;
+/// Size of the buffer of a C program that writes to a file.
+const BUFFER_BYTES: usize = 4096;
+/// The application is quiet for several times `cut.age` while the last line of its log has no end.
+const QUIET: Duration = Duration::from_millis(200);
+
+#[test]
+fn duckdb_counts_each_record_once_after_rotations_kills_and_buffered_writes() {
+    let Some(programs) = python::programs(python::DUCKDB) else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(folder.path()) else {
+        return;
+    };
+    let endpoint = format!("http://127.0.0.1:{port}");
+    thread::scope(|scope| {
+        scope.spawn(|| save_and_read(&programs, &endpoint, "zstd", "zstdcat"));
+        scope.spawn(|| save_and_read(&programs, &endpoint, "gzip", "zcat"));
+    });
+}
+
+fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompressor: &str) {
+    let keys =
+        format!("layout: lines\ndate-from: lines\ncompression: {compression}\ncut: {{age: 50ms}}");
+    let rig = Rig::s3(endpoint, "bucket", &keys);
+    rig.configure("*.log*");
+    let folder = format!("s3://bucket/{compression}");
+    let config = fs::read_to_string(rig.config()).unwrap();
+    let config = config.replace("s3://bucket/logs", &format!("{folder}/dt={{date}}"));
+    fs::write(rig.config(), config).unwrap();
+    let written = save_with_faults(&rig);
+
+    let query = query_of_readme().replace("s3://bucket/logs", &folder);
+    let objects = rig.path("objects");
+    let mut reader = child::command(programs.join("python"), &["-c", READER]);
+    reader.args([endpoint, &folder, &query]).arg(&objects);
+    reader.env("AWS_EC2_METADATA_DISABLED", "true");
+    let output = checked(&mut reader).unwrap_or_else(|error| panic!("{error}"));
+    let found: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let expected = DAYS.map(|day| json!([day, RECORDS_PER_DAY, RECORDS_PER_DAY]));
+    assert_eq!(found["rows"], json!(expected), "{found:#}");
+    let has_seal = found["keys"].to_string().contains("/seal");
+    assert!(has_seal, "the readers have met no seal: {found:#}");
+
+    let mut decompress = Command::new(decompressor);
+    let output = checked(decompress.stdin(File::open(objects).unwrap())).unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert_same(&sorted(&text), &sorted(&written), decompressor);
+}
+
+/// Writes the records of all days through a buffer, while the log is rotated and log-sidecar is killed.
+/// Returns all records.
+fn save_with_faults(rig: &Rig) -> String {
+    let mut rng = Rng::from_environment();
+    let text = records(&mut rng);
+    let mut written = 0;
+    let mut process = rig.start();
+    for round in 0.. {
+        let Some(block) = text.get(written..written + BUFFER_BYTES) else {
+            break;
+        };
+        rig.write("app.log", block);
+        written += block.len();
+        let whole_lines = text[..written].rfind('\n').unwrap() + 1;
+
+        if round % 2 == 0 {
+            rig.until_saved(whole_lines as u64);
+            thread::park_timeout(QUIET);
+        } else {
+            // The kill comes before, during or after the upload of this block.
+            thread::park_timeout(Duration::from_millis(rng.draw() % 150));
+            process.kill();
+            process = rig.start();
+        }
+
+        if round % 3 == 2 {
+            // A rotation saves an incomplete line as it is, so the application ends its line first.
+            let rest_of_line = text[written..].split_inclusive('\n').next().unwrap();
+            rig.write("app.log", rest_of_line);
+            written += rest_of_line.len();
+            let rotated = rig.logs().join(format!("app.log.{round}"));
+            fs::rename(rig.logs().join("app.log"), rotated).unwrap();
+        }
+    }
+    rig.write("app.log", &text[written..]);
+    assert_eq!(rig.stop(process), 0);
+    text
+}
+
+/// JSON lines of different lengths, each with its own `id`.
+fn records(rng: &mut Rng) -> String {
+    let mut text = String::new();
+    for id in 0..DAYS.len() * RECORDS_PER_DAY {
+        let time = format!("{}T12:00:00Z", DAYS[id / RECORDS_PER_DAY]);
+        let record = json!({"id": id, "time": time, "text": "x".repeat(rng.below(16))});
+        text += &format!("{record}\n");
+    }
+    text
+}
+
+fn query_of_readme() -> &'static str {
+    let (_, rest) = README.split_once("```sql\n").unwrap();
+    rest.split_once("```").unwrap().0
+}
+
+fn sorted(text: &str) -> String {
+    let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
+    lines.sort_unstable();
+    lines.concat()
+}
