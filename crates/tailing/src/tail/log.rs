@@ -31,6 +31,8 @@ pub(super) struct Log<F> {
     pub(super) proof: Proof,
     /// How rotation has replaced the log, according to the last search.
     pub(super) rotation: Rotation,
+    /// When a search first found that the log is rotated.
+    pub(super) rotated_ms: Option<u64>,
     /// Whether the file stays only for a program that may write to it: it is held open after its deletion, or
     /// `delete-after` has spared it.
     pub(super) is_kept: bool,
@@ -296,6 +298,7 @@ impl<F> Log<F> {
             is_unwritten: false,
             proof: Proof::Unasked,
             rotation: Rotation::None,
+            rotated_ms: None,
             is_kept: false,
             new_place: None,
         }

@@ -48,7 +48,7 @@ type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
 impl<D: Disk> Tail<D> {
     /// Notes for each log how rotation has replaced it. Only deleting and closing files, and saving an incomplete
     /// line, depend on that. `has_unnamed_files` says that files are followed which no pattern matches.
-    pub(super) fn mark_rotated(&mut self, has_unnamed_files: bool) {
+    pub(super) fn mark_rotated(&mut self, has_unnamed_files: bool, now: Now) {
         let is_concerned = |log: &Log<_>| {
             let is_open = log.state.followed().is_some_and(|it| it.file().is_some());
             let mut originals = numbered_original(file_name(&log.generation.path));
@@ -70,13 +70,17 @@ impl<D: Disk> Tail<D> {
         let mut changes = Vec::new();
         for (slot, log) in self.logs.iter() {
             let rotation = successors.rotation_of(*slot, log);
-            if rotation != log.rotation {
+            let is_newly_rotated = log.is_rotated() && log.rotated_ms.is_none();
+            if rotation != log.rotation || is_newly_rotated {
                 changes.push((*slot, rotation));
             }
         }
         for (slot, rotation) in changes {
             if let Some(log) = self.logs.get_mut(&slot) {
                 log.rotation = rotation;
+                if log.is_rotated() {
+                    log.rotated_ms.get_or_insert(now.ms);
+                }
             }
         }
     }

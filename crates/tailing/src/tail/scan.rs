@@ -95,7 +95,7 @@ impl<D: Disk> Tail<D> {
             false => self.search_beside(now),
         }
         self.look_at_unseen(now);
-        self.mark_rotated(has_unnamed_files);
+        self.mark_rotated(has_unnamed_files, now);
         self.paths_beside.clear();
         if self.scans == 0 {
             // No upload is due before the first search.

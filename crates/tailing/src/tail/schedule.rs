@@ -137,6 +137,7 @@ impl<D: Disk> Tail<D> {
             log.due_since.unwrap_or_default() + self.policy.age_ms,
             log.grown_ms + self.quiet_timeout_ms(),
             log.grown_ms + self.policy.idle_ms,
+            log.rotated_ms.unwrap_or(log.grown_ms) + self.quiet_timeout_ms(),
         ];
         let line_deadlines = line_deadlines.into_iter().filter(|_| log.unsaved() > 0);
         let deadlines = line_deadlines.chain([log.upload.retry_ms]);
@@ -168,7 +169,10 @@ impl<D: Disk> Tail<D> {
     /// Whether an incomplete last line has waited long enough to be uploaded without its line end.
     fn is_still(&self, log: &Log<D::File>, now: Now) -> bool {
         // An application that writes through a buffer sends the rest of the line with its next lines, however late.
-        let is_ending = self.draining.is_some() || log.is_rotated();
+        // After a rotation, it gets time to flush that buffer into the old file.
+        let may_flush = |rotated_ms| now.ms < rotated_ms + self.quiet_timeout_ms();
+        let is_left = log.is_rotated() && !log.rotated_ms.is_some_and(may_flush);
+        let is_ending = self.draining.is_some() || is_left;
         // Half a secret cannot be recognised, so such a line waits also when this process ends.
         let quiet_timeout_ms = if log.state.is_searched() || is_ending && !self.policy.whole_lines {
             self.quiet_timeout_ms()

@@ -63,6 +63,24 @@ fn a_rotation_saves_an_incomplete_line() {
 }
 
 #[test]
+fn an_application_may_end_its_line_just_after_a_rotation() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    files.write("a.log.1", "one\ntw", 0);
+    (1..30).for_each(|second| save(&mut tail, &store, at(second)));
+    files.write("a.log", "three\n", 29_500);
+    tail.policy.age_ms = 5000;
+    (30..33).for_each(|second| save(&mut tail, &store, at(second)));
+
+    files.write("a.log.1", "o\n", 32_500);
+    (33..60).for_each(|second| save(&mut tail, &store, at(second)));
+    let mut texts = texts(&store);
+    texts.sort();
+    assert_eq!(texts, ["one\n", "three\n", "two\n"]);
+}
+
+#[test]
 fn only_a_line_that_is_longer_than_an_object_is_cut() {
     let files = Files::default();
     let store = Objects::default();
