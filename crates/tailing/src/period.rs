@@ -5,9 +5,8 @@ use std::io;
 
 use memchr::{memchr_iter, memrchr};
 
-use crate::disk::File;
+use crate::disk::{File, Source};
 use crate::generation::Generation;
-use crate::save::Part;
 
 /// Each step back in time begins a generation. If one piece of a log has more steps than this, as with two clocks that
 /// write to one file, the earlier lines stay in the later folder. Otherwise each line could become an object.
@@ -29,6 +28,18 @@ pub type LineClock = Box<dyn FnMut(&[u8]) -> Option<u64>>;
 pub trait Timestamps: Sync {
     /// Returns a reader for a part of a log that begins with `first_lines`, and was last written to at `modified_ns`.
     fn clock(&self, first_lines: &[u8], modified_ns: u64) -> LineClock;
+}
+
+/// The part of a log that is uploaded next.
+pub(crate) struct Unsaved<'a, F> {
+    pub(crate) generation: &'a Generation,
+    pub(crate) source: &'a Source<F>,
+    /// Offset at which the part ends at the latest.
+    pub(crate) to: u64,
+    /// Whether a last line without a line end is uploaded as well.
+    pub(crate) whole: bool,
+    /// Time of the last write to the file, in nanoseconds since the epoch.
+    pub(crate) modified_ns: u64,
 }
 
 /// Which lines at the beginning of a part belong into the folder of its generation.
@@ -74,11 +85,11 @@ impl Period {
 ///
 /// A line without a time stays with the line before it. If no line has one, the time of the last write counts.
 pub(crate) fn first_run<F: File>(
-    part: &Part<F>,
+    part: &Unsaved<'_, F>,
     timestamps: &dyn Timestamps,
     buffer: &mut [u8],
 ) -> io::Result<Run> {
-    let generation = &part.generation;
+    let generation = part.generation;
     let has_hours = generation.has_hour_in_folder();
     let current = Period::of_folder(generation);
     let mut offset = generation.saved;
@@ -126,7 +137,7 @@ pub(crate) fn first_run<F: File>(
 }
 
 /// Whether the last object of a log has ended in the middle of a line.
-fn is_within_line<F: File>(part: &Part<F>) -> bool {
+fn is_within_line<F: File>(part: &Unsaved<'_, F>) -> bool {
     let Some(last_offset) = part.generation.saved.checked_sub(1) else {
         return false;
     };
@@ -138,7 +149,7 @@ fn is_within_line<F: File>(part: &Part<F>) -> bool {
 /// Reads whole lines, or a part of a line that is longer than the buffer. The result is empty if only an unfinished
 /// line is left, which the upload leaves out too.
 fn read_piece<'b, F: File>(
-    part: &Part<F>,
+    part: &Unsaved<'_, F>,
     offset: u64,
     buffer: &'b mut [u8],
 ) -> io::Result<&'b [u8]> {

@@ -15,7 +15,7 @@ use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
 use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_NS};
 use crate::journal::{Entry, Journal};
 use crate::object::{Content, Label, Packer, Range, Seal};
-use crate::period::{self, Period, Run, Timestamps};
+use crate::period::{self, Period, Run, Timestamps, Unsaved};
 use crate::prefix::Prefix;
 use crate::seal::{self, Layout};
 use crate::store::{Failure, Store, Stored};
@@ -131,8 +131,15 @@ impl<S: Store> Saver<'_, S> {
             return Ok(Outcome::Rewritten);
         }
 
+        let unsaved = Unsaved {
+            generation,
+            source: &part.source,
+            to: part.to,
+            whole: part.whole,
+            modified_ns: part.modified_ns,
+        };
         let run = match self.timestamps {
-            Some(timestamps) => period::first_run(part, timestamps, &mut self.packer.piece),
+            Some(timestamps) => period::first_run(&unsaved, timestamps, &mut self.packer.piece),
             None => Ok(Run::Until(part.to)),
         };
         let period_end = match run {
