@@ -83,11 +83,12 @@ fn leases_survive_a_restart_of_etcd() {
             is_possible,
             "the request was sent on an open connection: {failure:?}"
         );
-        let failure = renew(&a, "e", &first).await.unwrap_err();
-        assert!(
-            matches!(failure, Failure::NoQuorum(_)),
-            "no endpoint was reached: {failure:?}"
-        );
+        // If the deadline of a request cuts off its last attempt, the outcome is unknown even now.
+        wait_until("no endpoint is reached", async || {
+            let failure = renew(&a, "e", &first).await.unwrap_err();
+            matches!(failure, Failure::NoQuorum(_))
+        })
+        .await;
         place.server.revive().await;
         wait_until("it is renewed", async || {
             renew(&a, "e", &first).await.is_ok()
