@@ -115,6 +115,9 @@ struct TopKKeys {
 
 #[derive(Deserialize, JsonSchema)]
 struct PageKeys {
+    /// Whether `n` and `offset` are places in the JSON body, and not names in the URL.
+    #[serde(default)]
+    body: bool,
     /// Parameter for the number of entries: a name in the URL, such as `size`, or a place in the body, such as `/limit`.
     n: PageParameter,
     /// Parameter for the number of entries to skip, such as `from` or `/offset`.
@@ -135,7 +138,7 @@ struct AverageKeys {
 scalar!(pub(super) Place(Pointer), POINTER, Pointer::parse);
 scalar!(Url(Target), Target::parse);
 scalar!(TotalPlace(Total), TOTAL, total);
-scalar!(PageParameter(Parameter), PARAMETER, parameter);
+scalar!(PageParameter(String), PARAMETER, parameter_name);
 words!(
     MergeWord(MergeConfig),
     [
@@ -257,11 +260,7 @@ fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
         n: keys.n.0,
         offset: keys.offset.0,
         unique: keys.unique.map(|place| place.0),
-        page: keys.page.map(|page| Page {
-            n: page.n.0,
-            offset: page.offset.map(|name| name.0),
-            max: page.max.0,
-        }),
+        page: keys.page.map(|keys| page(keys, options)).transpose()?,
         total: keys.total.map(|total| total.0).unwrap_or_default(),
     })
 }
@@ -277,12 +276,24 @@ fn total(text: &str) -> Option<Total> {
     }
 }
 
-fn parameter(text: &str) -> Option<Parameter> {
-    if text.is_empty() {
-        return None;
-    }
-    Some(match Pointer::parse(text) {
-        Some(place) => Parameter::Body(place),
-        None => Parameter::Query(text.to_owned()),
+fn page(keys: PageKeys, options: &Field<'_>) -> Result<Page, ConfigError> {
+    let parameter = |PageParameter(name)| {
+        if !keys.body {
+            return Ok(Parameter::Query(name));
+        }
+        Pointer::parse(&name).map(Parameter::Body).ok_or_else(|| {
+            options.error(format!(
+                "page: `{name}` is not a place in the JSON body; begin it with a slash, as in /limit"
+            ))
+        })
+    };
+    Ok(Page {
+        n: parameter(keys.n)?,
+        offset: keys.offset.map(parameter).transpose()?,
+        max: keys.max.0,
     })
+}
+
+fn parameter_name(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
 }

@@ -299,7 +299,8 @@ fn a_page_in_the_body_is_changed_for_the_leaves_and_all_else_stays() {
         assert_eq!(request.header("content-encoding"), None);
         respond(stream, 200, JSON, json!([request.text()]).to_string())
     });
-    let topk = "{topk: {at: '', by: '', n: 2, page: {n: /top/k, offset: /from, max: 9}}}";
+    let topk =
+        "{topk: {at: '', by: '', n: 2, page: {body: true, n: /top/k, offset: /from, max: 9}}}";
     let root = root(&leaf, 2, "", &format!("merge: {topk}"));
     for (body, for_leaves, count) in [
         (

@@ -170,7 +170,7 @@ fn topk_query(rng: &mut Rng) -> Query {
 
     let sql = format!("{} {order_by}", select(&fields));
     let request = json!({"sql": sql, "limit": 1 + rng.below(15), "offset": rng.below(10)});
-    let page = "{n: /limit, offset: /offset}";
+    let page = "{body: true, n: /limit, offset: /offset}";
     Query {
         merger: format!("{{topk: {{at: /rows, by: {by}, text: {text}, n: 10, page: {page}}}}}"),
         divided: request.clone(),
