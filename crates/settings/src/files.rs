@@ -43,8 +43,13 @@ pub fn file_in_place_of_folder(folder: &Path) -> Option<&Path> {
 /// Checks that this process may write to a folder, or may create the folder if it is missing.
 ///
 /// # Errors
-/// The process lacks the permission, or the file system is read-only, for example.
+/// The process lacks the permission, the file system is read-only, or a file has the folder's name, for example.
 pub fn ensure_writable(folder: &Path) -> io::Result<()> {
+    if let Some(file) = file_in_place_of_folder(folder) {
+        let message = format!("{} is a file, not a folder", file.display());
+        return Err(io::Error::new(ErrorKind::NotADirectory, message));
+    }
+
     let existing = folder.ancestors().find(|ancestor| ancestor.exists());
     // A relative path without an existing part begins in the working directory.
     let existing = existing
@@ -88,6 +93,16 @@ pub(crate) fn decode(bytes: Vec<u8>) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_is_not_a_writable_folder() {
+        // This file can be written and executed, as a writable folder can.
+        let program = std::env::current_exe().unwrap();
+        for folder in [program.clone(), program.join("below")] {
+            let error = ensure_writable(&folder).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::NotADirectory);
+        }
+    }
 
     #[test]
     fn utf_8_and_utf_16_are_read_with_and_without_a_byte_order_mark() {
