@@ -339,7 +339,7 @@ impl StateStore {
         }
         let is_wanted = state.is_restored_at_start();
         let result = opened
-            .context("its file cannot be opened; it must be a regular file that this user may read")
+            .context("the saved state cannot be opened; it must be a regular file that this user may read")
             .and_then(|mut opened| {
                 if is_wanted {
                     file::restore(&mut opened, &self.image, state)

@@ -156,7 +156,8 @@ fn is_plain(endpoint: &str) -> bool {
 }
 
 fn folder(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>> {
-    std::fs::create_dir_all(&config.place).context("cannot create its folder")?;
+    std::fs::create_dir_all(&config.place)
+        .context("cannot create the folder in which the objects are stored")?;
     let folder = LocalFileSystem::new_with_prefix(&config.place)?;
     Ok(Arc::new(
         folder.with_fsync(true).with_automatic_cleanup(true),

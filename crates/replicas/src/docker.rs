@@ -251,8 +251,8 @@ impl Copies {
     async fn start(&mut self, number: u64) -> Result<String> {
         ensure!(
             !shares_network(&self.original) || !self.rules.address_variables.is_empty(),
-            "the container uses the network of the host or of another container, where a copy would find its ports \
-             taken"
+            "the container cannot be replicated: it uses the network of the host or of another container, so the ports \
+             of a copy would be in use already; give it a network of its own"
         );
         let name = self.copy_name(number);
         let description = describe_copy(&self.original, self.name(), number, &self.rules);

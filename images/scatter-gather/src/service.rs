@@ -91,7 +91,7 @@ async fn query(server: SocketAddr, name: &str) -> Result<Vec<String>> {
 
     let answer = Packet::parse(&answer)?;
     if answer.id() != id {
-        bail!("the DNS server sent the answer to another question");
+        bail!("the id in the DNS server's answer is not the id of the SRV query");
     }
     let mut hosts = Vec::new();
     for record in &answer.answers {

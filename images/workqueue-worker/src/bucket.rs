@@ -115,7 +115,7 @@ impl Bucket {
         let found = with_retries(get).await?;
         anyhow::ensure!(
             version(&found.meta) == version(object),
-            "the bucket object has changed during this command; repeat the command"
+            "an object in the bucket has changed between listing and download; repeat the command"
         );
         Ok(found)
     }

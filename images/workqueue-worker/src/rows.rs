@@ -186,7 +186,7 @@ impl RowReader {
         if self.name_template.is_some() {
             ensure!(
                 *count == 1,
-                "--name gives the name {name}, as it does for {first_place}; use a column whose values differ, or \
+                "--name gives this row the same name {name} as {first_place}; use a column whose values differ, or \
                  add {{number}}"
             );
             return Ok(name);

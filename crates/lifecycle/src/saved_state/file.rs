@@ -124,9 +124,9 @@ pub(super) fn write(
 /// Checks that a file is whole, and that this image can read its version.
 pub(super) fn verify(file: &mut File, image: &Image, version_max: u32) -> Result<Manifest> {
     let bytes = file.metadata()?.len();
-    let header: Header = serde_json::from_slice(&first_line(file)?)
-        .ok()
-        .context("it is damaged or not a saved state: its first line is not a valid header")?;
+    let header: Header = serde_json::from_slice(&first_line(file)?).ok().context(
+        "the saved state is damaged, or this is another file: its first line is not a valid header",
+    )?;
 
     file.rewind()?;
     let mut hashing = HashingWriter::new(io::sink(), u64::MAX);
@@ -139,18 +139,18 @@ pub(super) fn verify(file: &mut File, image: &Image, version_max: u32) -> Result
     (&*file).take(TRAILER_BYTES).read_to_end(&mut end)?;
     ensure!(
         end == trailer(&sha256).as_bytes(),
-        "it is damaged or incomplete: its checksum does not match"
+        "the saved state is damaged or incomplete: its checksum does not match"
     );
 
     ensure!(
         header.image == image.name,
-        "it has the state of {}, not of {}",
+        "the file has the saved state of {}, not of {}; a state can only be restored by the image that saved it",
         header.image,
         image.name
     );
     ensure!(
         header.version <= version_max,
-        "it has version {} of the state, and this program reads versions up to {version_max}; use {} {} or newer",
+        "the saved state has format version {}, and this program reads versions up to {version_max}; use {} {} or newer",
         header.version,
         image.name,
         header.image_version

@@ -101,7 +101,7 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
             assert!(
                 error
                     .to_string()
-                    .contains("example.state was refused at the start: it is damaged"),
+                    .contains("example.state was refused at the start: the saved state is damaged"),
                 "{error}"
             );
         }

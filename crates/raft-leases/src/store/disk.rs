@@ -89,7 +89,9 @@ impl DiskStore {
         builder.set_cache_size(CACHE_BYTES);
         let database = match builder.create_with_backend(backend) {
             Ok(database) => database,
-            Err(DatabaseError::DatabaseAlreadyOpen) => bail!("another process is using it"),
+            Err(DatabaseError::DatabaseAlreadyOpen) => bail!(
+                "another process is using the data folder; give each member a --data-dir of its own"
+            ),
             Err(error) => return Err(error.into()),
         };
         check_format(&database)?;
@@ -159,7 +161,7 @@ impl Store for DiskStore {
             return Ok(None);
         };
         decode(bytes.value(), Identity::read)
-            .context("cannot read the identity of this member")
+            .context("the record with this member's name and group is damaged")
             .map(Some)
     }
 

@@ -330,7 +330,7 @@ impl State {
             return Ok(hook);
         }
         let hook = self.save.as_ref().context(
-            "--save is not set, and --save-after-exit runs only after the program has ended",
+            "the state cannot be saved while the program runs: --save is not set, and --save-after-exit runs only after the program has ended",
         )?;
 
         // A hook that finds no program may print nothing, and that would replace a good state.
@@ -341,7 +341,7 @@ impl State {
         let lacks_state = self.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
         ensure!(
             !lacks_state,
-            "the hook --restore has not succeeded since the program started"
+            "the hook --restore has not succeeded since the program started, so saving could replace a good state with an empty one"
         );
         Ok(hook)
     }
@@ -369,7 +369,7 @@ impl State {
             .is_ok();
         ensure!(
             has_passed || self.startup.is_none(),
-            "the program has not passed --startup yet, so its state may be incomplete"
+            "the program has not passed --startup yet, so its state may be incomplete and is not saved"
         );
         Ok(has_passed)
     }
@@ -505,7 +505,12 @@ fn keep_previous(file: &Path) -> Result<()> {
     // A save replaces the file and never changes it, so a link is as good as a copy, and needs no room.
     fs::hard_link(file, &copy)
         .or_else(|_| fs::copy(file, &copy).and_then(|_| File::open(&copy)?.sync_all()))
-        .with_context(|| format!("keeping the previous state as {} failed", copy.display()))?;
+        .with_context(|| {
+            format!(
+                "copying the saved state to {} before it is replaced failed",
+                copy.display()
+            )
+        })?;
     let copy = copy.display().to_string();
     tracing::warn!(
         copy,

@@ -117,15 +117,16 @@ fn read_text(input: &mut dyn Read) -> Result<String> {
     input.take(bytes_max + 1).read_to_end(&mut bytes)?;
     ensure!(
         bytes.len() as u64 <= bytes_max,
-        "it has more than {bytes_max} bytes, which is half the memory of this process"
+        "the saved state has more than {bytes_max} bytes, which is half the memory of this process; raise the memory limit to restore it"
     );
-    String::from_utf8(bytes).context("it is not text in UTF-8")
+    String::from_utf8(bytes).context("the saved state is damaged: it is not text in UTF-8")
 }
 
 fn parse_lines(text: &str) -> impl Iterator<Item = Result<SavedSeries>> {
     // The first line of the file is the header, which the management interface has read.
     let numbered_lines = text.lines().zip(2_u64..);
     numbered_lines.map(|(line, number)| {
-        format::parse(line).with_context(|| format!("line {number} is not a valid series"))
+        format::parse(line)
+            .with_context(|| format!("line {number} of the saved state is not a valid series"))
     })
 }

@@ -233,18 +233,20 @@ fn remove_abandoned_socket(path: &Path) -> anyhow::Result<()> {
         return Ok(());
     };
     if !metadata.file_type().is_socket() {
-        anyhow::bail!("the file exists already and is not a socket; delete it or use another path");
+        anyhow::bail!(
+            "a file that is not a socket has the path of this Unix socket; delete it or use another path"
+        );
     }
 
     match UnixDatagram::unbound()?.connect(path) {
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => anyhow::bail!(
-            "the file exists already, and connecting to it failed: {error}; delete it if no other \
+            "the socket file exists already, and connecting to it failed: {error}; delete it if no other \
              process uses it"
         ),
         Ok(()) => anyhow::bail!(
-            "the file exists already, and another process listens on it; stop that process or use \
+            "the socket file exists already, and another process listens on it; stop that process or use \
              another path"
         ),
     }
@@ -304,11 +306,12 @@ fn extend_counter(known: u64, low: u32) -> u64 {
 
 /// Binds `host:port`; without a host, on all addresses of both families where there are two.
 fn bind(address: &str, kind: Type) -> anyhow::Result<Socket> {
-    let (host, port) = address.rsplit_once(':').context("expected host:port")?;
-    let port: u16 = port
-        .parse()
-        .ok()
-        .context("expected a port from 0 to 65535 after the colon")?;
+    let (host, port) = address.rsplit_once(':').context(
+        "the address to listen on has no port; expected host:port, such as 127.0.0.1:8125",
+    )?;
+    let port: u16 = port.parse().ok().context(
+        "the address to listen on is invalid: expected a port from 0 to 65535 after the colon",
+    )?;
     let host = host
         .strip_prefix('[')
         .and_then(|host| host.strip_suffix(']'))
@@ -358,7 +361,7 @@ fn bind_to(address: SocketAddr, kind: Type) -> std::io::Result<Socket> {
 fn local_address(socket: &Socket) -> anyhow::Result<String> {
     let address = socket.local_addr()?.as_socket();
     Ok(address
-        .context("the kernel reports no address for the socket")?
+        .context("the kernel reports no IP address for the listening socket")?
         .to_string())
 }
 

@@ -65,7 +65,7 @@ impl SavedState for SavedQueue {
         let broker = self
             .broker
             .get()
-            .context("the queue is not open yet; try again when the process is ready")?;
+            .context("the queue cannot be saved, because it is not open yet; try again when the process is ready")?;
         let is_last = self.handle.state() == State::Saving;
         if is_last && let Some(worker) = self.worker.get() {
             // An item that is saved as running would count as a crash after the restore. The pause keeps the queue

@@ -20,7 +20,7 @@ pub(super) fn explained(error: Error) -> Error {
     let may_answer_later = matches!(kind, ProblemKind::Silent | ProblemKind::Unavailable);
     match may_answer_later && !is_about_name(of_store) {
         true => error.context(Unavailable(format!(
-            "its blob store does not answer: {reason}"
+            "the queue's blob store does not answer: {reason}"
         ))),
         false => error.context(format!(
             "the blob store did not store or return a file: {reason}"

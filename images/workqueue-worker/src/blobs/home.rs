@@ -35,7 +35,7 @@ pub(super) struct EarlierHome {
 impl Home {
     pub(super) fn parse(record: &[u8]) -> Result<Self> {
         serde_json::from_slice(record).context(
-            "the data of the queue is damaged: the place of its stored files cannot be read; \
+            "the data of the queue is damaged: the record that names its blob store is not valid; \
              restore the state folder from a backup",
         )
     }

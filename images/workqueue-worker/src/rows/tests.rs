@@ -116,7 +116,10 @@ fn names_from_columns_must_differ_and_stay_in_their_folder() {
     assert_eq!(names(&rows), ["row-1", "row-2"]);
 
     for (text, expected) in [
-        ("{\"id\": 1}\n{\"id\": 1}", "as it does for t: line 1"),
+        (
+            "{\"id\": 1}\n{\"id\": 1}",
+            "the same name 1.txt as t: line 1",
+        ),
         ("{\"id\": \"../a\"}", "not a relative file name"),
         ("{\"ID\": 1}", "there are {number}, {meta.ID}"),
     ] {

@@ -24,8 +24,8 @@ pub(super) fn write(
     let path = state.join(format!("{NAME_START}{}{NAME_END}", random_name()?));
     let items = write_file(copy, &path, still_alive).with_context(|| {
         format!(
-            "the Redis server has another state of the queue than this process, and saving the copy of this process \
-             in {} failed",
+            "the queue on Redis differs from the copy that this process has, and exporting that copy to the folder {} \
+             as a backup failed",
             state.display()
         )
     })?;

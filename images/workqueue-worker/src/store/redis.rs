@@ -318,7 +318,9 @@ impl RedisRecords {
             // This process was paused. The server knows whether the queue has another owner by now.
             Some(_) => self.renew(),
             None => {
-                bail!("this process cannot change the queue on Redis, because it is not its owner")
+                bail!(
+                    "this process cannot change the queue on Redis: only the process that holds the queue's lease may write"
+                )
             }
         }
     }

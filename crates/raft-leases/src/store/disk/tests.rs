@@ -102,7 +102,10 @@ fn a_second_process_gets_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let first = DiskStore::open(folder.path()).unwrap();
     let error = format!("{:#}", DiskStore::open(folder.path()).unwrap_err());
-    assert!(error.ends_with("another process is using it"), "{error}");
+    assert!(
+        error.contains("another process is using the data folder"),
+        "{error}"
+    );
     drop(first);
     DiskStore::open(folder.path()).unwrap();
 }

@@ -169,7 +169,7 @@ impl QueueThread {
     /// Lets all requests go to the process at this URL.
     fn forward_to(&mut self, url: &str) -> Result<()> {
         let client = Client::new(url, &self.tokens, self.runtime.clone()).context(
-            "the process that serves the queue has an --advertise-url that cannot be used",
+            "requests cannot be forwarded to the process that serves the queue; check its --advertise-url",
         )?;
         info!(
             url = client.shown(),

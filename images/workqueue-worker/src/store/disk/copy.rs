@@ -118,7 +118,7 @@ fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
     Ok((
         copy,
         label.context(
-            "the local copy of the queue on Redis does not say which state of the queue it holds",
+            "the file with this process's copy of the Redis queue is damaged: it lacks the record that names the queue and its history",
         )?,
     ))
 }

@@ -158,6 +158,8 @@ impl Values {
         if text.is_empty() {
             return Ok(None);
         }
-        serde_json::from_str(text).with_context(|| format!("its field {name} cannot be read"))
+        serde_json::from_str(text).with_context(|| {
+            format!("the field {name} of the queue's description on Redis is not valid JSON")
+        })
     }
 }
