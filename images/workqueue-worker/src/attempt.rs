@@ -600,7 +600,7 @@ pub(crate) fn keep_log(item: &Item, folder: &Path, source: &dyn Source) -> Optio
 /// The name leads out of the folder.
 pub(crate) fn within(folder: &Path, name: &str) -> Result<PathBuf> {
     if !is_inside(name) {
-        bail!("invalid file name {name}: it leads out of its folder");
+        bail!("invalid file name {name:?}: expected a relative path that stays in its folder");
     }
     let path = folder.join(OsString::from_vec(decoded(name)));
     if let Some(parent) = path.parent()

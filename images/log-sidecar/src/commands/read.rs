@@ -99,7 +99,7 @@ impl Asked<'_> {
                 is_incomplete = true;
             } else {
                 result.with_context(|| {
-                    format!("reading the stored object {key}, or writing its lines, failed")
+                    format!("the object {key} was downloaded, but its lines cannot be written")
                 })?;
             }
         }

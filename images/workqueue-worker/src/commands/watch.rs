@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use queue::ask;
 use tokio::time::sleep;
 
@@ -45,8 +45,10 @@ impl QueueCommand<'_> {
             .flatten()
             .collect();
         for folder in &folders {
+            let metadata = fs::metadata(folder)
+                .with_context(|| format!("cannot watch the folder {}", folder.display()))?;
             ensure!(
-                folder.is_dir(),
+                metadata.is_dir(),
                 "{} cannot be watched, because it is not a folder",
                 folder.display()
             );

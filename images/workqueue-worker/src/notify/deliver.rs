@@ -210,7 +210,7 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
             bail!("the notification command {program} failed: {reason}")
         }
         Ended::Lost | Ended::Stopped => {
-            bail!("the worker stopped the notification command {program}, or lost contact with it")
+            bail!("internal error: the notification command {program} ended without an exit code")
         }
     }
 }
