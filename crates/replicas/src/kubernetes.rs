@@ -67,8 +67,8 @@ impl Workload {
         };
 
         let base = Url::parse(&server.url).context(
-            "the URL of the Kubernetes API server is invalid; check --replicate-api, or without that flag \
-             KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT",
+            "the URL of the Kubernetes API server is invalid; check --replicate-api or --kubernetes-url, \
+             or without these flags KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT",
         )?;
         let mut http = http_client::builder(&[&server.url]);
         let mut token_file = None;
