@@ -16,7 +16,7 @@ const FLOOD: u64 = 1_000_000;
 /// Query for the number of mails that the adapter has counted.
 const SENT: &str = "sum(mailer_sent_total)";
 /// Metric with the time at which the JVM started.
-const STARTED: &str = "jvm_start_time_seconds";
+const STARTED: &str = "process_start_time_seconds{job=\"shop\"}";
 
 pub(super) fn run(args: &Args) -> Result<()> {
     step(
