@@ -140,7 +140,8 @@ async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Le
             Err(RequestError::Held) => {}
             Err(RequestError::Refused(reason)) => {
                 anyhow::bail!(
-                    "the command is not started: the leader-elector at {} refused the request for a lease: {reason}",
+                    "the command is not started: the leader-elector at {} refused the request \
+                     for a lease: {reason}",
                     sidecar.address()
                 )
             }

@@ -330,7 +330,8 @@ impl State {
             return Ok(hook);
         }
         let hook = self.save.as_ref().context(
-            "the state cannot be saved while the program runs: --save is not set, and --save-after-exit runs only after the program has ended",
+            "the state cannot be saved while the program runs: --save is not set, and --save-after-exit \
+             runs only after the program has ended",
         )?;
 
         // A hook that finds no program may print nothing, and that would replace a good state.
@@ -341,7 +342,8 @@ impl State {
         let lacks_state = self.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
         ensure!(
             !lacks_state,
-            "the hook --restore has not succeeded since the program started, so saving could replace a good state with an empty one"
+            "the hook --restore has not succeeded since the program started, so saving could replace a good state \
+             with an empty one"
         );
         Ok(hook)
     }

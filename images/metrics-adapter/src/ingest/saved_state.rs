@@ -117,7 +117,8 @@ fn read_text(input: &mut dyn Read) -> Result<String> {
     input.take(bytes_max + 1).read_to_end(&mut bytes)?;
     ensure!(
         bytes.len() as u64 <= bytes_max,
-        "the saved state has more than {bytes_max} bytes, which is half the memory of this process; raise the memory limit to restore it"
+        "the saved state has more than {bytes_max} bytes, which is half the memory of this process; \
+         raise the memory limit to restore it"
     );
     String::from_utf8(bytes).context("the saved state is damaged: it is not text in UTF-8")
 }

@@ -234,7 +234,7 @@ fn remove_abandoned_socket(path: &Path) -> anyhow::Result<()> {
     };
     if !metadata.file_type().is_socket() {
         anyhow::bail!(
-            "a file that is not a socket has the path of this Unix socket; delete it or use another path"
+            "the path of the Unix socket is taken by another kind of file; delete that file or use another path"
         );
     }
 

@@ -116,8 +116,8 @@ fn find_delimiter(text: &str) -> Result<u8> {
             .find(|(_, widths)| is_below_title(widths))
         {
             bail!(
-                "the first row has one column, but other rows have the delimiter {:?}; remove any title above the header. If the \
-                 table has only one column, add `--delimiter ,`",
+                "the first row has one column, but other rows have the delimiter {:?}; remove any title above the \
+                 header. If the table has only one column, add `--delimiter ,`",
                 char::from(*delimiter)
             );
         }

@@ -103,7 +103,7 @@ fn a_second_process_gets_an_error() {
     let first = DiskStore::open(folder.path()).unwrap();
     let error = format!("{:#}", DiskStore::open(folder.path()).unwrap_err());
     assert!(
-        error.contains("another process is using the data folder"),
+        error.ends_with("is using the data folder; give each member a --data-dir of its own"),
         "{error}"
     );
     drop(first);

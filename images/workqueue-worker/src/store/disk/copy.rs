@@ -118,7 +118,7 @@ fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
     Ok((
         copy,
         label.context(
-            "the file with this process's copy of the Redis queue is damaged: it lacks the record that names the queue and its history",
+            "the local copy of the Redis queue is damaged: the record that identifies the queue is missing",
         )?,
     ))
 }
