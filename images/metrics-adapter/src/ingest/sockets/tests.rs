@@ -168,9 +168,13 @@ fn files_of_others_are_not_replaced_by_the_socket() {
     std::os::unix::fs::symlink("missing", &link).unwrap();
     let _server = std::os::unix::net::UnixListener::bind(&stream).unwrap();
 
-    for path in [file, link, stream] {
+    for (path, reason) in [
+        (file, "taken by another kind of file"),
+        (link, "taken by another kind of file"),
+        (stream, "the socket file exists already"),
+    ] {
         let error = Datagrams::unix(&path, 0o755, Protocol::Statsd, 0).unwrap_err();
-        assert!(format!("{error:#}").contains("exists already"), "{error:#}");
+        assert!(format!("{error:#}").contains(reason), "{error:#}");
         assert!(path.symlink_metadata().is_ok());
     }
 }
