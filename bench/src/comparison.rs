@@ -3,9 +3,6 @@
 use crate::figures::Rounds;
 use crate::table::number;
 
-/// Rounds with at most this spread are steady: their median is a result even if the other program
-/// has nearly the same.
-const STEADY_SPREAD_MAX: f64 = 0.25;
 /// Medians that are closer than this factor count as equal.
 const CLEAR_FACTOR_MIN: f64 = 1.03;
 
@@ -95,11 +92,18 @@ impl Comparison {
         }
     }
 
-    /// Whether the ratio says something about the programs, and not only about the machine.
-    pub(crate) fn is_reliable(&self) -> bool {
-        let is_positive = self.ours.median() > 0.0 && self.theirs.median() > 0.0;
-        let is_steady = self.ours.spread().max(self.theirs.spread()) <= STEADY_SPREAD_MAX;
-        is_positive && self.ratio().is_normal() && (is_steady || self.is_clear())
+    /// The advantage, or 1 if the difference is within the noise.
+    pub(crate) fn clear_advantage(&self) -> f64 {
+        if self.is_clear() {
+            self.advantage()
+        } else {
+            1.0
+        }
+    }
+
+    /// Whether both medians are above zero, so that their ratio has a meaning.
+    pub(crate) fn has_ratio(&self) -> bool {
+        self.ours.median() > 0.0 && self.theirs.median() > 0.0
     }
 
     /// Whether the medians differ, and the ranges of the two programs do not overlap.

@@ -12,24 +12,29 @@ pub(crate) struct Headline<'a> {
 }
 
 /// Returns the first comparison with the label `ordinary`, and then those with the highest and the
-/// lowest advantage among all reliable ones. A comparison with two roles is returned once.
+/// lowest advantage. A difference within the noise counts as a tie. A comparison with two roles is
+/// returned once.
 pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<Headline<'a>>> {
     let first = all
         .iter()
         .find(|comparison| comparison.case.label == ordinary)
         .with_context(|| format!("the ordinary case \"{ordinary}\" was not measured"))?;
 
-    let mut reliable: Vec<&Comparison> = all
+    let mut ranked: Vec<&Comparison> = all
         .iter()
-        .filter(|comparison| comparison.is_reliable())
+        .filter(|comparison| comparison.has_ratio())
         .collect();
-    reliable.sort_by(|a, b| a.advantage().total_cmp(&b.advantage()));
+    ranked.sort_by(|a, b| {
+        let order_of_ties = a.advantage().total_cmp(&b.advantage());
+        let order = a.clear_advantage().total_cmp(&b.clear_advantage());
+        order.then(order_of_ties)
+    });
 
     let mut headlines = vec![Headline {
         role: "ordinary".to_owned(),
         comparison: first,
     }];
-    for (role, chosen) in [("best", reliable.last()), ("worst", reliable.first())] {
+    for (role, chosen) in [("best", ranked.last()), ("worst", ranked.first())] {
         let Some(&comparison) = chosen else {
             continue;
         };
@@ -88,18 +93,27 @@ mod tests {
     }
 
     #[test]
-    fn noise_is_neither_best_nor_worst() {
+    fn a_clear_difference_outranks_noise() {
         let all = [
             cost("get", &[9.0], &[10.0]),
             cost("pipelined", &[1.0], &[2.0]),
-            cost("equal", &[9.9, 10.0, 10.1], &[9.8, 10.0, 10.2]),
+            cost("memory", &[11.0], &[10.0]),
             cost("lucky", &[1.0, 1.0, 9.0], &[2.0, 8.0, 9.0]),
             cost("unlucky", &[2.0, 8.0, 9.0], &[1.0, 1.0, 9.0]),
             cost("negative", &[-0.6], &[-0.1]),
             cost("zero", &[0.0], &[1.0]),
         ];
-        let expected = ["ordinary: get", "best: pipelined", "worst: equal"];
+        let expected = ["ordinary: get", "best: pipelined", "worst: memory"];
         assert_eq!(chosen(&all), expected);
+    }
+
+    #[test]
+    fn a_tie_is_worse_than_any_win() {
+        let all = [
+            cost("get", &[9.0], &[10.0]),
+            cost("start", &[2.0, 8.0, 9.0], &[1.0, 7.0, 9.0]),
+        ];
+        assert_eq!(chosen(&all), ["ordinary and best: get", "worst: start"]);
     }
 
     #[test]

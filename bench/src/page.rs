@@ -14,7 +14,7 @@ const SHORT_INTRODUCTION: &str = "\
 # Benchmarks
 
 Each image and a peer do the same work on the same machine, in turn.
-Each table begins with the ordinary case. The best and the worst case follow, out of [all comparisons](../bench/results.md) whose ratio is more than noise.
+Each table begins with the ordinary case. The best and the worst case follow, out of [all comparisons](../bench/results.md); a difference within the noise counts as a tie.
 
 Figures are medians of several rounds. The spread in parentheses is the range of the rounds in per cent of the median, without the highest and the lowest tenth of them.
 The ratio is the image's figure divided by the peer's. One MB is 1,000,000 bytes.
