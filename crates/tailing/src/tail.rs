@@ -520,8 +520,8 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Begins a new log in a file whose content was replaced. The unsaved rest of the old log may be in memory
-    /// or in a copy.
+    /// Begins a new log in a file whose content was replaced, unless the new content may be a copy of another log.
+    /// The unsaved rest of the old log may be in memory or in a copy.
     fn replace(&mut self, slot: usize, stat: Stat, now: Now) {
         let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
@@ -554,10 +554,18 @@ impl<D: Disk> Tail<D> {
         } else {
             tracing::debug!(target: LOG_TARGET, %path, "the file has other content than before; it is saved as a new log");
         }
+        let was_rotated = log.is_rotated();
         log.apply(Event::Replaced, now.ms, scans);
         self.disown(slot);
         self.rescan = true;
-        if !is_wiped && !self.owners.contains_key(&stat.inode) {
+        if is_wiped || self.owners.contains_key(&stat.inode) {
+            return;
+        }
+
+        // `cp app.log app.log.1` writes each copy into the file of the one before.
+        if was_rotated || self.has_name_of_copy(&found, now) {
+            self.add_overwritten(found, file, now);
+        } else {
             self.begin(found, file, None, now);
         }
     }

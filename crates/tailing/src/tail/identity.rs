@@ -55,7 +55,9 @@ pub(super) enum Answer {
 impl<F: File> Log<F> {
     /// Whether the file at `path` continues this log, whose own file is gone or has other content.
     pub(super) fn continues_in(&self, path: &Path, file: &F, stat: &Stat) -> Answer {
-        let is_same_file = stat.inode == self.generation.inode;
+        // A file that is overwritten with the same lines has a new log.
+        let is_overwritten = matches!(self.state, State::Replaced(_));
+        let is_same_file = stat.inode == self.generation.inode && !is_overwritten;
         let may_be_copy = || {
             self.may_be_copied_to(path, stat)
                 && self.may_have_moved_to(path, stat)

@@ -61,18 +61,29 @@ impl<D: Disk> Tail<D> {
             return;
         }
 
-        let unidentified = UnidentifiedFile {
-            found,
-            file: None,
-            sequence,
-            stat: Stat::default(),
-            since_ms: now.ms,
-            looked_ms: 0,
-            copy_of: None,
-            is_proven_copy: false,
-        };
+        let unidentified = UnidentifiedFile::new(found, sequence, now);
         self.unidentified_files.insert(inode, unidentified);
         self.decide(inode, now);
+    }
+
+    /// Keeps an overwritten file for identification, which begins when all logs have been checked.
+    pub(super) fn add_overwritten(&mut self, found: Found, file: Arc<D::File>, now: Now) {
+        let stat = found.stat;
+        let unidentified = UnidentifiedFile {
+            file: Some(file),
+            stat,
+            ..UnidentifiedFile::new(found, None, now)
+        };
+        if !self.unidentified_files.contains_key(&stat.inode) {
+            self.unidentified_files.insert(stat.inode, unidentified);
+        }
+    }
+
+    /// Whether rotation may give the name of this file to a copy of a known log.
+    pub(super) fn has_name_of_copy(&mut self, found: &Found, now: Now) -> bool {
+        self.update_lists(now);
+        let names = self.names_of_originals(found);
+        self.logs.with_hashes(&names).next().is_some()
     }
 
     /// Checks the unassigned files that may have changed.
@@ -430,13 +441,15 @@ impl<D: Disk> Tail<D> {
             let Some(log) = self.logs.get(slot) else {
                 continue;
             };
-            let is_packed = log
-                .state
-                .followed()
-                .is_some_and(|followed| followed.stat.is_packed);
-            let may_be_copy = is_packed
-                && log.generation.stream == unidentified.found.stream
-                && is_copy_name(name, file_name(&log.generation.path), true);
+            let Some(archive) = log.state.followed().filter(|it| it.stat.is_packed) else {
+                continue;
+            };
+            let archive_name = file_name(&log.generation.path);
+            // An archive that is unpacked and packed again keeps its name and its time.
+            let is_packed_again =
+                name == archive_name && archive.stat.modified_ns == stat.modified_ns;
+            let may_be_copy = log.generation.stream == unidentified.found.stream
+                && (is_packed_again || is_copy_name(name, archive_name, true));
             if !may_be_copy {
                 continue;
             }
@@ -527,6 +540,19 @@ fn is_being_wiped(file: &impl File, stat: &Stat, now: Now) -> bool {
 // === impl UnidentifiedFile ===
 
 impl<F> UnidentifiedFile<F> {
+    fn new(found: Found, sequence: Option<u32>, now: Now) -> Self {
+        Self {
+            found,
+            file: None,
+            sequence,
+            stat: Stat::default(),
+            since_ms: now.ms,
+            looked_ms: 0,
+            copy_of: None,
+            is_proven_copy: false,
+        }
+    }
+
     /// Bytes that may have to be saved.
     pub(super) fn unsaved(&self) -> u64 {
         let has_copied_size = self.copy_of.is_some_and(|(_, size)| size == self.stat.size);

@@ -59,6 +59,78 @@ fn a_copy_whose_original_is_emptied_is_left_out() {
 }
 
 #[test]
+fn a_copy_that_overwrites_the_previous_copy_is_left_out() {
+    for pattern in ["*.log*", "*.log"] {
+        for copy in ["app.log.1", "app.log.old"] {
+            for is_stopped in [false, true] {
+                let mut volume = Volume::new(pattern, "");
+                volume.append(copy, "");
+                for day in ["1", "2", "3"] {
+                    volume.append("app.log", &format!("{day} early\n"));
+                    volume.run(15);
+                    if is_stopped {
+                        volume.stop();
+                    }
+                    volume.append("app.log", &format!("{day} late\n"));
+                    fs::copy(volume.path("app.log"), volume.path(copy)).unwrap();
+                    fs::write(volume.path("app.log"), "").unwrap();
+                    volume.run(15);
+                }
+                let lines = [
+                    "1 early", "1 late", "2 early", "2 late", "3 early", "3 late",
+                ];
+                assert_eq!(volume.saved(), lines, "{pattern} {copy} {is_stopped}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_copy_from_before_the_first_start_may_be_overwritten() {
+    let mut volume = Volume::new("*.log*", "");
+    volume.append("app.log.old", "first\n");
+    volume.append("app.log", "second\n");
+    volume.run(15);
+    fs::copy(volume.path("app.log"), volume.path("app.log.old")).unwrap();
+    fs::write(volume.path("app.log"), "").unwrap();
+    volume.run(15);
+    assert_eq!(volume.saved(), ["first", "second"]);
+}
+
+#[test]
+fn a_copy_with_the_lines_of_the_previous_copy_is_saved_once() {
+    for is_original_seen in [false, true] {
+        let mut volume = Volume::new("*.log*", "");
+        for _ in 0..3 {
+            volume.append("app.log", TEXT);
+            if is_original_seen {
+                volume.run(15);
+            }
+            fs::copy(volume.path("app.log"), volume.path("app.log.1")).unwrap();
+            fs::write(volume.path("app.log"), "").unwrap();
+            volume.run(15);
+        }
+        assert_eq!(volume.saved().len(), 3, "{is_original_seen}");
+    }
+}
+
+#[test]
+fn new_lines_in_a_rotated_file_that_was_emptied_are_saved() {
+    for pattern in ["*.log*", "*.log"] {
+        let mut volume = Volume::new(pattern, "");
+        volume.append("app.log", "first\n");
+        volume.run(3);
+        volume.rename("app.log", "app.log.1");
+        volume.run(3);
+        fs::write(volume.path("app.log.1"), "").unwrap();
+        volume.run(3);
+        volume.append("app.log.1", "second\n");
+        volume.run(15);
+        assert_eq!(volume.saved(), ["first", "second"], "{pattern}");
+    }
+}
+
+#[test]
 fn a_log_that_is_created_again_between_two_starts_is_saved_again() {
     for name in ["backup.log", "backup-2.log", "backup.log.2"] {
         let mut volume = Volume::new("*.log*", "");
