@@ -10,20 +10,24 @@ use anyhow::{Context, Result, ensure};
 use super::{VERSION, append};
 use crate::process::{chosen_images, command};
 
-/// The files and folders in the archive. The fragments, the manifests and the alerts refer to their pages of the
-/// manual, and the configuration files of the recipes to their schemas.
-const PATHS: [&str; 8] = [
+/// The files and folders in the archive. The fragments, the manifests and the alerts refer to pages of the manual,
+/// which link to each other, and the configuration files of the recipes refer to their schemas.
+const PATHS: [&str; 11] = [
     "compose",
     "kubernetes",
     "monitoring",
     "schemas",
-    "docs/alerts.md",
-    "docs/compose.md",
-    "docs/helm.md",
-    "docs/kubernetes.md",
+    "docs",
+    "images/*/README.md",
+    "bench/results.md",
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
 ];
 
-/// An archive with the recipes and the alerts. With a registry, `docker compose up` pulls the images from there.
+/// An archive with the recipes, the alerts and the manual. With a registry, `docker compose up` pulls the images from
+/// there.
 pub(super) fn archive(registry: Option<&str>, modified: u64) -> Result<Vec<u8>> {
     let mut list = command("git", &["ls-files", "-z"]);
     list.args(PATHS);
@@ -38,11 +42,15 @@ pub(super) fn archive(registry: Option<&str>, modified: u64) -> Result<Vec<u8>> 
 
     let mut archive = tar::Builder::new(Vec::new());
     for path in paths.split_terminator('\0') {
-        let text = fs::read_to_string(e2e::root().join(path))
+        let bytes = fs::read(e2e::root().join(path))
             .with_context(|| format!("cannot read {path} for the archive of recipes"))?;
-        let text = with_published_names(&text, registry)?;
+        let bytes = match String::from_utf8(bytes) {
+            Ok(text) => with_published_names(&text, registry)?.into_bytes(),
+            // Screenshots are not text.
+            Err(error) => error.into_bytes(),
+        };
         let name = format!("container-patterns-{VERSION}/{path}");
-        append(&mut archive, &name, text.as_bytes(), 0o644, modified)?;
+        append(&mut archive, &name, &bytes, 0o644, modified)?;
     }
     Ok(archive.into_inner()?)
 }
@@ -63,6 +71,22 @@ pub(super) fn with_published_names(text: &str, registry: Option<&str>) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_archive_has_every_page_of_the_manual() {
+        let bytes = archive(None, 0).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        tar::Archive::new(&bytes[..]).unpack(&folder).unwrap();
+        let docs = folder
+            .path()
+            .join(format!("container-patterns-{VERSION}/docs"));
+
+        let contents = fs::read_to_string(docs.join("README.md")).unwrap();
+        for link in contents.split("](").skip(1) {
+            let (page, _) = link.split_once(')').unwrap();
+            assert!(docs.join(page).is_file(), "{page}");
+        }
+    }
 
     #[test]
     fn only_our_images_get_the_registry() {
