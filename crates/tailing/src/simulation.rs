@@ -347,6 +347,13 @@ fn a_deleted_copy_that_holds_the_only_descriptor_gets_its_original() {
     play(seed, life, None, false);
 }
 
+#[test]
+fn an_archive_that_is_packed_again_twice_in_a_row_is_saved_once() {
+    let seed = 645;
+    let life = life_of(seed, Some(Extra::FewDescriptors));
+    play(seed, life, None, false);
+}
+
 /// Shows that the simulation notices mistakes in the core.
 #[test]
 fn planted_bugs_are_found() {
