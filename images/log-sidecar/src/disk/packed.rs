@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use management::lock;
 use tailing::disk::{Inode, Stat, WINDOW_BYTES, Window};
@@ -67,6 +67,8 @@ struct Content {
 /// read lines go back to the beginning of a line.
 struct Reading {
     reader: Box<dyn Read + Send>,
+    /// Size and modification time of the compressed file when the reading began.
+    written: (u64, SystemTime),
     recent: Vec<u8>,
     /// Position after the last byte of `recent`.
     end: u64,
@@ -79,6 +81,12 @@ pub(super) struct At(pub(super) Arc<fs::File>, pub(super) u64);
 pub(super) fn may_be_incomplete(stat: &Stat) -> bool {
     let modified = UNIX_EPOCH + Duration::from_nanos(stat.modified_ns);
     modified.elapsed().is_ok_and(|age| age < COMPLETE_AFTER)
+}
+
+/// Returns the size and the modification time of a file.
+fn last_write(file: &fs::File) -> io::Result<(u64, SystemTime)> {
+    let metadata = file.metadata()?;
+    Ok((metadata.len(), metadata.modified()?))
 }
 
 // === impl Packed ===
@@ -141,8 +149,10 @@ impl Packed {
 
     pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut last_reading = lock(&self.reading);
+        // The file may have been overwritten, as by `gzip -c app.log > app.log.1.gz`.
+        let written = last_write(&self.file)?;
         let mut reading = match last_reading.take() {
-            Some(reading) if reading.start() <= offset => reading,
+            Some(reading) if reading.written == written && reading.start() <= offset => reading,
             _ => Reading::new(self.format, &self.file)?,
         };
         let end = offset + buffer.len() as u64;
@@ -252,9 +262,11 @@ impl Content {
 
 impl Reading {
     fn new(format: Format, file: &Arc<fs::File>) -> io::Result<Self> {
+        let written = last_write(file)?;
         let reader = format.reader(file)?;
         Ok(Self {
             reader,
+            written,
             recent: Vec::new(),
             end: 0,
         })
@@ -286,5 +298,24 @@ impl Read for At {
         let length = self.0.read_at(buffer, self.1)?;
         self.1 += length as u64;
         Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tailing::disk::File;
+
+    use crate::disk::local::LocalFile;
+
+    #[test]
+    fn an_overwritten_archive_is_read_anew() {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let file = LocalFile::open(&path).unwrap();
+        for text in ["first\n", "the second\n"] {
+            std::fs::write(&path, zstd::encode_all(text.as_bytes(), 1).unwrap()).unwrap();
+            let mut start = [0; 5];
+            file.read_at(&mut start, 0).unwrap();
+            assert_eq!(start, text.as_bytes()[..5]);
+        }
     }
 }
