@@ -5,4 +5,5 @@ testing::released!(
     downloaded_state_in_7fc959d: "7fc959d/downloaded-state",
     empty_state_in_7fc959d: "7fc959d/empty-state",
     saved_state_in_7fc959d: "7fc959d/saved-state",
+    saved_after_exit_in_224771a: "224771a/saved-after-exit",
 );

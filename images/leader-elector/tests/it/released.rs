@@ -13,4 +13,6 @@ testing::released!(
     kubernetes_killed_in_7fc959d: "7fc959d/kubernetes-killed",
     single_clean_in_7fc959d: "7fc959d/single-clean",
     single_killed_high_tokens_in_7fc959d: "7fc959d/single-killed-high-tokens",
+    etcd_killed_in_224771a: "224771a/etcd-killed",
+    members_changed_killed_in_224771a: "224771a/members-changed-killed",
 );

@@ -19,4 +19,7 @@ testing::released!(
     redacted_gzip_clean_in_7fc959d: "7fc959d/redacted-gzip-clean",
     redacted_killed_in_7fc959d: "7fc959d/redacted-killed",
     redacted_no_journal_in_7fc959d: "7fc959d/redacted-no-journal",
+    dates_killed_in_224771a: "224771a/dates-killed",
+    dates_no_journal_in_224771a: "224771a/dates-no-journal",
+    lines_killed_in_224771a: "224771a/lines-killed",
 );

@@ -4,4 +4,5 @@ testing::released!(
     env!("CARGO_BIN_EXE_metrics-adapter");
     downloaded_state_in_7fc959d: "7fc959d/downloaded-state",
     saved_state_in_7fc959d: "7fc959d/saved-state",
+    saved_state_in_224771a: "224771a/saved-state",
 );

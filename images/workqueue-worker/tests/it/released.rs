@@ -14,4 +14,8 @@ testing::released!(
     redis_killed_in_7fc959d: "7fc959d/redis-killed",
     redis_killed_with_copy_in_7fc959d: "7fc959d/redis-killed-with-copy",
     saved_state_in_7fc959d: "7fc959d/saved-state",
+    export_with_checksum_in_224771a: "224771a/export-with-checksum",
+    redis_large_item_in_224771a: "224771a/redis-large-item",
+    rows_killed_in_224771a: "224771a/rows-killed",
+    rows_saved_state_in_224771a: "224771a/rows-saved-state",
 );
