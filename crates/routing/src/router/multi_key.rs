@@ -1,7 +1,8 @@
 //! Finds the server for Redis commands and transactions that use several keys and cannot be split.
 //!
 //! A server executes such a command even if it does not own all the keys. The command then misses values, or writes
-//! them where no client finds them. So the proxy sends the command only if one server owns all its keys.
+//! them where no client finds them. So the proxy sends the command only if one server owns all its keys. Scripts in
+//! strict pools are the exception: as in nutcracker, they go to the server of their first key.
 
 use cache_protocol::commands::Command;
 use cache_protocol::keys::{Arguments, Key, Layout};
@@ -13,6 +14,10 @@ use super::redis::{PLACEHOLDER, unsupported};
 /// Error for a script or a similar command whose number of keys is 0.
 pub(super) const NEEDS_KEY: &str =
     "-ERR the command needs at least one key, because the key decides which server gets it\r\n";
+
+/// Why a script is refused, with both remedies.
+const SPREAD_SCRIPT: &str = "its keys are on different servers; give them the same hash tag, or set \
+    `compat: strict` in the pool to run scripts on the server of their first key";
 
 /// The server that gets a request, or the failure that its client gets instead.
 pub(super) type Server = Result<usize, Failure>;
@@ -75,8 +80,16 @@ pub(super) fn locate_command(
             return Err(NEEDS_KEY.to_owned());
         }
     }
-    locate_keys(pool, args.frame, layout.keys(args), now_us)
-        .map_err(|spread| unsupported(command.name, spread.reason()))
+
+    let is_script = matches!(command.name, "eval" | "evalsha");
+    let mut keys = layout.keys(args);
+    if is_script && pool.strict {
+        keys.truncate(1);
+    }
+    locate_keys(pool, args.frame, keys, now_us).map_err(|error| match error {
+        MultiKeyError::SeveralServers if is_script => unsupported(command.name, SPREAD_SCRIPT),
+        _ => unsupported(command.name, error.reason()),
+    })
 }
 
 /// Finds the server that has all `keys`, which are parts of `bytes`. Without keys, any server will do.

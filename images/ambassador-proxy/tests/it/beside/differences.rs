@@ -117,8 +117,15 @@ pub(super) const INTENDED: &[IntendedDifference] = &[
     IntendedDifference {
         name: "several-servers",
         also_strict: true,
-        what: "a command such as `RPOPLPUSH`, `SUNIONSTORE` or `EVAL` whose keys are on different servers",
+        what: "a command such as `RPOPLPUSH` or `SUNIONSTORE` whose keys are on different servers",
         nutcracker: "sends it to the server of the first key, which loses data or gives a wrong result",
+        here: "replies with an error, and executes nothing",
+    },
+    IntendedDifference {
+        name: "script-keys",
+        also_strict: false,
+        what: "`EVAL` or `EVALSHA` whose keys are on different servers",
+        nutcracker: "sends it to the server of the first key, where other commands do not find the further keys",
         here: "replies with an error, and executes nothing",
     },
     IntendedDifference {
