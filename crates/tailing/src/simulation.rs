@@ -25,7 +25,7 @@ use crate::save::{Outcome, Saver};
 use crate::seal::Layout;
 use crate::store::Failure;
 use crate::store::pause::Pause;
-use crate::tail::{Job, Now, Policy, Tail};
+use crate::tail::{Job, Now, PartialLine, Policy, Tail};
 use world::{Bug, SimDisk, SimFile, SimMedium, SimStore, World};
 
 const SEEDS: u64 = 24;
@@ -238,7 +238,11 @@ fn random_policy(world: &World) -> Policy {
         daily: world.below(3) == 0,
         delete_ms: (world.below(3) == 0).then_some(2_000),
         pinned_max: None,
-        whole_lines: world.below(2) == 0,
+        partial_line: match world.below(4) {
+            1 => PartialLine::AtEndOfLog,
+            3 => PartialLine::AfterAge,
+            _ => PartialLine::AfterIdle,
+        },
     }
 }
 

@@ -85,9 +85,20 @@ pub struct Policy {
     /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
     /// open.
     pub pinned_max: Option<u64>,
-    /// Whether an incomplete last line waits for its end also during a drain and after a rotation, because redaction
-    /// rules need whole lines.
-    pub whole_lines: bool,
+    /// When a last line without a line end is uploaded as it is.
+    pub partial_line: PartialLine,
+}
+
+/// When a last line without a line end is uploaded as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartialLine {
+    /// After [`Policy::age_ms`] of silence, so that the line is not lost with its node.
+    AfterAge,
+    /// At a drain or rotation, or after [`Policy::idle_ms`] of silence. Query engines read each object alone, and an
+    /// application that writes through a buffer sends the rest of the line with its next lines, however late.
+    AtEndOfLog,
+    /// Only after [`Policy::idle_ms`] of silence, because redaction cannot recognise half a secret.
+    AfterIdle,
 }
 
 /// The current time, by two clocks.

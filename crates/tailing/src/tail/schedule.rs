@@ -2,7 +2,7 @@
 
 use super::indexed::List;
 use super::log::{Log, Proof, State};
-use super::{Job, Now, Tail, day, hour};
+use super::{Job, Now, PartialLine, Tail, day, hour};
 use crate::disk::Disk;
 use crate::generation::Phase;
 use crate::save::Part;
@@ -147,8 +147,9 @@ impl<D: Disk> Tail<D> {
     /// Whether all unsaved bytes of a log are a line without an end, for which an upload waits.
     pub(super) fn lacks_line_end(&self, log: &Log<D::File>, now: Now) -> bool {
         // During a drain, only redaction makes an incomplete line wait after its file has stopped changing.
-        let is_awaited = self.draining.is_none() || self.policy.whole_lines;
-        let was_tried = log.upload.tried_settled || !self.policy.whole_lines;
+        let is_redacted = self.policy.partial_line == PartialLine::AfterIdle;
+        let is_awaited = self.draining.is_none() || is_redacted;
+        let was_tried = log.upload.tried_settled || !is_redacted;
         let is_unfinished = log.upload.unfinished == log.end();
         is_unfinished && is_awaited && was_tried && !self.is_still(log, now)
     }
@@ -168,13 +169,15 @@ impl<D: Disk> Tail<D> {
 
     /// Whether an incomplete last line has waited long enough to be uploaded without its line end.
     fn is_still(&self, log: &Log<D::File>, now: Now) -> bool {
-        // An application that writes through a buffer sends the rest of the line with its next lines, however late.
-        // After a rotation, it gets time to flush that buffer into the old file.
+        // After a rotation, the application gets time to flush its buffer into the old file.
         let may_flush = |rotated_ms| now.ms < rotated_ms + self.quiet_timeout_ms();
         let is_left = log.is_rotated() && !log.rotated_ms.is_some_and(may_flush);
-        let is_ending = self.draining.is_some() || is_left;
-        // Half a secret cannot be recognised, so such a line waits also when this process ends.
-        let quiet_timeout_ms = if log.state.is_searched() || is_ending && !self.policy.whole_lines {
+        let has_short_timeout = match self.policy.partial_line {
+            PartialLine::AfterAge => true,
+            PartialLine::AtEndOfLog => self.draining.is_some() || is_left,
+            PartialLine::AfterIdle => false,
+        };
+        let quiet_timeout_ms = if has_short_timeout || log.state.is_searched() {
             self.quiet_timeout_ms()
         } else {
             self.policy.idle_ms

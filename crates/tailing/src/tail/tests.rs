@@ -219,7 +219,7 @@ fn tail(files: &Files, delete_ms: Option<u64>) -> Tail<Files> {
         daily: true,
         delete_ms,
         pinned_max: None,
-        whole_lines: false,
+        partial_line: PartialLine::AtEndOfLog,
     };
     let journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
     Tail::new(

@@ -221,6 +221,7 @@ impl Tailer {
         let report = json!({"logs": new.logs.len()});
         let mut policy = Policy {
             raw: old.policy.raw,
+            partial_line: old.policy.partial_line,
             ..new.policy
         };
         if old.date_from != new.date_from {

@@ -10,7 +10,8 @@ use management::{ConfigError, Environment, Location};
 use redaction::Redaction;
 use regex::Regex;
 use tailing::generation::PLACE_NAMES;
-use tailing::tail::Policy;
+use tailing::seal::Layout;
+use tailing::tail::{PartialLine, Policy};
 
 use super::keys::{FileKeys, LogKeys, NAME, Preset, RedactValue, SpareValue};
 use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, place_of_process};
@@ -94,7 +95,11 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
         daily: has_daily_folders && date_from == DateFrom::Upload,
         delete_ms: keys.delete_after.map(Time::millis),
         pinned_max: keys.max_pinned.map(|bytes| bytes.0),
-        whole_lines: !redaction.is_none(),
+        partial_line: match keys.layout.0 {
+            _ if !redaction.is_none() => PartialLine::AfterIdle,
+            Layout::Lines => PartialLine::AtEndOfLog,
+            Layout::Classic => PartialLine::AfterAge,
+        },
     };
     let spare = match keys.spare {
         Some(SpareValue::Mapping(spare)) => spare,

@@ -38,6 +38,24 @@ fn an_incomplete_line_waits_for_its_end_and_is_not_overdue() {
 }
 
 #[test]
+fn the_classic_layout_saves_an_incomplete_line_once_it_stops_growing() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    tail.policy.partial_line = PartialLine::AfterAge;
+    tail.policy.age_ms = 10_000;
+    files.write("a.log", "ha", 0);
+    save(&mut tail, &store, at(1));
+    files.write("a.log", "lf", 9_000);
+    save(&mut tail, &store, at(9));
+    save(&mut tail, &store, at(18));
+    assert!(texts(&store).is_empty());
+
+    save(&mut tail, &store, at(19));
+    assert_eq!(texts(&store), ["half"]);
+}
+
+#[test]
 fn a_long_silence_saves_an_incomplete_line() {
     let files = Files::default();
     let store = Objects::default();
