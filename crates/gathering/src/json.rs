@@ -29,6 +29,11 @@ impl Pointer {
         (text.is_empty() || text.starts_with('/')).then(|| Self(text.to_owned()))
     }
 
+    /// The pointer as RFC 6901 writes it.
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     fn parts(&self) -> impl DoubleEndedIterator<Item = Cow<'_, str>> {
         let path = self.0.strip_prefix('/');
         let parts = path.into_iter().flat_map(|path| path.split('/'));

@@ -2,6 +2,7 @@
 
 pub mod builtin;
 mod concat;
+pub mod differing;
 pub mod finding;
 pub mod group;
 mod instant;
@@ -9,7 +10,6 @@ mod instant;
 mod model;
 mod nested;
 pub mod page;
-mod quantity;
 pub mod ranking;
 pub mod topk;
 pub mod total;

@@ -45,7 +45,7 @@ pub struct Record {
     pub error: Option<String>,
     /// Whether the leaf forbids caches to store its answer. The merged answer then forbids it too.
     pub uncached: bool,
-    /// Headers that belong to the status with which a leaf refuses a request, such as `Location`.
+    /// Headers of the leaf that are passed on: `Scatter-Differing`, and those of a refusal, such as `Location`.
     pub headers: HeaderMap,
 }
 

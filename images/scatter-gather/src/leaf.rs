@@ -9,6 +9,7 @@ use gathering::fields::is_true;
 use gathering::gather::Answer;
 use gathering::json::without_bom;
 use gathering::media::{essence, is_json_lines};
+use gathering::merge::differing;
 use gathering::record::check_json;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -144,6 +145,9 @@ pub(crate) async fn ask(
         uncached: is_uncached(answer.headers()),
         headers: HeaderMap::new(),
     };
+    if let Some(fields) = answer.headers().get(&differing::HEADER) {
+        reply.headers.insert(&differing::HEADER, fields.clone());
+    }
     if let Answer::Final(_) = reply.answer {
         for name in [header::ALLOW, header::LOCATION, header::WWW_AUTHENTICATE] {
             if let Some(value) = answer.headers().get(&name) {

@@ -73,9 +73,9 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
         "scatter_gather_requests_total",
         &["route", "outcome"],
         "Requests of clients for which leaves were called, by outcome: `ok` (all shards \
-        answered), `degraded` (enough shards answered, but not all, or not completely, or the \
-        merged result may be wrong) or `failed` (too few shards answered, or all refused the \
-        request). Errors while merging are not counted here",
+        answered), `degraded` (enough shards answered, but not all, or not completely) or \
+        `failed` (too few shards answered, or all refused the request). \
+        Errors while merging are not counted here",
         outcomes,
     );
 
@@ -160,7 +160,7 @@ fn add_hedges(served_routes: &ServedRoutes, families: &mut Families) {
     );
 }
 
-/// Size of the merged answers, and the time for merging them.
+/// Size of the merged answers, the time for merging them, and how many have differing fields.
 fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
     let bytes = served_routes
         .iter()
@@ -179,6 +179,16 @@ fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
         &["route"],
         "Total time spent on merging answers, here or in the merge container, in seconds",
         merging,
+    );
+    let differing = served_routes
+        .iter()
+        .map(|served| ([path(served)], &served.counters.differing));
+    families.counters(
+        "scatter_gather_differing_responses_total",
+        &["route"],
+        "Responses in which `group` copied a field from one shard although other shards have other \
+        values. The header `Scatter-Differing` names the fields",
+        differing,
     );
 }
 

@@ -27,10 +27,10 @@ pub enum Finding {
         /// Number of groups that the shard has sent.
         sent: usize,
     },
-    /// `group`: the entries of a group differ in a number or a timestamp that is copied from the first one.
+    /// `group`: the entries of a group differ in fields that are copied from the first one.
     DifferentValues {
-        /// Where an entry has the value.
-        place: Pointer,
+        /// Where an entry has these fields.
+        places: Vec<Pointer>,
     },
     /// `object`: a list was dropped because it equals that of another shard, and the route does not ask for that.
     DroppedList {
@@ -40,9 +40,12 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// Whether the result may be wrong, so that the answer must be marked as degraded.
+    /// Whether the result may lack data, so that the answer must be marked as degraded.
     pub fn degrades(&self) -> bool {
-        !matches!(self, Self::DroppedList { .. })
+        matches!(
+            self,
+            Self::MissingEntries { .. } | Self::MissingGroups { .. }
+        )
     }
 }
 
@@ -67,12 +70,16 @@ impl fmt::Display for Finding {
                  as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
                  `group` to the place where a leaf says how many it has, or to `unchecked`"
             ),
-            Self::DifferentValues { place } => write!(
-                out,
-                "the entries of a group have different values at {place}, and `group` copies the \
-                 first one, so the answer is marked as degraded; name the place in `sum`, `count`, \
-                 `min`, `max` or `avg`, or remove it from the answers of the leaves"
-            ),
+            Self::DifferentValues { places } => {
+                let places: Vec<String> = places.iter().map(Pointer::to_string).collect();
+                write!(
+                    out,
+                    "the entries of a group have different values at {}, and `group` copies those of \
+                     the first entry; if that is wrong, name these fields in `key`, `sum`, `count`, \
+                     `min`, `max` or `avg`, or remove them from the responses of the leaves",
+                    places.join(", ")
+                )
+            }
             Self::DroppedList { place } => write!(
                 out,
                 "several shards sent the same list at {place}, and `object` keeps it once; set \

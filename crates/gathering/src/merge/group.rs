@@ -10,12 +10,12 @@ use std::slice;
 use serde_json::value::RawValue;
 
 use super::builtin::{Document, addend_at, check_average, entries_and_lengths};
+use super::differing::DifferingFields;
 use super::finding::Finding;
-use super::quantity::is_quantity;
 use super::ranking::{SortField, check_places, rank_of_each, ranked};
 use super::total::{Total, apparent_limit};
 use crate::decimal::{Decimal, average, sum};
-use crate::json::{Pointer, canonical, describe, joined, list, object};
+use crate::json::{Pointer, canonical, describe, joined};
 
 const ENTRY: &str = "an entry of the leaf's answer";
 
@@ -208,19 +208,20 @@ impl Group {
         None
     }
 
-    /// Finds a quantity that is copied from the first entry of a group, although another entry contradicts it.
+    /// Finds the fields that are copied from the first entry of a group, although another entry has another value.
     fn different_values(&self, entries: &[&RawValue], groups: &[Vec<usize>]) -> Option<Finding> {
         let mut merged = self.sums.clone();
         merged.extend(self.extremes.iter().map(|field| field.at.clone()));
         merged.extend(self.averages.iter().map(|average| average.at.clone()));
 
-        let top = Pointer::default();
-        let place = groups.iter().find_map(|members| {
-            let first = Some(entries[members[0]]);
-            let mut others = members[1..].iter();
-            others.find_map(|&other| lost_quantity(first, entries[other], &top, &merged))
-        })?;
-        Some(Finding::DifferentValues { place })
+        let mut fields = DifferingFields::new(merged);
+        for members in groups {
+            for &other in &members[1..] {
+                fields.compare(entries[members[0]], entries[other]);
+            }
+        }
+        let places = fields.into_sorted();
+        (!places.is_empty()).then_some(Finding::DifferentValues { places })
     }
 }
 
@@ -261,37 +262,6 @@ fn set(row: &mut Cow<'_, RawValue>, at: &Pointer, value: &str) -> Result<(), Str
     })?;
     *row = Cow::Owned(changed);
     Ok(())
-}
-
-/// Finds a quantity in `other` that is not `merged`, and that the `copied` value lacks or contradicts. Both values
-/// stand at `place` of their entries.
-fn lost_quantity(
-    copied: Option<&RawValue>,
-    other: &RawValue,
-    place: &Pointer,
-    merged: &[Pointer],
-) -> Option<Pointer> {
-    if copied.is_some_and(|copied| copied.get() == other.get()) || merged.contains(place) {
-        return None;
-    }
-
-    if other.get().starts_with('{') {
-        let copied_members = copied.and_then(object).unwrap_or_default();
-        return object(other)?.iter().find_map(|(name, member)| {
-            let copied = copied_members.get(name).copied();
-            lost_quantity(copied, member, &place.child(name), merged)
-        });
-    }
-    if other.get().starts_with('[') {
-        let copied_items = copied.and_then(list).unwrap_or_default();
-        return list(other)?.iter().enumerate().find_map(|(index, item)| {
-            let copied = copied_items.get(index).copied();
-            lost_quantity(copied, item, &place.child(&index.to_string()), merged)
-        });
-    }
-
-    let is_lost = is_quantity(other) && copied.map(canonical) != Some(canonical(other));
-    is_lost.then(|| place.clone())
 }
 
 #[cfg(test)]

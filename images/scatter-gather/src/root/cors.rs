@@ -4,8 +4,9 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 
 /// Answer headers that scripts of the page may read.
-const EXPOSED: HeaderValue =
-    HeaderValue::from_static("scatter-coverage, scatter-degraded, server-timing, retry-after");
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "scatter-coverage, scatter-degraded, scatter-differing, server-timing, retry-after",
+);
 /// For how many seconds browsers remember what they may send.
 const REMEMBERED_FOR: HeaderValue = HeaderValue::from_static("600");
 

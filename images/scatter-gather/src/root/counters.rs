@@ -17,8 +17,10 @@ const MISS_RECENT: Duration = Duration::from_mins(1);
 pub(crate) struct Counters {
     /// Requests that all shards have answered.
     pub(crate) answered: AtomicU64,
-    /// Requests that were answered although something was missing, or the result may be wrong.
+    /// Requests that were answered although data was missing.
     pub(crate) degraded: AtomicU64,
+    /// Responses with the header `Scatter-Differing`.
+    pub(crate) differing: AtomicU64,
     /// Requests for which too few shards have answered.
     pub(crate) failed: AtomicU64,
     /// Bytes in the successful answers of leaves.
@@ -109,6 +111,7 @@ impl Counters {
         Self {
             answered: AtomicU64::new(0),
             degraded: AtomicU64::new(0),
+            differing: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             merge_us: AtomicU64::new(0),

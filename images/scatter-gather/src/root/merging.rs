@@ -2,11 +2,14 @@
 //! the merge container.
 
 use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
+use gathering::json::Pointer;
 use gathering::merge::builtin::{Builtin, Merged};
+use gathering::merge::differing;
 use gathering::merge::finding::Finding;
 use gathering::policy::{Coverage, Status};
 use gathering::record::{Record, envelope};
@@ -42,8 +45,10 @@ struct Summary<'s> {
     coverage: Coverage,
     /// Whether the answers of the leaves are enough for the policy.
     is_enough: bool,
-    /// Whether the merger cannot know that its result is right.
-    is_uncertain: bool,
+    /// Whether a leaf may have left out entries that belong into the result.
+    may_lack_entries: bool,
+    /// The fields that `group` has copied from one shard, although other shards have other values.
+    differing_fields: Vec<Pointer>,
     gathering_took: Duration,
     merging_begun: Instant,
 }
@@ -248,7 +253,8 @@ impl<'s> Summary<'s> {
             served,
             coverage: gathered.coverage,
             is_enough: gathered.enough,
-            is_uncertain: false,
+            may_lack_entries: false,
+            differing_fields: Vec::new(),
             gathering_took: time.begun.elapsed(),
             merging_begun: Instant::now(),
         }
@@ -257,7 +263,10 @@ impl<'s> Summary<'s> {
     fn add_findings(&mut self, findings: &[Finding]) {
         for finding in findings {
             self.served.log_once(finding);
-            self.is_uncertain |= finding.degrades();
+            self.may_lack_entries |= finding.degrades();
+            if let Finding::DifferentValues { places } = finding {
+                self.differing_fields.extend_from_slice(places);
+            }
         }
     }
 
@@ -268,8 +277,15 @@ impl<'s> Summary<'s> {
 
         let headers = answer.headers_mut();
         tell_coverage(headers, &self.coverage);
-        if self.is_uncertain {
+        if self.may_lack_entries {
             mark_degraded(headers);
+        }
+        let from_leaves = records
+            .iter()
+            .filter_map(|record| record.headers.get(&differing::HEADER));
+        if let Some(fields) = differing::header_value(&self.differing_fields, from_leaves) {
+            headers.insert(&differing::HEADER, fields);
+            self.served.counters.differing.fetch_add(1, Relaxed);
         }
         if records.iter().any(|record| record.uncached) {
             headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -286,7 +302,7 @@ impl Drop for Summary<'_> {
     /// Counts the request, also if merging has failed or the client has disconnected.
     fn drop(&mut self) {
         if self.is_enough {
-            let is_degraded = self.is_uncertain || self.coverage.is_degraded();
+            let is_degraded = self.may_lack_entries || self.coverage.is_degraded();
             self.served.counters.count_answered(is_degraded);
         }
     }

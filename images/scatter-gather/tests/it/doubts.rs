@@ -51,16 +51,6 @@ fn a_page_behind_the_limit_of_a_leaf_is_degraded() {
 }
 
 #[test]
-fn a_group_with_different_copied_numbers_is_degraded() {
-    let bodies = [r#"[{"k":1,"n":1,"max":10}]"#, r#"[{"k":1,"n":1,"max":99}]"#];
-    let (root, _leaf) = start(bodies, &["merge: {group: {at: '', key: /k, sum: [/n]}}"]);
-    let answer = root.get("/0");
-    assert_eq!(answer.text(), r#"[{"k":1,"n":2,"max":10}]"#);
-    assert_eq!(answer.header("scatter-degraded"), Some("?1"));
-    assert!(root.child.logged(WARNING).to_string().contains("/max"));
-}
-
-#[test]
 fn the_route_says_whether_equal_lists_are_joined() {
     let settings = [
         "merge: object, equal-lists: join",

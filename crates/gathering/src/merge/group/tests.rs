@@ -1,6 +1,7 @@
 //! A result of `group` is right, or has a finding.
 
 use super::*;
+use crate::json::list;
 use crate::merge::builtin::Order;
 use crate::merge::ranking::Texts;
 
@@ -32,19 +33,25 @@ fn merge(group: &Group, answers: &[&str]) -> Result<(String, Option<Finding>), S
 }
 
 #[test]
-fn copied_numbers_that_differ_are_reported() {
+fn copied_fields_of_any_type_that_differ_are_reported() {
     let sums = r#""n":0,"a/b":[0]"#;
     for (first, second, expected) in [
         (r#""max":10"#, r#""max":99"#, Some("/max")),
         (r#""max":10"#, r#""max":1e1"#, None),
         (r#""max":"9.89""#, r#""max":"9.92""#, Some("/max")),
         (r#""max":null"#, r#""max":99"#, Some("/max")),
-        (r#""max":10"#, r#""max":null"#, None),
-        (r#""unit":"kg""#, r#""max":99"#, Some("/max")),
-        (r#""s":{"p":[1,2]}"#, r#""s":{"p":[1,3]}"#, Some("/s/p/1")),
+        (r#""max":10"#, r#""max":null"#, Some("/max")),
+        (r#""unit":"kg""#, r#""max":99"#, Some("/max /unit")),
+        (r#""s":{"p":[1,2]}"#, r#""s":{"p":[1,3]}"#, Some("/s/p")),
         (r#""at":"2026-01-09""#, r#""at":"2026-01-10""#, Some("/at")),
         (r#""max":"1""#, r#""max":"+Inf""#, Some("/max")),
-        (r#""name":"Köln""#, r#""name":"Cologne""#, None),
+        (r#""name":"Köln""#, r#""name":"Cologne""#, Some("/name")),
+        (r#""name":"Köln""#, r#""name":"K\u00f6ln""#, None),
+        (r#""late":false"#, r#""late":true"#, Some("/late")),
+        (r#""ids":[1,2]"#, r#""ids":[]"#, Some("/ids")),
+        (r#""s":{"a":1,"b":[2]}"#, r#""s":{"b":[2.0], "a":1}"#, None),
+        (r#""s":{}"#, r#""s":[]"#, Some("/s")),
+        (r#""a/b":[1,5]"#, r#""a/b":[2,6]"#, Some("/a~1b/1")),
         (r#""n":1,"a/b":[1,5]"#, r#""n":2,"a/b":[2,5]"#, None),
     ] {
         let text = format!(
@@ -52,7 +59,9 @@ fn copied_numbers_that_differ_are_reported() {
         );
         let (_, finding) = merge(&group(&["/n", "/a~1b/0"]), &[&text]).unwrap();
 
-        let expected = expected.map(|place| Finding::DifferentValues { place: at(place) });
+        let expected = expected.map(|places| Finding::DifferentValues {
+            places: places.split(' ').map(at).collect(),
+        });
         assert_eq!(finding, expected, "{text}");
     }
 }
