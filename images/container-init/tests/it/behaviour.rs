@@ -1,3 +1,3 @@
 //! Ordinary inputs, and the outputs that released versions give for them.
 
-testing::behaviour!(env!("CARGO_BIN_EXE_container-init"); hooks, other_names, programs);
+testing::behaviour!(env!("CARGO_BIN_EXE_container-init"); certificates, hooks, other_names, ports, programs);
