@@ -1,5 +1,6 @@
 //! Collects metrics and writes them as a page for Prometheus.
 
+mod encode;
 mod families;
 mod format;
 mod image;

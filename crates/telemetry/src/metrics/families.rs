@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A snapshot of metrics: the name, help text, labels and values of each.
@@ -126,23 +125,6 @@ impl Families {
             samples.sort_unstable_by(|a, b| a.labels.cmp(&b.labels));
         }
     }
-
-    /// Writes the metrics in Prometheus' text format, including metrics without samples.
-    pub fn text(&self) -> Vec<u8> {
-        let mut text = String::new();
-        for (metric, samples) in self.iter() {
-            let Metric { name, kind, .. } = metric;
-            let help = metric.help.replace('\\', r"\\").replace('\n', r"\n");
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-            for sample in samples {
-                text.push_str(name);
-                write_labels(metric.labels, &sample.labels, &mut text);
-                let _ = writeln!(text, " {}", sample.value);
-            }
-        }
-        text.into_bytes()
-    }
 }
 
 /// One sample for each set of labels, in the order of their first appearance.
@@ -159,27 +141,6 @@ fn sum_by_labels(samples: Vec<Sample>) -> Vec<Sample> {
         }
     }
     sums
-}
-
-/// Appends labels as `{name="value",other="value"}`. A sample without labels gets no braces.
-fn write_labels(names: &[&str], values: &[String], text: &mut String) {
-    for (position, (name, value)) in names.iter().zip(values).enumerate() {
-        text.push(if position == 0 { '{' } else { ',' });
-        text.push_str(name);
-        text.push_str("=\"");
-        for character in value.chars() {
-            match character {
-                '\\' => text.push_str(r"\\"),
-                '"' => text.push_str(r#"\""#),
-                '\n' => text.push_str(r"\n"),
-                _ => text.push(character),
-            }
-        }
-        text.push('"');
-    }
-    if !values.is_empty() {
-        text.push('}');
-    }
 }
 
 // === impl Number ===
