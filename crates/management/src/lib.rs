@@ -45,6 +45,6 @@ pub use settings::{
 };
 pub use telemetry::metrics::ImageMetrics;
 pub use telemetry::{
-    Families, LoggedReasons, Metric, NamedMutex, Number, Traffic, TrafficKind, TrafficSource, lock,
-    logging, rfc3339, traffic,
+    Families, Latency, LoggedReasons, Metric, NamedMutex, Number, Traffic, TrafficKind,
+    TrafficSource, lock, logging, rfc3339, traffic,
 };

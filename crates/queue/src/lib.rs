@@ -23,5 +23,6 @@ pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
     Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,
     Outcome, Page, Pause, Queue, Receipt, Reply, Report, Request, RunList, Scale, ScaleQuery,
-    StageStatus, Status, Submission, Submitted, TransactionResult, ask, has_had_items, is_item,
+    StageStatus, Status, Submission, Submitted, Timing, TransactionResult, ask, has_had_items,
+    is_item,
 };

@@ -88,6 +88,17 @@ pub struct Queue {
     last_event: u64,
     /// Numbers since the start of the process.
     pub counters: Counters,
+    /// Wait and run times, with the names of their stages. The caller drains this list into its metrics.
+    pub timings: Vec<(String, Timing)>,
+}
+
+/// How long a part of an attempt took, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// From the moment when the item was ready until a worker got its lease.
+    Wait(u64),
+    /// From the start of the lease until the worker reported success or failure.
+    Run(u64),
 }
 
 /// Result of a transaction.
@@ -226,6 +237,7 @@ impl Queue {
             last_event: 0,
             causes: causes::CauseIndex::default(),
             counters: Counters::default(),
+            timings: Vec::new(),
         };
         // This process must deliver the events that an earlier one has left.
         queue.last_event = queue.summary.events;
@@ -429,7 +441,14 @@ impl Queue {
         self.save(records)?;
         let counters = self.counters;
         match Self::open(records, pipeline, now) {
-            Ok(queue) => *self = Self { counters, ..queue },
+            Ok(queue) => {
+                let timings = std::mem::take(&mut self.timings);
+                *self = Self {
+                    counters,
+                    timings,
+                    ..queue
+                };
+            }
             Err(error) => return Ok(Reply::Refused(format!("{error:#}"))),
         }
         Ok(Reply::Changed(Changed::default()))

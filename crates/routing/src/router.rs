@@ -27,6 +27,7 @@
 //! | `streaming` | passes large requests on while they arrive |
 //! | `upstreams`, `upstream`, `pool` | the way from a key to a connection, and what is sent there |
 //! | `handshake` | logs in on each new connection |
+//! | `latency` | times a sample of the requests |
 //! | `pause` | holds the requests of all clients for a while |
 //! | `reload` | replaces the pools while clients are connected |
 
@@ -43,6 +44,7 @@ mod fragments;
 mod handshake;
 mod kept;
 mod keyless;
+mod latency;
 mod learning;
 mod memcache;
 mod messages;

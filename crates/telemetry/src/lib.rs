@@ -13,7 +13,7 @@ mod timestamp;
 pub mod traffic;
 
 pub use locks::{NamedMutex, lock};
-pub use metrics::{Families, Metric, Number};
+pub use metrics::{Families, Latency, Metric, Number};
 pub use reasons::LoggedReasons;
 pub use timestamp::rfc3339;
 pub use traffic::{Traffic, TrafficKind, TrafficSource};

@@ -4,9 +4,11 @@ mod encode;
 mod families;
 mod format;
 mod image;
+mod latency;
 #[cfg(test)]
 mod tests;
 
 pub use families::{Families, Metric, Number, Sample};
 pub use format::Format;
 pub use image::ImageMetrics;
+pub use latency::Latency;

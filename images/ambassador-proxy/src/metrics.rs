@@ -64,6 +64,13 @@ pub(crate) fn read(
         .map(|pool| ([pool.conf.name.as_str()], pool_values(pool)))
         .collect();
     add_table(families, PoolStats::DESCRIPTIONS, &pool_rows);
+    families.histograms(
+        "ambassador_proxy_pool_request_duration_seconds",
+        &["pool"],
+        "Time from reading a request for a server until its reply is sent or its client disconnects. \
+         One in 31 requests is sampled, and blocking commands are left out",
+        pools.iter().map(|pool| ([pool.conf.name.as_str()], &pool.latency)),
+    );
 
     let servers = || {
         pools.iter().flat_map(|pool| {

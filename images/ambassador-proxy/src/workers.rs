@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use management::NamedMutex;
+use management::{Latency, NamedMutex};
 use routing::config::{Listen, PoolConfig};
 use routing::counters::PoolCounters;
 use routing::ejection::{PoolHealth, Server};
@@ -42,6 +42,8 @@ pub(crate) struct ServedPool {
     pub links: Vec<Arc<ServerLink>>,
     /// The counters of each worker.
     pub counters: Vec<Arc<PoolCounters>>,
+    /// The latency of a sample of the requests of all workers.
+    pub latency: Latency,
 }
 
 /// State that changes with a reload or a shutdown.
@@ -319,6 +321,7 @@ impl Workers {
                     conf: Arc::clone(&pool.conf),
                     health: Arc::clone(&pool.health),
                     counters: Arc::clone(&pool.counters[index]),
+                    latency: Some(pool.latency.histogram().clone()),
                     connections_per_server: connections_of_worker(
                         pool.conf.server_connections as usize,
                         workers,
@@ -465,6 +468,9 @@ impl ServedPool {
             health: Arc::new(health),
             links,
             counters,
+            latency: previous
+                .map(|pool| pool.latency.clone())
+                .unwrap_or_default(),
         }
     }
 

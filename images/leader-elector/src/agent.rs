@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use management::NamedMutex;
+use management::{Latency, NamedMutex};
 use raft_leases::Boottime;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -84,6 +84,8 @@ pub struct Counters {
     pub renewed: AtomicU64,
     /// Failed renewals.
     pub not_renewed: AtomicU64,
+    /// Time that the backend takes for a renewal.
+    pub renewal_latency: Latency,
 }
 
 /// Holds the leases of this sidecar and watches their deadlines.
@@ -227,12 +229,14 @@ impl Agent {
                 lease.map_or(self.config.ttl, |lease| lease.ttl) * DEADLINE_TENTHS / 10
             }
         };
+        let timer = self.counters.renewal_latency.start_timer();
         let result = match timeout(time_limit, self.backend.renew(claim)).await {
             Ok(result) => result,
             Err(_) => Err(Failure::Unknown(
                 "the lease expired before the renewal was confirmed".to_owned(),
             )),
         };
+        timer.observe_duration();
 
         match result {
             Ok(grant) => {

@@ -151,6 +151,11 @@ impl Parts {
                 (["failed"], &agent.not_renewed),
             ],
         );
+        all.histogram(
+            "leader_elector_renewal_duration_seconds",
+            "Time until a lease renewal is confirmed, fails or times out",
+            &agent.renewal_latency,
+        );
     }
 
     fn requests(&self, all: &mut Families) {

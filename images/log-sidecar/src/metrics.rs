@@ -33,6 +33,12 @@ pub(crate) fn read(
     );
     let help = "Bytes written to the store, after compression";
     families.counter("log_sidecar_stored_bytes_total", help, &counters.stored);
+    let help = "Time to read, compress and upload an object, including retries and the pauses of `spare.rate`";
+    families.histogram(
+        "log_sidecar_upload_duration_seconds",
+        help,
+        &counters.upload_latency,
+    );
     let lag = snapshot.lag;
     families.gauge(
         "log_sidecar_files",

@@ -32,6 +32,7 @@ pub(crate) fn read(root: &Root, families: &mut Families) {
     add_process(root, families);
     let served_routes = root.served_routes();
     add_requests(&served_routes, families);
+    add_latencies(&served_routes, families);
     add_leaves(&served_routes, families);
     add_slowest_shards(&served_routes, families);
     add_hedges(&served_routes, families);
@@ -92,6 +93,29 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
         had too much to do, or no address), `skipped` (not called, or no longer needed) or \
         `too_large`",
         statuses,
+    );
+}
+
+/// Latency histograms. They have no label `shard`, because a route can have thousands of shards.
+fn add_latencies(served_routes: &ServedRoutes, families: &mut Families) {
+    let requests = served_routes
+        .iter()
+        .map(|served| ([path(served)], &served.counters.request_latency));
+    families.histograms(
+        "scatter_gather_request_duration_seconds",
+        &["route"],
+        "Time from an accepted request until its response begins or its client disconnects",
+        requests,
+    );
+    let leaf_calls = served_routes
+        .iter()
+        .map(|served| ([path(served)], &served.counters.leaf_latency));
+    families.histograms(
+        "scatter_gather_leaf_duration_seconds",
+        &["route"],
+        "Time from the first leaf call for a shard until its response, failure or timeout, \
+        including retries and hedges",
+        leaf_calls,
     );
 }
 

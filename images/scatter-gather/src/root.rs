@@ -205,6 +205,7 @@ impl Root {
             answer_memory: OnceLock::new(),
         });
 
+        let _timer = served.counters.request_latency.start_timer();
         let begun = Instant::now();
         let trace = Context::of(request.headers(), &self.ids, self.exporter.is_some());
         // In a box, because otherwise each calling function would reserve memory for this large future.

@@ -3,6 +3,7 @@
 //! `thread` handles the requests. If the queue is on Redis and another process serves it, `forward` sends them there.
 
 mod forward;
+mod latencies;
 mod owner_link;
 mod thread;
 mod workers;
@@ -20,6 +21,7 @@ use queue::pipeline::Pipeline;
 use queue::{Counters, Reply, Request, Status};
 use tokio::sync::{oneshot, watch};
 
+use self::latencies::Latencies;
 use self::owner_link::OwnerLink;
 use self::thread::QueueThread;
 use self::workers::WaitingWorkers;
@@ -48,6 +50,7 @@ pub(crate) struct Broker {
 pub(crate) struct Statistics {
     pub(crate) status: Status,
     pub(crate) counters: Counters,
+    pub(crate) latencies: Latencies,
     /// Confirmed transactions that the Redis server has lost.
     pub(crate) lost_transactions: u64,
     /// How the settings of this process differ from those with which a queue on Redis is served.

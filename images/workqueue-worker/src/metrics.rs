@@ -73,6 +73,18 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
     let help = "Items that are running or could start now. An autoscaler divides this by the --jobs of a \
                 worker to get the number of workers";
     families.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
+    families.histograms(
+        "workqueue_worker_wait_duration_seconds",
+        &["stage"],
+        "Time for which an item was ready until a worker took it, for each attempt",
+        statistics.latencies.waits(),
+    );
+    families.histograms(
+        "workqueue_worker_run_duration_seconds",
+        &["stage"],
+        "Time from the start of an attempt until its worker reported success or failure",
+        statistics.latencies.runs(),
+    );
     families.counter(
         "workqueue_worker_done_total",
         "Items that succeeded, with their outputs saved",

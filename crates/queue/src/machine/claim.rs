@@ -5,7 +5,8 @@ use std::cmp::min;
 use anyhow::{Context, Result};
 
 use super::{
-    Beat, Claim, Content, Failure, Item, Lease, MISSING_ITEM, State, Transaction, Verdict, key,
+    Beat, Claim, Content, Failure, Item, Lease, MISSING_ITEM, State, Timing, Transaction, Verdict,
+    key,
 };
 use crate::pipeline::Stage;
 use crate::records::key_after;
@@ -219,6 +220,8 @@ impl Transaction<'_> {
             item.epoch += 1;
             worker.clone_into(&mut item.worker);
             item.started_ms = now;
+            let wait = Timing::Wait(now.saturating_sub(item.changed_ms));
+            self.queue.timings.push((stage.name.clone(), wait));
             self.set_state(at, &mut item, State::Leased, now)?;
             self.queue.lease(at, item.clone(), now);
             return Ok(Some(item));

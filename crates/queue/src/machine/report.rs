@@ -7,7 +7,7 @@ use anyhow::Result;
 use retry_policy::RetryPolicy;
 
 use super::order::{place_below, sort_by_name, with_byte_number};
-use super::{Failure, File, Item, Lease, Outcome, Report, State, Transaction, Verdict};
+use super::{Failure, File, Item, Lease, Outcome, Report, State, Timing, Transaction, Verdict};
 use crate::name::hash;
 use crate::pipeline::OnDead;
 
@@ -44,6 +44,11 @@ impl Transaction<'_> {
         item.logs.extend(report.log_key);
         if item.logs.len() > ATTEMPTS_MAX {
             item.logs.remove(0);
+        }
+        // Items that an early version has leased have no start time.
+        if item.started_ms > 0 && !matches!(report.outcome, Outcome::Released) {
+            let run = Timing::Run(self.now.saturating_sub(item.started_ms));
+            self.queue.timings.push((item.stage.clone(), run));
         }
         match report.outcome {
             Outcome::Done(files) => {

@@ -155,6 +155,35 @@ fn only_the_worker_with_the_latest_lease_finishes_an_item() {
 }
 
 #[test]
+fn each_attempt_has_a_wait_time_and_a_run_time() {
+    let mut bench = Bench::new(&[stage("a", &[])]);
+    bench.submit(&["x"]);
+    bench.now += 70;
+    let first = bench.claim(1).remove(0);
+    bench.now += 500;
+    bench.report(&first, failed());
+
+    // The backoff before a retry does not count as waiting for a worker.
+    bench.now = bench.item("x").unwrap().due_ms;
+    let second = bench.claim(1).remove(0);
+    bench.now += 30;
+    bench.done(&second, &[]);
+    // A repeated report counts once.
+    bench.done(&second, &[]);
+
+    let expected = [
+        Timing::Wait(70),
+        Timing::Run(500),
+        Timing::Wait(0),
+        Timing::Run(30),
+    ];
+    assert_eq!(
+        bench.queue.timings,
+        expected.map(|timing| ("a".to_owned(), timing))
+    );
+}
+
+#[test]
 fn failures_and_crashes_have_separate_retry_limits() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     bench.submit(&["fails", "crashes"]);

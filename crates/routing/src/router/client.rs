@@ -7,6 +7,7 @@ use cache_protocol::{Protocol, ProtocolError, Scan, Span, memcache, resp};
 use super::buffer::Buffer;
 use super::busy_slots::BusySlots;
 use super::fragments::{Merge, MergedReply};
+use super::latency::TimedRequests;
 use super::learning::Answers;
 use super::own::Claim;
 use super::redirects::Redirects;
@@ -236,6 +237,7 @@ pub(crate) struct Client {
     pub(crate) request_bytes: usize,
     /// How many bytes in `Upstreams::budget` belong to this client.
     pub(crate) accounted_bytes: usize,
+    pub(crate) timed: TimedRequests,
     /// Number of the request that `slots` begins with.
     first_seq: u64,
     /// The replies that were not sent completely, in the order of the requests.
@@ -286,6 +288,7 @@ impl Client {
             needs_resume: false,
             request_bytes: 0,
             accounted_bytes: 0,
+            timed: TimedRequests::default(),
             first_seq: 0,
             slots: VecDeque::new(),
             small_replies: Vec::new(),
@@ -410,6 +413,11 @@ impl Client {
     /// Sets when the connection is closed, unless it is to be closed earlier.
     pub(crate) fn end(&mut self, ending: Ending) {
         self.ending = self.ending.max(ending);
+    }
+
+    /// Number of the oldest request whose reply is not completely in the output yet.
+    pub(crate) fn first_seq(&self) -> u64 {
+        self.first_seq
     }
 
     /// Number of the next request that gets a reply.

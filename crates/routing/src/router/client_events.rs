@@ -74,6 +74,7 @@ impl Core {
             self.active_clients_now += 1;
         }
         client.last_input_us = self.upstreams.now_us;
+        let first_new_seq = client.next_seq();
         if client.remainder.is_empty() {
             let used = handle_requests(client, &mut self.upstreams, bytes);
             if client.accepts_input() {
@@ -83,7 +84,7 @@ impl Core {
             client.remainder.extend_from_slice(bytes);
             handle_remainder(client, &mut self.upstreams);
         }
-        self.after_client_input(index);
+        self.after_client_input(index, first_new_seq);
     }
 
     /// Handles the kept requests of a client that was paused.
@@ -91,15 +92,25 @@ impl Core {
         let client = &mut self.clients[index as usize];
         client.needs_resume = false;
         client.paused = false;
+        let first_new_seq = client.next_seq();
         handle_remainder(client, &mut self.upstreams);
-        self.after_client_input(index);
+        self.after_client_input(index, first_new_seq);
     }
 
     /// Counts the memory of a client after its requests were handled, keeps the limits for memory, and lists the
-    /// client if it has output.
+    /// client if it has output. Also starts to time a sample of the new requests.
     #[inline]
-    fn after_client_input(&mut self, index: u32) {
+    fn after_client_input(&mut self, index: u32, first_new_seq: u64) {
         let client = &mut self.clients[index as usize];
+        // A blocking command is always the last request. It waits on purpose, so it is not timed.
+        let end_seq = client
+            .next_seq()
+            .saturating_sub(u64::from(client.blocked.is_some()));
+        let sampler = &mut self.upstreams.pool(client.pool).sampler;
+        client
+            .timed
+            .start(sampler, first_new_seq..end_seq, client.last_input_us);
+
         self.upstreams.account_requests(client);
         // A pipeline that arrives faster than the servers work waits in the buffers of the kernel.
         client.barrier |= self.upstreams.budget.is_congested();
@@ -160,6 +171,7 @@ impl Core {
             client.free_spare_room();
         }
         client.last_output_us = self.upstreams.now_us;
+        record_latency(client, client.first_seq(), &mut self.upstreams);
         self.upstreams.account_client(client);
         if !client.blocked_upstreams.is_empty() && client.out.len() < OUT_BYTES_LOW {
             unblock_upstreams(client, &mut self.upstreams);
@@ -220,6 +232,8 @@ impl Core {
     /// Removes a client whose connection the worker has closed. Later replies to it are discarded.
     pub fn remove_client(&mut self, index: u32) {
         let mut client = self.clients.remove(index as usize);
+        // Requests that their client gave up on are the slowest ones, and must not vanish from the histogram.
+        record_latency(&mut client, u64::MAX, &mut self.upstreams);
         unblock_upstreams(&mut client, &mut self.upstreams);
         own::close_all(&mut client, &mut self.upstreams);
         self.upstreams
@@ -242,6 +256,17 @@ impl Core {
         }
         self.drop_pool_if_unused(client.pool);
     }
+}
+
+/// Records the latency of a client's timed requests whose numbers are below `end_seq`.
+#[inline]
+fn record_latency(client: &mut Client, end_seq: u64, upstreams: &mut Upstreams) {
+    if client.timed.is_empty() {
+        return;
+    }
+    let now_us = upstreams.now_us;
+    let histogram = upstreams.pool(client.pool).plan.latency.as_ref();
+    client.timed.finish(end_seq, now_us, histogram);
 }
 
 /// Lets the worker read again from the servers that had to wait for this client.

@@ -9,6 +9,7 @@ use cache_protocol::description::Description;
 use retry_policy::RetryPolicy;
 
 use super::failure::Failure;
+use super::latency::Sampler;
 use crate::config::{Compat, EjectMode, PoolConfig};
 use crate::counters::PoolCounters;
 use crate::ejection::{PoolHealth, Version};
@@ -34,6 +35,8 @@ pub struct PoolPlan {
     pub health: Arc<PoolHealth>,
     /// The counters of this worker for the pool.
     pub counters: Arc<PoolCounters>,
+    /// Gets the latency of a sample of the requests, in seconds. All workers share this.
+    pub latency: Option<prometheus::Histogram>,
     /// How many connections to each server this worker may use for ordinary requests, at least 1.
     pub connections_per_server: usize,
 }
@@ -82,6 +85,7 @@ pub(crate) struct Pool {
     checked_epoch: u64,
     /// Whether the pool has `eject_mode: fail_fast`, so that ejected servers keep their keys.
     pub(crate) fail_fast: bool,
+    pub(crate) sampler: Sampler,
     /// State of the random number generator.
     random: u64,
 }
@@ -121,6 +125,7 @@ impl Pool {
             epoch: 0,
             checked_epoch: 0,
             fail_fast: conf.eject_mode == EjectMode::FailFast,
+            sampler: Sampler::default(),
             // The generator would only return zeros for the seed 0.
             random: seed | 1,
             plan,

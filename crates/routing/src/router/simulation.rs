@@ -334,6 +334,7 @@ impl World {
                 self.servers.entry(server.label.clone()).or_insert_with(new);
             }
             self.plans.push(PoolPlan {
+                latency: None,
                 connections_per_server: conf.server_connections as usize,
                 conf: Arc::new(conf),
                 health: Arc::new(health),

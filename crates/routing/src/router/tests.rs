@@ -18,6 +18,7 @@ fn scenarios() {
         include_str!("testdata/subscriptions.txt"),
         include_str!("testdata/commands.txt"),
         include_str!("testdata/memory.txt"),
+        include_str!("testdata/latency.txt"),
     );
     let mut broken = Vec::new();
     for scenario in text.split("=== ").skip(1) {

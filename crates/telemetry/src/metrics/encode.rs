@@ -32,6 +32,7 @@ fn header(metric: &Metric) -> String {
 fn family(metric: &Metric, samples: &[Sample]) -> proto::MetricFamily {
     let kind = match metric.kind {
         "counter" => MetricType::COUNTER,
+        "histogram" => MetricType::HISTOGRAM,
         _ => MetricType::GAUGE,
     };
     let all_series = samples
@@ -56,7 +57,9 @@ fn series(kind: MetricType, label_names: &[&str], sample: &Sample) -> proto::Met
     }
 
     let mut series = proto::Metric::from_label(labels);
-    if kind == MetricType::COUNTER {
+    if let Some(histogram) = &sample.histogram {
+        series.set_histogram(histogram.clone());
+    } else if kind == MetricType::COUNTER {
         let mut counter = proto::Counter::default();
         counter.set_value(sample.value);
         series.set_counter(counter);

@@ -4,6 +4,11 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use prometheus::core::Metric as _;
+use prometheus::proto;
+
+use super::latency::Latency;
+
 /// A snapshot of metrics: the name, help text, labels and values of each.
 ///
 /// There is no separate list of metrics. The documentation is generated from a snapshot of components that have
@@ -16,8 +21,10 @@ pub struct Families(Vec<(Metric, Vec<Sample>)>);
 pub struct Sample {
     /// The values of the labels, in the order of [`Metric::labels`].
     pub labels: Vec<String>,
-    /// The value.
+    /// The value of a counter or gauge, or the number of observations of a histogram.
     pub value: f64,
+    /// The buckets and the sum of a histogram.
+    pub(super) histogram: Option<proto::Histogram>,
 }
 
 /// The description of a metric, without its values.
@@ -90,6 +97,36 @@ impl Families {
         );
     }
 
+    /// Adds a histogram without labels.
+    pub fn histogram(&mut self, name: &'static str, help: &'static str, latency: &Latency) {
+        self.histograms(name, &[], help, [([""; 0], latency)]);
+    }
+
+    /// Adds a histogram with one series for each set of label values. These sets must be distinct.
+    pub fn histograms<'l, const N: usize>(
+        &mut self,
+        name: &'static str,
+        labels: &'static [&'static str; N],
+        help: &'static str,
+        series: impl IntoIterator<Item = ([impl Into<String>; N], &'l Latency)>,
+    ) {
+        let samples = series.into_iter().map(|(labels, latency)| {
+            let histogram = latency.histogram().metric().get_histogram().clone();
+            Sample {
+                labels: labels.map(Into::into).into(),
+                value: histogram.get_sample_count().number(),
+                histogram: Some(histogram),
+            }
+        });
+        let metric = Metric {
+            name,
+            kind: "histogram",
+            labels,
+            help,
+        };
+        self.0.push((metric, samples.collect()));
+    }
+
     /// Adds a counter or a gauge that a [`Metric`] describes, with its samples. Samples with equal labels are added up,
     /// because Prometheus keeps only the first value of a series that a page repeats.
     pub fn put<const N: usize>(
@@ -100,6 +137,7 @@ impl Families {
         let samples = samples.into_iter().map(|(labels, value)| Sample {
             labels: labels.map(Into::into).into(),
             value: value.number(),
+            histogram: None,
         });
         self.0.push((metric, sum_by_labels(samples.collect())));
     }

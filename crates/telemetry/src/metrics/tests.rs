@@ -69,6 +69,34 @@ b{pool="y"} 0.5
 }
 
 #[test]
+fn histograms_have_cumulative_buckets_in_seconds() {
+    let latency = Latency::default();
+    for millis in [250, 500, 100_000] {
+        latency.observe(std::time::Duration::from_millis(millis));
+    }
+    let mut families = Families::default();
+    families.histograms("call_seconds", &["pool"], "Calls", [(["a"], &latency)]);
+
+    for format in [Format::Text, Format::OpenMetrics] {
+        let text = format.convert(String::from_utf8(families.text()).unwrap());
+        for expected in [
+            "# TYPE call_seconds histogram",
+            r#"call_seconds_bucket{pool="a",le="0.1"} 0"#,
+            r#"call_seconds_bucket{pool="a",le="0.25"} 1"#,
+            r#"call_seconds_bucket{pool="a",le="60"} 2"#,
+            r#"call_seconds_bucket{pool="a",le="+Inf"} 3"#,
+            r#"call_seconds_sum{pool="a"} 100.75"#,
+            r#"call_seconds_count{pool="a"} 3"#,
+        ] {
+            assert!(
+                text.lines().any(|line| line == expected),
+                "{expected}: {text}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_client_chooses_the_format_by_weight() {
     const OPEN: &str = "application/openmetrics-text;version=1.0.0";
     let chosen = |accept: &str| {

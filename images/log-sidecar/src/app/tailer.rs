@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
 use management::duration::millis;
-use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
+use management::{Drain, Handle, Latency, Loaded, LoggedReasons, NamedMutex, Reloaded};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
 use tailing::generation::Cause;
@@ -60,6 +60,7 @@ pub(crate) struct Counters {
     pub(crate) bytes: AtomicU64,
     /// Bytes of objects.
     pub(crate) stored: AtomicU64,
+    pub(crate) upload_latency: Latency,
 }
 
 /// The state after the last look at files.

@@ -96,10 +96,12 @@ impl Tailer {
                 continue;
             };
             drop(tail);
+            let started = Instant::now();
             let outcome = saver.save(&job.part, self.now().wall_ms);
             if let Outcome::Saved(new) = &outcome {
                 let old = &job.part.generation;
                 let counters = &self.counters;
+                counters.upload_latency.observe(started.elapsed());
                 counters.objects.fetch_add(1, Ordering::Relaxed);
                 counters
                     .bytes

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use gathering::policy::Status;
 use gathering::record::Record;
-use management::lock;
+use management::{Latency, lock};
 
 use crate::config::micros;
 
@@ -26,6 +26,8 @@ pub(crate) struct Counters {
     /// Bytes in the successful answers of leaves.
     pub(crate) bytes: AtomicU64,
     pub(crate) merge_us: AtomicU64,
+    pub(crate) request_latency: Latency,
+    pub(crate) leaf_latency: Latency,
     /// Number of shards with each [`Status`], over all requests.
     pub(crate) statuses: [AtomicU64; 7],
     pub(crate) shards: Vec<ShardCounters>,
@@ -115,6 +117,8 @@ impl Counters {
             failed: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             merge_us: AtomicU64::new(0),
+            request_latency: Latency::default(),
+            leaf_latency: Latency::default(),
             statuses: Default::default(),
             shards: (0..shards).map(|_| ShardCounters::default()).collect(),
         }
@@ -138,6 +142,10 @@ impl Counters {
         let mut latencies = Vec::with_capacity(records.len());
         for record in records {
             self.statuses[record.status as usize].fetch_add(1, Relaxed);
+            if record.attempts > 0 && record.status != Status::Skipped {
+                self.leaf_latency
+                    .observe(Duration::from_micros(record.took_us));
+            }
             if record.status == Status::Ok {
                 let shard = &self.shards[record.shard];
                 shard.answers.fetch_add(1, Relaxed);

@@ -405,6 +405,9 @@ impl QueueThread {
             info!("the queue can write its data again");
         }
         let mut statistics = self.latest.statistics.lock();
+        statistics
+            .latencies
+            .record(&status, self.queue.timings.drain(..));
         statistics.status = status;
         statistics.counters = self.queue.counters;
         drop(statistics);

@@ -76,7 +76,12 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     let prometheus = Prometheus::start(&shortened(&rules), system.targets())?;
 
     let mut empty_queries = dashboard_queries()?;
+    let mut items = 0;
     let is_filled = wait::came(|| {
+        items += 1;
+        system
+            .submit(&format!("good-{items}"))
+            .expect("the queue accepts an item");
         system.send_requests();
         empty_queries.retain(|query| !prometheus.has_data(query));
         empty_queries.is_empty()

@@ -244,6 +244,7 @@ impl World {
         let counted = previous.map(|plan| (&*plan.health, &*plan.counters));
         let plan = PoolPlan {
             counters: Arc::new(PoolCounters::new(&health, counted)),
+            latency: None,
             connections_per_server: 2,
             conf: Arc::new(conf),
             health: Arc::new(health),

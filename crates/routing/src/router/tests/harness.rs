@@ -13,13 +13,16 @@
 //! - `a holds` (connections are not accepted until `a up`), `a refuses`, `a accepts`, `a closes`, `a resets`, `a moves`
 //!   (to another address), `a stops reading`, `a reads`, `a ejected`, `a live`, `a taken back`;
 //! - `pause`, `drain MS` (a shutdown disconnects clients that were idle for so long);
-//! - `wait MS`, `connections N`, `clients N`, `bytes N`, `strays N`.
+//! - `wait MS`, `connections N`, `clients N`, `bytes N`, `strays N`;
+//! - `timed N MS`: the latency histogram has so many requests, with this sum.
 //!
 //! In a text, `~` is CR LF, `[A B]` is a Redis request, `@a1` is a key that server a has, `<x*9>` is nine times `x`,
 //! and `\0` is the byte 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use prometheus::{Histogram, HistogramOpts};
 
 use super::pools::pool_config;
 use crate::counters::{PoolCounters, WorkerStats};
@@ -54,6 +57,7 @@ pub(super) struct Harness {
     plan: Option<PoolPlan>,
     keys: BTreeMap<(String, usize), String>,
     stats: Arc<WorkerStats>,
+    latency: Histogram,
     peers: BTreeMap<String, Peer>,
     connections: BTreeMap<u32, ServerConnection>,
     holding: BTreeSet<String>,
@@ -110,6 +114,7 @@ impl Harness {
             plan: None,
             keys: BTreeMap::new(),
             stats,
+            latency: Histogram::with_opts(HistogramOpts::new("latency", "Latency")).unwrap(),
             peers: BTreeMap::new(),
             connections: BTreeMap::new(),
             holding: BTreeSet::new(),
@@ -142,6 +147,11 @@ impl Harness {
                 let strays = self.stats.stray_replies.get();
                 return expect_that(strays == what.parse::<u64>().unwrap(), strays);
             }
+            "timed" => {
+                let millis = self.latency.get_sample_sum() * 1e3;
+                let found = format!("{} {millis:.0}", self.latency.get_sample_count());
+                return expect_that(found == what, found);
+            }
             "bytes" => {
                 let bytes = self.core.upstreams.budget.bytes();
                 return expect_that(bytes == what.parse::<usize>().unwrap(), bytes);
@@ -169,6 +179,7 @@ impl Harness {
         let counted = before.map(|plan| (&*plan.health, &*plan.counters));
         let counters = PoolCounters::new(&health, counted);
         let plan = PoolPlan {
+            latency: Some(self.latency.clone()),
             connections_per_server: conf.server_connections as usize,
             conf: Arc::new(conf),
             health: Arc::new(health),

@@ -220,10 +220,10 @@ impl System {
     pub(super) fn send_requests(&self) {
         let _ = http::get(self.search, "/hits.json");
 
-        // Each server has some of these keys.
+        // Each server has some of these keys. The proxy times one in 31 requests.
         let _ = Command::new("redis-cli")
             .args(["-u", &format!("redis://{}", self.proxy)])
-            .args(["MGET", "apple", "banana", "cherry"])
+            .args(["-r", "31", "MGET", "apple", "banana", "cherry"])
             .output();
 
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
