@@ -184,7 +184,9 @@ const PROGRAMS: [&[&str]; 9] = [
 #[test]
 fn a_name_in_another_language_changes_nothing_or_is_refused() {
     let mut refused = 0;
-    for program in PROGRAMS.iter().filter(|program| is_there(program[0])) {
+    // The shell programs start Python.
+    let can_run = |program: &str| is_there(if program == "sh" { "python3" } else { program });
+    for program in PROGRAMS.iter().filter(|program| can_run(program[0])) {
         for name in NAMES.into_iter().chain([&b"$ENV{PATH}"[..]]) {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join(OsStr::from_bytes(name));

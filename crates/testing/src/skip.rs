@@ -30,6 +30,30 @@ pub fn because(reason: impl Display) {
     println!("{MARK}{reason}");
 }
 
+/// Whether one of these programs is missing, in which case the running unit test is marked as skipped.
+///
+/// # Panics
+/// As [`because`], but only under nextest: plain `cargo test --lib` must pass with nothing installed.
+#[must_use]
+#[track_caller]
+pub fn lacks(programs: &[&str]) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_installed = |program: &str| {
+        std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
+    };
+    let Some(missing) = programs.iter().find(|program| !is_installed(program)) else {
+        return false;
+    };
+
+    let reason = format!("{missing} is not installed; `cargo xtask setup` installs it");
+    if std::env::var_os("NEXTEST").is_some() {
+        because(reason);
+    } else {
+        println!("{MARK}{reason}");
+    }
+    true
+}
+
 /// Marks the running test as skipped, also in continuous integration.
 pub fn for_lack_of(equipment: Equipment) {
     let name = match equipment {

@@ -24,7 +24,12 @@ fn read(flags: &str, env: &[(&str, &str)]) -> Result<Config, LoadError> {
 }
 
 fn config(flags: &str) -> Config {
-    read(flags, ENV).unwrap_or_else(|error| panic!("{flags}: {error}"))
+    let mut config = read(flags, ENV).unwrap_or_else(|error| panic!("{flags}: {error}"));
+    // Only root may write to the default data directory.
+    config
+        .warnings
+        .retain(|it| !it.contains("/var/lib/leader-elector"));
+    config
 }
 
 fn error(flags: &str) -> String {

@@ -152,7 +152,11 @@ mod tests {
 
     #[test]
     fn archives_of_common_programs_are_read() {
-        for program in ["gzip", "bzip2", "xz", "zstd"] {
+        let programs = ["gzip", "bzip2", "xz", "zstd"];
+        if testing::skip::lacks(&programs) {
+            return;
+        }
+        for program in programs {
             let mut child = Command::new(program)
                 .arg("-c")
                 .stdin(Stdio::piped())
@@ -196,6 +200,9 @@ mod tests {
 
     #[test]
     fn a_zip_archive_of_one_log_is_read() {
+        if testing::skip::lacks(&["python3"]) {
+            return;
+        }
         assert_eq!(unpacked(&zipped(&["app.log"])).unwrap(), TEXT);
         assert!(unpacked(&zipped(&["a.log", "b.log"])).is_err());
     }

@@ -13,6 +13,8 @@ use super::queue_store::QueueStore;
 use super::redis::url::RedisUrl;
 use super::redis::{Contact, Durability, RedisConfig, TlsSettings};
 
+const REDIS: [&str; 2] = ["redis-server", "redis-cli"];
+
 #[test]
 fn memory_and_disk_end_in_equal_states() {
     let folder = tempfile::tempdir().unwrap();
@@ -25,6 +27,9 @@ fn memory_and_disk_end_in_equal_states() {
 
 #[test]
 fn memory_and_redis_end_in_equal_states() {
+    if testing::skip::lacks(&REDIS) {
+        return;
+    }
     let primary = Redis::start(&[]);
     compare_on_redis(&primary.url(), Durability::Async);
     let _replica = primary.replica(&[]);
@@ -34,18 +39,27 @@ fn memory_and_redis_end_in_equal_states() {
 
 #[test]
 fn memory_and_valkey_end_in_equal_states() {
+    if testing::skip::lacks(&["valkey-server", "redis-cli"]) {
+        return;
+    }
     let valkey = Redis::valkey(&["--appendonly", "yes", "--appendfsync", "always"]);
     compare_on_redis(&valkey.url(), Durability::AppendOnlyFile);
 }
 
 #[test]
 fn memory_and_servers_of_sentinel_end_in_equal_states() {
+    if testing::skip::lacks(&REDIS) {
+        return;
+    }
     let sentinel = Sentinel::start(None);
     compare_on_redis(&sentinel.url(), Durability::Async);
 }
 
 #[test]
 fn memory_and_a_cluster_end_in_equal_states() {
+    if testing::skip::lacks(&REDIS) {
+        return;
+    }
     let cluster = Cluster::start();
     compare_on_redis(&cluster.url(), Durability::Replicas(1));
 }

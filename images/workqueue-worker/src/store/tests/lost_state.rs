@@ -213,6 +213,9 @@ fn submission(id: &str) -> Request {
 
 #[test]
 fn nothing_is_lost_when_redis_comes_back_older_or_empty() {
+    if testing::skip::lacks(&REDIS) {
+        return;
+    }
     for seed in testing::rng::seeds(1) {
         println!("TEST_SEED={seed}");
         let mut simulation = Simulation::new(seed);
@@ -236,6 +239,9 @@ fn nothing_is_lost_when_redis_comes_back_older_or_empty() {
 
 #[test]
 fn a_queue_that_needs_several_transactions_is_restored_whole() {
+    if testing::skip::lacks(&REDIS) {
+        return;
+    }
     let mut simulation = Simulation::new(0);
     simulation.submit("early");
     assert_eq!(simulation.redis.ask(&["save"]), "OK");
@@ -256,6 +262,9 @@ fn a_queue_that_needs_several_transactions_is_restored_whole() {
 
 #[test]
 fn the_owner_in_an_old_snapshot_leaves_the_queue_to_the_later_owner() {
+    if testing::skip::lacks(&REDIS) {
+        return;
+    }
     let mut simulation = Simulation::new(0);
     let first_folder = simulation.state.clone();
     assert_eq!(simulation.redis.ask(&["save"]), "OK");
