@@ -14,8 +14,10 @@ mod workqueue_redis;
 use anyhow::{Result, bail, ensure};
 use e2e::compose::Compose;
 use e2e::docker;
+use e2e::main_containers::{self, MainContainer};
 
-use crate::{images, setup, stand_ins};
+use crate::steps::concurrently;
+use crate::{dist, images, setup, stand_ins};
 
 /// The demo of a recipe.
 struct Demo {
@@ -89,7 +91,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     images.push("container-init".to_owned());
     images.sort();
     images.dedup();
-    prepare(&images, &args.profile)?;
+    prepare(&images, &main_containers::ALL, &args.profile)?;
     for demo in demos {
         (demo.run)(args)?;
     }
@@ -108,15 +110,33 @@ fn chosen(recipe: Option<&str>) -> Result<Vec<&'static Demo>> {
     Ok(vec![demo])
 }
 
-/// Installs, pulls and builds everything that the recipes of these images need.
-pub(crate) fn prepare(images: &[String], profile: &str) -> Result<()> {
+/// Installs, pulls and builds everything that an example with these images needs.
+pub(crate) fn prepare(
+    images: &[String],
+    third_party: &[MainContainer],
+    profile: &str,
+) -> Result<()> {
     setup::for_containers()?;
     ensure!(
         docker::engine_answers(),
         "no Docker engine answers: start it, and run this as root or as a member of the group docker"
     );
-    stand_ins::provide()?;
-    images::build(images, profile)
+
+    let tag = tag(profile);
+    e2e::compose::use_tag(images, &tag);
+    concurrently(
+        || stand_ins::provide(third_party),
+        || images::build_tagged(images, profile, &tag),
+    )
+}
+
+/// The tag of an example's images. Fragments and components deploy the plain version, so only the shipped build gets it.
+pub(crate) fn tag(profile: &str) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    match profile {
+        dist::DIST => version.to_owned(),
+        _ => format!("{version}-{profile}"),
+    }
 }
 
 /// Runs the steps of a demo on containers that are running. Afterwards the containers are removed,

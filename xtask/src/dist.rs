@@ -30,6 +30,8 @@ use crate::release::target::Target;
 const COMMIT: &str = "BUILD_GIT_COMMIT";
 /// Profile of releases and measurements.
 pub(crate) const DIST: &str = "dist";
+/// Profile of the examples, and of this program.
+pub(crate) const DEV: &str = "dev";
 /// Profile of the tests. After a test run, its binaries exist already.
 pub(crate) const TEST: &str = "test";
 
@@ -142,6 +144,11 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
     for image in images {
         command.args(["--package", image]);
     }
+    if profile == DEV {
+        // With the features that this program gives them, the crates that it shares with the images are built already.
+        command.args(["--package", "xtask"]);
+        command.args(images.iter().map(|image| format!("--bin={image}")));
+    }
     run_command(&mut command)
 }
 
@@ -193,7 +200,7 @@ fn built(profile: &str, triple: &str) -> PathBuf {
     let root = e2e::root();
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     // The folder of these profiles has another name.
-    let folder = if ["dev", TEST].contains(&profile) {
+    let folder = if [DEV, TEST].contains(&profile) {
         "debug"
     } else {
         profile

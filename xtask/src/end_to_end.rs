@@ -51,7 +51,7 @@ pub(crate) fn prepare() -> Result<()> {
         docker::engine_answers(),
         "no Docker engine answers, so no test in containers has run; start it, for example with `service docker start`"
     );
-    stand_ins::provide()
+    stand_ins::provide(&e2e::main_containers::ALL)
 }
 
 /// Filters for the end-to-end tests of these images: those of their READMEs and of the recipes that

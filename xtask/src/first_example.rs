@@ -2,20 +2,19 @@
 
 use anyhow::Result;
 use e2e::compose::Compose;
+use e2e::main_containers::PYTHON;
 
-use crate::demo;
+use crate::{demo, dist};
 
 const FILE: &str = "compose/first/compose.yml";
 /// The name that Compose gives the project of this file.
 const PROJECT: &str = "first";
 
 pub(crate) fn run() -> Result<()> {
-    println!(
-        "[1/2] Building two images. The first time, this takes up to 10 minutes on two cores."
-    );
+    println!("[1/2] Building two images. The first time, this takes up to 5 minutes on two cores.");
     let images = ["container-init", "metrics-adapter"].map(String::from);
     // Optimised programs would take several times as long to build.
-    demo::prepare(&images, "dev")?;
+    demo::prepare(&images, &[PYTHON], dist::DEV)?;
 
     println!("[2/2] Starting {FILE}");
     let compose = Compose::of_file(&e2e::root().join(FILE), PROJECT)?;
@@ -27,6 +26,10 @@ pub(crate) fn run() -> Result<()> {
     let page = compose.address("pod", 9102)?;
     println!("    $ curl -s http://{page}/metrics | grep ^orders");
     println!("    {orders}\n");
-    println!("To end the example: docker compose -f {FILE} down");
+    println!("To end the example: docker compose -f {FILE} down\n");
+    let tag = demo::tag(dist::DEV);
+    println!("The example runs unoptimised images with the tag {tag}.");
+    println!("To build the real images for your own application:\n");
+    println!("    cargo xtask images {}", images.join(" "));
     Ok(())
 }

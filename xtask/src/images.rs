@@ -30,7 +30,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         "no Docker engine answers; start it, for example with `service docker start`"
     );
     if args.main_containers {
-        stand_ins::provide()?;
+        stand_ins::provide(&e2e::main_containers::ALL)?;
         for (variable, image) in e2e::main_containers::variables() {
             println!("export {variable}={image}");
         }
@@ -41,12 +41,17 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Builds programs and their images, which are tagged with the version of the workspace.
 pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
+    build_tagged(images, profile, env!("CARGO_PKG_VERSION"))
+}
+
+/// Builds programs and their images, with this tag.
+pub(crate) fn build_tagged(images: &[String], profile: &str, tag: &str) -> Result<()> {
     dist::build(images, profile)?;
 
     let target = Target::of_this_machine()?;
     // A build mostly waits for the engine.
     std::thread::scope(|scope| {
-        let start = |image| scope.spawn(move || build_local(image, &target));
+        let start = |image| scope.spawn(move || build_local(image, tag, &target));
         let builds: Vec<_> = images.iter().map(String::as_str).map(start).collect();
         builds
             .into_iter()
@@ -54,9 +59,9 @@ pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
     })
 }
 
-/// Builds an image under the name that the recipes use.
-fn build_local(image: &str, target: &Target) -> Result<()> {
-    let name = format!("{image}:{}", env!("CARGO_PKG_VERSION"));
+/// Builds an image for this machine, and prints its size.
+fn build_local(image: &str, tag: &str, target: &Target) -> Result<()> {
+    let name = format!("{image}:{tag}");
     build_from_dist(image, target, &name, None)?;
 
     let size = docker::docker(&["image", "inspect", "--format", "{{.Size}}", &name])?;

@@ -74,7 +74,7 @@ fn provide_images(args: &Args) -> Result<()> {
         let version = env!("CARGO_PKG_VERSION");
         images.retain(|image| !docker::has_image(&format!("{image}:{version}")));
     } else {
-        stand_ins::provide()?;
+        stand_ins::provide(&e2e::main_containers::ALL)?;
     }
 
     if images.is_empty() {

@@ -4,6 +4,19 @@ use std::time::Instant;
 
 use anyhow::Result;
 
+/// Runs two jobs at the same time, such as a download and a build. Waits for both, also if one fails.
+pub(crate) fn concurrently(
+    first: impl FnOnce() -> Result<()> + Send,
+    second: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    std::thread::scope(|scope| {
+        // The other job may take minutes more, and the user can fix the cause meanwhile.
+        let first = scope.spawn(|| first().inspect_err(|error| println!("error: {error:#}")));
+        let second = second();
+        first.join().expect("a job does not panic").and(second)
+    })
+}
+
 /// The steps that have run so far.
 #[derive(Default)]
 pub(crate) struct Steps {

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, Hasher};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ const STATE_TEMPLATE: &str = "{{.Name}} \
     {{if and (eq .State.Status \"exited\") (eq .State.ExitCode 0)}}done healthy{{else}}\
     {{.State.Status}} \
     {{if .State.Health}}{{.State.Health.Status}}{{else}}healthy{{end}}{{end}}";
+
+/// Variables such as `LOG_SIDECAR_IMAGE`, which [`use_tag`] has set.
+static IMAGE_VARIABLES: OnceLock<Vec<(String, String)>> = OnceLock::new();
 
 /// A compose project with a unique name, so that several copies of a recipe can run side by side.
 pub struct Compose {
@@ -51,6 +55,16 @@ pub fn is_installed() -> bool {
         "--quiet",
     ])
     .is_ok()
+}
+
+/// Lets all projects of this process run these images with another tag than that of the fragments. Only the first call
+/// has an effect.
+pub fn use_tag(images: &[String], tag: &str) {
+    let variable = |image: &String| {
+        let prefix = image.to_uppercase().replace('-', "_");
+        (format!("{prefix}_IMAGE"), format!("{image}:{tag}"))
+    };
+    IMAGE_VARIABLES.get_or_init(|| images.iter().map(variable).collect());
 }
 
 /// A unique project name that begins with `name`. The suffix is random and not counted, because
@@ -312,6 +326,7 @@ impl Compose {
             .arg(&self.file)
             .args(arguments)
             .envs(main_containers::variables())
+            .envs(IMAGE_VARIABLES.get().cloned().unwrap_or_default())
             .envs(self.settings.iter().copied());
         output(&mut command)
     }

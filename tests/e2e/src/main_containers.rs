@@ -23,6 +23,15 @@ pub struct MainContainer {
     pub program: Option<(&'static str, &'static str)>,
 }
 
+/// The only image of another project that the first example needs.
+pub const PYTHON: MainContainer = MainContainer {
+    variable: "PYTHON_IMAGE",
+    public: "python:3.12-slim",
+    name: "python",
+    packages: &["python3-minimal", "libpython3-stdlib"],
+    program: None,
+};
+
 /// All images of other projects in the recipes.
 pub const ALL: [MainContainer; 7] = [
     MainContainer {
@@ -53,13 +62,7 @@ pub const ALL: [MainContainer; 7] = [
         packages: &["prometheus"],
         program: None,
     },
-    MainContainer {
-        variable: "PYTHON_IMAGE",
-        public: "python:3.12-slim",
-        name: "python",
-        packages: &["python3-minimal", "libpython3-stdlib"],
-        program: None,
-    },
+    PYTHON,
     MainContainer {
         variable: "REDIS_IMAGE",
         public: "redis:7.2",
@@ -101,8 +104,7 @@ fn ask_for_variables() -> Vec<(&'static str, String)> {
 
 /// The tag of all replacements. They share one file system, so the tag changes with the packages of
 /// any of them.
-#[must_use]
-pub fn edition() -> String {
+fn edition() -> String {
     let packages = ALL
         .iter()
         .flat_map(|it| it.packages.iter().copied().chain(it.program.map(|it| it.0)));
