@@ -5,7 +5,7 @@ mod report;
 
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, Result, ensure};
 
 pub(crate) use self::report::Report;
 use crate::process::{cargo, run as run_command, shown};
@@ -24,8 +24,16 @@ pub(crate) struct Nextest {
 impl Nextest {
     /// Builds the tests and runs them, as two steps. Returns the report, unless no test has run.
     pub(crate) fn run(&self, steps: &mut Steps) -> Option<Report> {
-        steps.run("build", || run_command(self.command().arg("--no-run")))?;
+        steps.run("build", || self.build())?;
+        self.run_built(steps)
+    }
 
+    pub(crate) fn build(&self) -> Result<()> {
+        run_command(self.command().arg("--no-run"))
+    }
+
+    /// Runs the tests after [`Nextest::build`]. Returns the report, unless no test has run.
+    pub(crate) fn run_built(&self, steps: &mut Steps) -> Option<Report> {
         let path = e2e::root().join(format!("target/nextest/{}/junit.xml", self.profile));
         // The report of an earlier run must not be taken for that of this one. There may be none.
         let _ = std::fs::remove_file(&path);

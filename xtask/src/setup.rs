@@ -268,14 +268,6 @@ const LOG_WRITERS: [Need; 8] = [
 /// Installs everything that the commands of this program need.
 pub(crate) fn run() -> Result<()> {
     for_tests()?;
-    // A test would install these too, but within its own time limit.
-    for package in [
-        testing::python::REDIS_APPLICATIONS,
-        testing::python::MOTO,
-        testing::python::DUCKDB,
-    ] {
-        testing::python::install(package).map_err(anyhow::Error::msg)?;
-    }
     for_lints()?;
     for_site()?;
     install(&[&STAND_INS])?;
@@ -284,11 +276,35 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
-/// Installs the packages for `cargo xtask test`.
-pub(crate) fn for_tests() -> Result<()> {
-    install(&[&COMPILER, &PEERS, &PYTHON])?;
-    install_programs()?;
+/// Installs the tools that build the tests.
+pub(crate) fn for_building_tests() -> Result<()> {
+    install(&[&COMPILER])?;
     cargo_tools::NEXTEST.install()
+}
+
+/// Installs the servers, clients and peers that the tests run.
+pub(crate) fn for_running_tests() -> Result<()> {
+    install(&[&PEERS, &PYTHON])?;
+    install_programs()?;
+
+    // A test would install these too, but within its own time limit.
+    for package in [
+        testing::python::REDIS_APPLICATIONS,
+        testing::python::MOTO,
+        testing::python::DUCKDB,
+        testing::seaweed::PACKAGE,
+    ] {
+        if let Err(reason) = testing::python::install(package) {
+            println!("setup: the tests that need {package} will be skipped: {reason}");
+        }
+    }
+    Ok(())
+}
+
+/// Installs everything for `cargo xtask test`.
+pub(crate) fn for_tests() -> Result<()> {
+    for_building_tests()?;
+    for_running_tests()
 }
 
 /// Installs the packages for `cargo xtask e2e`.

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::nextest::Nextest;
 use crate::process::{Selection, chosen_images};
 use crate::setup;
-use crate::steps::Steps;
+use crate::steps::{Steps, concurrently};
 
 /// Runs the tests, and prints the totals on the last line. Returns whether all passed.
 pub(crate) fn run(selection: &Selection) -> Result<bool> {
@@ -16,10 +16,13 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
         variables: Vec::new(),
     };
 
+    let install_and_build = || concurrently(setup::for_running_tests, || nextest.build());
+
     let mut steps = Steps::default();
     let report = steps
-        .run("setup", setup::for_tests)
-        .and_then(|()| nextest.run(&mut steps));
+        .run("setup", setup::for_building_tests)
+        .and_then(|()| steps.run("build", install_and_build))
+        .and_then(|()| nextest.run_built(&mut steps));
     let is_success = steps.finish();
 
     if let Some(report) = report {
