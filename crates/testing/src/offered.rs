@@ -4,6 +4,8 @@
 //! every line of it. A test makes the same list from today's program, and fails if a stored line is
 //! missing, or if a new line is not stored yet. `cargo xtask offered` adds new lines.
 
+mod schema;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Output;

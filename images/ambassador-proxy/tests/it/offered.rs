@@ -9,6 +9,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_ambassador-proxy");
 fn keys_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
     offered.add_keys("-c", "nutcracker.yml");
+    offered.add_schema("ambassador-proxy");
     offered.compare("keys.txt");
 }
 

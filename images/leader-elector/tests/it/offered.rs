@@ -8,6 +8,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_leader-elector");
 #[test]
 fn answers_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
+    offered.add_openapi("leader-elector");
     offered.add_exit(
         "the configuration file is missing",
         &["check", "--config", "/nowhere"],

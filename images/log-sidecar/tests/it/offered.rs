@@ -8,6 +8,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_log-sidecar");
 fn keys_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
     offered.add_keys("--config", "log-sidecar.yml");
+    offered.add_schema("log-sidecar");
     offered.compare("keys.txt");
 }
 

@@ -10,6 +10,9 @@ fn keys_offered_by_released_versions() {
     offered.add_keys("--config", "adapter.yml");
     offered.add_keys("--mapping", "mapping.yml");
     offered.add_keys("--rules", "rules.yml");
+    offered.add_schema("metrics-adapter");
+    offered.add_schema("statsd-mapping");
+    offered.add_schema("jmx-rules");
     offered.compare("keys.txt");
 }
 

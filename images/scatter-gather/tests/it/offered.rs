@@ -9,6 +9,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_scatter-gather");
 fn keys_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
     offered.add_keys("--config", "routes.yml");
+    offered.add_schema("scatter-gather");
     offered.compare("keys.txt");
 }
 

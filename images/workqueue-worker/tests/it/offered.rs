@@ -27,6 +27,7 @@ const PATHS: [&str; 14] = [
 fn keys_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
     offered.add_keys("--config", "pipeline.yml");
+    offered.add_schema("workqueue-worker");
     offered.compare("keys.txt");
 }
 
