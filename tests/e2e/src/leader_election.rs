@@ -239,7 +239,11 @@ impl LeaderElection {
     pub fn leads_within(&self, instance: usize) -> Result<bool> {
         const ASK: &str = "import urllib.request as r; \
             print(r.urlopen('http://127.0.0.1:8000/leadership', timeout=5).read().decode())";
-        let text = docker(&["exec", &self.id(&app(instance))?, "python3", "-c", ASK])?;
+        let container = self.id(&app(instance))?;
+        // On a busy machine, the application's request to its sidecar can time out.
+        let text = wait::until("a response to GET /leadership", NEXT_LEADER_WITHIN, || {
+            Ok(docker(&["exec", &container, "python3", "-c", ASK]).ok())
+        })?;
         let election: Value = serde_json::from_str(&text)
             .with_context(|| format!("the answer to GET /leadership is not JSON: {text:?}"))?;
         election["is_leader"]
