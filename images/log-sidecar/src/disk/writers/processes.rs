@@ -1,10 +1,10 @@
 //! Lists the files that visible processes have open for writing.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{AtFlags, CWD, StatxFlags, fstatfs, statx};
@@ -33,8 +33,8 @@ const LOCAL_FILE_SYSTEMS: [u32; 6] = [
 /// The last list of open files, which is made anew when it is needed and too old.
 #[derive(Default)]
 pub(super) struct Processes {
-    /// Device and inode number of each file that is open for writing.
-    written_files: BTreeSet<(u64, u64)>,
+    /// Device and inode number of each file that is open for writing, with one of its descriptors in `/proc`.
+    written_files: BTreeMap<(u64, u64), PathBuf>,
     /// Whether the list covers all processes of the machine.
     is_complete: bool,
     /// When the list was begun, in milliseconds since the epoch.
@@ -44,11 +44,12 @@ pub(super) struct Processes {
 
 impl Processes {
     pub(super) fn writers(&mut self, file: &fs::File, stat: &Stat) -> Writers {
-        if self.expires.is_none_or(|expires| expires <= Instant::now()) {
+        let key = (stat.inode.device, stat.inode.number);
+        let is_expired = self.expires.is_none_or(|expires| expires <= Instant::now());
+        if is_expired || self.was_closed(key) {
             self.list();
         }
-        let key = (stat.inode.device, stat.inode.number);
-        if self.written_files.contains(&key) {
+        if self.written_files.contains_key(&key) {
             return Writers::Present;
         }
 
@@ -59,6 +60,12 @@ impl Processes {
         } else {
             Writers::Unknown
         }
+    }
+
+    /// Whether the listed writer of a file has closed it since. Only a new list shows whether there are other writers.
+    fn was_closed(&self, key: (u64, u64)) -> bool {
+        let descriptor = self.written_files.get(&key);
+        descriptor.is_some_and(|descriptor| written_file(descriptor).ok().flatten() != Some(key))
     }
 
     fn list(&mut self) {
@@ -83,8 +90,9 @@ impl Processes {
 
     fn add_process(&mut self, process: &Path) -> io::Result<()> {
         for descriptor in fs::read_dir(process.join("fd"))? {
-            match written_file(&descriptor?.path()) {
-                Ok(file) => self.written_files.extend(file),
+            let descriptor = descriptor?.path();
+            match written_file(&descriptor) {
+                Ok(file) => self.written_files.extend(file.map(|key| (key, descriptor))),
                 Err(error) if has_vanished(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -120,4 +128,35 @@ fn is_local(file: &fs::File) -> bool {
         .ok()
         .and_then(|system| u32::try_from(system.f_type).ok());
     kind.is_some_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_writer_that_has_exited_is_not_reported_from_the_cached_list() {
+        let file = tempfile::tempfile().unwrap();
+        let raw = statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::INO).unwrap();
+        let mut stat = Stat::default();
+        stat.inode.device = device(&raw);
+        stat.inode.number = raw.stx_ino;
+        let mut cat = Command::new("cat");
+        cat.stdin(Stdio::piped()).stdout(file.try_clone().unwrap());
+        let writers = [cat.spawn().unwrap(), cat.spawn().unwrap()];
+
+        let mut processes = Processes::default();
+        for mut writer in writers.into_iter().rev() {
+            assert_eq!(processes.writers(&file, &stat), Writers::Present);
+            processes.expires = Some(Instant::now() + Duration::from_hours(1));
+            // Waiting closes the standard input, so that `cat` exits.
+            writer.wait().unwrap();
+        }
+        // A child of another test has this process's descriptors for a moment.
+        testing::wait::until("no writer is reported", || {
+            processes.writers(&file, &stat) != Writers::Present
+        });
+    }
 }
