@@ -38,6 +38,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="LeaderElectorNoLeader",job="leaderless"}', value: 1}
 
+  - name: one member that has met a second group fires at once
+    interval: 1m
+    input_series:
+      - {series: 'leader_elector_group_conflict{job="split",instance="0"}', values: 0x4 1 0x25}
+      - {series: 'leader_elector_group_conflict{job="split",instance="1"}', values: 0x30}
+      - {series: 'leader_elector_group_conflict{job="healthy",instance="2"}', values: 0x30}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LeaderElectorSplitBrain",job="split"}', value: 1}
+
   - name: a member that stays cut off fires, and a rollout with a short gap does not
     interval: 1m
     input_series:

@@ -30,6 +30,13 @@ groups:
           summary: leader-elector in {{ or $labels.pod $labels.instance }} cannot acquire or renew leases.
           runbook_url: docs/alerts.md#leaderelectornoquorum
 
+      - alert: LeaderElectorSplitBrain
+        expr: max by (namespace, job) (leader_elector_group_conflict) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The sidecars of {{ $labels.job }} have met a second Raft group.
+          runbook_url: docs/alerts.md#leaderelectorsplitbrain
+
       - alert: AmbassadorProxyServerDown
         # By default, the proxy ejects no server and waits for a reply without a timeout.
         # A server that refuses the password does reply, and the check `servers` fails.

@@ -1,30 +1,50 @@
-//! Creates a group once, and tells a new member which group it belongs to.
+//! Makes sure that at most one group grants leases, although any member can lose its disk.
 //!
-//! Every member chooses a random id for an empty data folder. When a connection opens, it sends the
-//! id and its name in a hello. Members without a group create one when exactly the expected number
-//! of members have said hello, none of them has a group, and all expect the same number. The
-//! founders are the sorted ids, and the id of the group is a hash of them. All members compute the
-//! same group, so none of them has to be first. A member that meets a group which names it as a
-//! founder takes part in that group. Any other new member asks to join.
+//! Every member chooses a random id for an empty data directory, and sends it in a hello when a connection opens. The
+//! *seeds* are the members in the peer list. Two rules exclude each other:
 //!
-//! This is safe without an agreement between the members. A member takes part in one group at most,
-//! an id is never used again after its disk was wiped, and a group does nothing without a majority
-//! of its founders. At worst, a member that has decided from old information is left behind in a
-//! group without a majority. [`is_stranded`] says when such a member may start over.
+//! 1. A group is bootstrapped only if *all* seeds have empty disks and agree on the founders ([`Bootstrap`]).
+//! 2. A member acquires and renews leases only while it reaches *one* seed of its own group ([`Fence`]).
+//!
+//! So the founders need not see the previous group, which has fenced itself. They wait until its leases have expired.
+//! A DNS name lists every pod, so every member is a seed there, and the first rule is enough.
+//!
+//! The rules assume that no seed runs twice, that a seed stays in the list of the founders while it runs, and that a
+//! member notices a broken connection within [`SILENCE_MAX`]. If two groups exist all the same and meet, the one with
+//! the lower tokens is fenced.
 
 mod decision;
 mod encoding;
+mod fence;
+mod peers;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-pub use decision::{Decision, decide, is_stranded};
+pub use decision::{Bootstrap, Decision};
+pub use fence::{Fence, Fenced};
+pub use peers::KnownPeers;
 
+/// A connection between members must be closed if the network confirms no data for this time.
+pub const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Longest lease that [`fencing_delay`] covers. The first bootstrap waits too, although it has no predecessor.
+pub const AWAITED_TTL_MAX: Duration = Duration::from_mins(1);
+/// Maximum length of the name of a group.
+pub const GROUP_NAME_BYTES_MAX: usize = 512;
 /// Maximum number of founders, which is also the maximum of `--expect`.
 pub const FOUNDERS_MAX: usize = 99;
 /// Maximum length of `host:port`.
 pub const ADDRESS_BYTES_MAX: usize = 253 + 6;
+
+/// The time after which a group that has lost its seeds holds no more leases of this length.
+#[must_use]
+pub fn fencing_delay(ttl: Duration) -> Duration {
+    // A seed may join the group just before the group notices its loss. The other seeds need as long again to notice that.
+    let shortest = SILENCE_MAX + Duration::from_secs(1);
+    SILENCE_MAX + ttl.clamp(shortest, AWAITED_TTL_MAX)
+}
 
 /// The id of a group: a hash of its founders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,7 +83,7 @@ pub struct Group {
 }
 
 /// Data that a member sends about itself when a connection opens.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello {
     /// See [`Identity::id`].
     pub id: u64,
@@ -80,6 +100,21 @@ pub struct Hello {
     pub group: Option<Group>,
     /// Present if the member follows its pods.
     pub pod: Option<PodState>,
+    /// Missing before version 3 of the peer protocol.
+    pub fencing: Option<FencingState>,
+}
+
+/// The part of a hello that prevents a split brain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FencingState {
+    /// The value of `--group`.
+    pub group_name: Option<Arc<str>>,
+    /// The group that the member is ready to bootstrap, or [`GroupId::NONE`].
+    pub proposal: GroupId,
+    /// Grows with the tokens of the group. `None` while the member lacks a quorum or a seed.
+    pub rank: Option<u64>,
+    /// Whether the member is connected to a group with a higher rank.
+    pub sees_higher_rank: bool,
 }
 
 /// The part of a hello that lets a group follow its pods.
@@ -87,9 +122,46 @@ pub struct Hello {
 pub struct PodState {
     /// Whether the member is about to end, and wants to give up its vote.
     pub is_stopping: bool,
-    /// Whether the member knows a leader and reaches a majority, so that its group can admit new members.
+    /// Whether the member knows a leader, reaches a majority and is not fenced, so that new members may join its group.
     pub has_quorum: bool,
     /// The ids and addresses of the connected members of its group. With these, new pods find each other before DNS
     /// lists them.
     pub contacts: Vec<(u64, Arc<str>)>,
+}
+
+// === impl Hello ===
+
+impl Hello {
+    /// The value of `--group`.
+    #[must_use]
+    pub fn group_name(&self) -> Option<&Arc<str>> {
+        self.fencing.as_ref()?.group_name.as_ref()
+    }
+
+    /// Whether both members belong to a group, but not to the same one.
+    #[must_use]
+    pub fn is_rival_of(&self, other: &Self) -> bool {
+        self.group.is_some() && other.group.is_some() && self.group_id() != other.group_id()
+    }
+
+    /// The rank of the member's group. An older version never yields to another group, so its rank is the highest.
+    fn rank(&self) -> Option<u64> {
+        match &self.fencing {
+            Some(fencing) => fencing.rank,
+            None => self.pod.as_ref()?.has_quorum.then_some(u64::MAX),
+        }
+    }
+
+    fn sees_higher_rank(&self) -> bool {
+        self.fencing.as_ref().is_some_and(|it| it.sees_higher_rank)
+    }
+
+    /// Whether the member's group grants leases. An older version without `--follow-pods` does not say so.
+    fn may_grant(&self) -> bool {
+        match (&self.pod, &self.fencing) {
+            (Some(pod), _) => pod.has_quorum,
+            (None, Some(fencing)) => fencing.rank.is_some() && !fencing.sees_higher_rank,
+            (None, None) => self.group.is_some(),
+        }
+    }
 }

@@ -31,8 +31,9 @@ pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// - New kinds of frames are sent only on connections that have agreed on the new version.
 /// - New commands get into the log only when all members speak the new version, because every member applies the log.
 ///
-/// Version 2 adds [`Hello::pod`](crate::bootstrap::Hello::pod).
-pub const PROTOCOL_VERSION: u16 = 2;
+/// Version 2 adds [`Hello::pod`](crate::bootstrap::Hello::pod), and version 3
+/// [`Hello::fencing`](crate::bootstrap::Hello::fencing).
+pub const PROTOCOL_VERSION: u16 = 3;
 
 /// The oldest version of the peer protocol that this program speaks.
 pub const PROTOCOL_VERSION_OLDEST: u16 = 1;

@@ -1,8 +1,7 @@
 //! Finds the addresses of the other members.
 //!
-//! The names in a list only help people, because each member says its own name when a connection
-//! opens. Host names are resolved again for each connection. Only the common name of all members
-//! (`--peers-dns`) is looked up here, again and again.
+//! Host names are resolved again for each connection. Only the common name of all members (`--peers-dns`) is resolved
+//! here, at intervals.
 
 mod list;
 #[cfg(test)]
@@ -102,7 +101,9 @@ impl Discovery {
                     name: None,
                     address: address.to_string(),
                 };
-                let publish_addresses = |addresses: Vec<SocketAddr>| {
+                let publish_addresses = |mut addresses: Vec<SocketAddr>| {
+                    // All members must choose the same addresses from a long response.
+                    addresses.sort();
                     let addresses = addresses.into_iter().take(PEERS_MAX);
                     publish(&targets, addresses.map(target).collect());
                 };
@@ -143,12 +144,15 @@ fn members(path: &Path) -> Result<Vec<Target>, String> {
     parse(&text).map_err(|error| error.to_string())
 }
 
-/// The members of a template, numbered from 0.
+/// The members of a template, numbered from 0. A pod of a StatefulSet is named like the first label of its host.
 fn template_targets(template: &str, count: u16) -> Vec<Target> {
+    let first_label = template.split(['.', ':']).next();
+    let name = first_label.filter(|label| label.contains("{i}"));
     (0..count)
+        .map(|number| number.to_string())
         .map(|number| Target {
-            name: None,
-            address: template.replace("{i}", &number.to_string()),
+            name: name.map(|name| name.replace("{i}", &number).into()),
+            address: template.replace("{i}", &number),
         })
         .collect()
 }

@@ -4,6 +4,7 @@
 //! the disk share one log entry and one transaction (group commit).
 
 mod bootstrap;
+mod fence;
 mod pods;
 mod shared;
 mod silence;
@@ -17,15 +18,15 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use management::{Heartbeat, lock};
 use raft_leases::Boottime;
-use raft_leases::bootstrap::{Hello, Identity};
+use raft_leases::bootstrap::{Bootstrap, Fence, Hello, Identity};
 use raft_leases::election::{Command, Outcome};
 use raft_leases::replica::{Completed, Options, Replica, StepResults};
 use raft_leases::store::Store;
 use raft_leases::wire::{Frame, Join};
 use tokio::sync::oneshot;
 
-pub use crate::transport::KnownPeers;
 pub use bootstrap::{identity, random};
+pub use raft_leases::bootstrap::KnownPeers;
 pub use shared::{Phase, Shared};
 
 /// Maximum number of waiting inputs. Further frames are dropped, as a network may do, and further
@@ -35,6 +36,8 @@ const INBOX_MAX: usize = 65_536;
 const TURN_MAX: usize = 8_192;
 /// Pause between two requests to join the group.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
+/// Pause between two attempts to bootstrap or join a group, unless the connected members change.
+const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(100);
 
 /// Result of a command, or `None` if it was not carried out and never will be.
 pub type Answer = Option<Outcome>;
@@ -133,8 +136,10 @@ pub struct Driver {
     options: Options,
     identity: Identity,
     hello: Hello,
-    /// Whether the group has only this member.
-    is_alone: bool,
+    /// The hello that the other members have.
+    sent_hello: Hello,
+    bootstrap: Bootstrap,
+    fence: Fence,
     /// `None` until this member belongs to a group.
     replica: Option<Replica>,
     /// The connected members.
@@ -195,9 +200,8 @@ impl Inputs {
 // === impl Driver ===
 
 impl Driver {
-    /// Creates a driver. [`Driver::run`] starts it. `is_alone` says that the group has only this member,
-    /// so that it need not wait for others. `identity` comes from [`identity`], and `inbox` from
-    /// [`mailbox`]. The group follows its pods if `hello` has the state of a pod.
+    /// Creates a driver. [`Driver::run`] starts it. `identity` comes from [`identity`], and `inbox` from [`mailbox`].
+    /// The group follows its pods if `hello` has the state of a pod.
     #[must_use]
     pub fn new(
         inbox: Inputs,
@@ -206,8 +210,14 @@ impl Driver {
         identity: Identity,
         options: Options,
         hello: Hello,
-        is_alone: bool,
+        fencing_delay: Duration,
     ) -> Self {
+        // Outside Kubernetes, all disks are emptied only by an operator, who can wait for the leases.
+        let bootstrap_delay = if hello.pod.is_some() {
+            fencing_delay
+        } else {
+            Duration::ZERO
+        };
         let shared = Arc::new(Shared::new(Arc::clone(&options.name), identity.id));
         Self {
             inbox,
@@ -216,8 +226,10 @@ impl Driver {
             peers,
             options,
             identity,
+            sent_hello: hello.clone(),
             hello,
-            is_alone,
+            bootstrap: Bootstrap::new(bootstrap_delay),
+            fence: Fence::new(fencing_delay),
             replica: None,
             known: KnownPeers::default(),
             met_members: BTreeSet::new(),
@@ -241,17 +253,14 @@ impl Driver {
     /// # Errors
     /// The store has failed. The process must end, because it does not know what is on the disk.
     pub fn run(mut self, beat: impl Fn()) -> anyhow::Result<()> {
-        if self.identity.group.is_some() {
-            self.start()?;
-        } else if self.is_alone {
-            self.find_group()?;
-        }
+        self.start()?;
+        self.find_group()?;
 
         loop {
             beat();
             let pause = match &mut self.replica {
                 Some(replica) => replica.idle(Boottime::now()).min(Heartbeat::PAUSE_MAX),
-                None => Heartbeat::PAUSE_MAX,
+                None => BOOTSTRAP_PAUSE,
             };
 
             match self.inbox.next(pause) {
@@ -275,12 +284,11 @@ impl Driver {
         if let Input::Peers(known) = &input {
             self.known = known.clone();
             self.shared.set_known(now, known.clone());
+            // Even a short disagreement must restart the delay of a bootstrap.
+            self.find_group()?;
         }
         let Some(replica) = &mut self.replica else {
             // The closed channel tells the caller that the command was not carried out.
-            if let Input::Peers(_) = input {
-                self.find_group()?;
-            }
             return Ok(());
         };
         match input {
@@ -291,7 +299,10 @@ impl Driver {
                 replica.receive(now, from, frame);
             }
             Input::Unreachable(id) => replica.unreachable(id),
-            Input::Peers(_) => self.check_for_other_group(),
+            Input::Peers(_) => {
+                let status = replica.status();
+                self.update_fence(now, &status);
+            }
             Input::Request { command, reply } => {
                 let number = replica.request(now, command);
                 if let Some(reply) = reply {
@@ -328,6 +339,8 @@ impl Driver {
 
     /// Lets time pass, and sends, saves and publishes what is ready.
     fn finish_turn(&mut self) -> anyhow::Result<()> {
+        self.leave_abandoned_group()?;
+        self.find_group()?;
         let Some(replica) = &mut self.replica else {
             return Ok(());
         };
@@ -447,8 +460,18 @@ impl Driver {
                 self.peers.send(peer, Frame::Join(join));
             }
         }
+        self.update_fence(now, &status);
         self.follow_pods(&status);
+        self.send_hello();
         self.shared.set_status(status);
+    }
+
+    /// Sends the hello to the other members, if it has changed.
+    fn send_hello(&mut self) {
+        if self.hello != self.sent_hello {
+            self.sent_hello = self.hello.clone();
+            self.peers.greet(self.hello.clone());
+        }
     }
 }
 

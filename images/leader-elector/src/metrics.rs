@@ -206,6 +206,12 @@ impl GroupParts {
             status.leads,
         );
         all.gauge(
+            "leader_elector_group_conflict",
+            "1 if this sidecar has been connected to a second Raft group within the last 2 minutes \
+             (split brain), otherwise 0",
+            self.shared.has_conflict(raft_leases::Boottime::now()),
+        );
+        all.gauge(
             "leader_elector_group_term",
             "Raft term of the group, which grows with each election of a Raft leader",
             status.term,

@@ -28,14 +28,14 @@ mod table;
 mod tests;
 mod tls;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use management::{Listener, lock};
-use raft_leases::bootstrap::Hello;
+use raft_leases::bootstrap::{Hello, KnownPeers, SILENCE_MAX};
 use raft_leases::wire::Frame;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -59,8 +59,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const QUEUE_FRAMES_MAX: usize = 1024;
 /// Maximum size of the frames that wait for a slow member. The last frame may exceed it.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A connection is closed if the network does not confirm any data for this time.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Receives frames from other members. Called on the thread of the connections, so it must be fast.
 pub(crate) trait Inbox: Send + Sync {
@@ -68,19 +66,6 @@ pub(crate) trait Inbox: Send + Sync {
     fn frame(&self, from: u64, frame: Frame);
     /// The last connection to a member has closed.
     fn unreachable(&self, id: u64);
-}
-
-/// The connected members.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KnownPeers {
-    /// The hellos of the members, by id.
-    pub hellos: BTreeMap<u64, Hello>,
-    /// Number of known addresses at which no member answers.
-    pub unanswered: usize,
-    /// For each of those addresses that DNS still knows: the member that last answered there, if any did.
-    pub silent: Vec<Option<u64>>,
-    /// Number of addresses at which the last attempt to connect failed in the authentication.
-    pub refusing: usize,
 }
 
 /// The peer port and all connections, which exist while [`Transport::run`] is polled.
@@ -154,13 +139,13 @@ impl Transport {
                 .await;
         });
         let mut can_change = true;
-        shared.set_targets(addresses(&targets.borrow_and_update()));
+        shared.set_targets(&targets.borrow_and_update());
         loop {
             tokio::select! {
                 result = targets.changed(), if can_change => {
                     // After the sender was dropped, the addresses do not change any longer.
                     can_change = result.is_ok();
-                    shared.set_targets(addresses(&targets.borrow_and_update()));
+                    shared.set_targets(&targets.borrow_and_update());
                 }
                 () = shared.changed.notified() => {}
                 Some(result) = tasks.join_next() => {
@@ -194,13 +179,6 @@ impl Transport {
 /// A file cannot be read, or the key does not belong to the certificate.
 pub(crate) fn check_certificates(files: &TlsFiles) -> anyhow::Result<()> {
     Certificates::read(files.clone()).map(drop)
-}
-
-fn addresses(targets: &[Target]) -> BTreeSet<String> {
-    targets
-        .iter()
-        .map(|target| target.address.clone())
-        .collect()
 }
 
 /// Completes the address in a hello. A member that knows only its port is reached at the address that it has in this

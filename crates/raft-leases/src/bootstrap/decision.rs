@@ -1,8 +1,10 @@
-//! Decides whether a new member founds a group or joins an existing one.
+//! Decides whether a member with an empty disk bootstraps a group or joins an existing one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use super::{Founder, Group, GroupId, Hello};
+use super::{Founder, Group, GroupId, Hello, KnownPeers};
+use crate::Boottime;
 
 /// The next step of a member that belongs to no group yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,108 +19,117 @@ pub enum Decision {
     Join(Group),
 }
 
-/// Decides what a member without a group does next.
-///
-/// `answers` has the hellos of the connected members and may include this one. `unanswered` is the
-/// number of known addresses at which no member answers.
-///
-/// An existing group comes first. A new one is created only if every address has answered and no
-/// member has a group.
-#[must_use]
-pub fn decide(own: &Hello, answers: &BTreeMap<u64, Hello>, unanswered: usize) -> Decision {
-    if let Some(decision) = existing(own.id, answers) {
-        return decision;
-    }
-
-    let peers = || answers.values().filter(|hello| hello.id != own.id);
-    let founders = peers().chain([own]);
-    let mut names: Vec<_> = founders.clone().map(|hello| &hello.name).collect();
-    let members = names.len();
-    names.sort();
-    names.dedup();
-    let reason = if own.expected == 0 {
-        "no group exists yet, and this member may only join one, not found it"
-    } else if names.len() < members {
-        "two members have the same name"
-    } else if peers().any(|hello| hello.expected != own.expected) {
-        "the members are configured with different numbers of founders"
-    } else if members < usize::from(own.expected) {
-        "fewer members answer than are needed to found the group"
-    } else if members > usize::from(own.expected) {
-        "more members answer than are configured to found the group"
-    } else if unanswered > 0 {
-        "one of the configured members does not answer"
-    } else if founders.clone().all(|hello| hello.witness) {
-        "all members are witnesses, and a group needs at least one other member"
-    } else {
-        return Decision::Found(Group::of(founders.map(Founder::from).collect()));
-    };
-    Decision::Wait(reason)
+/// The state of a member that belongs to no group yet.
+#[derive(Debug)]
+pub struct Bootstrap {
+    /// How long the founders must agree without a break.
+    delay: Duration,
+    /// The group that all its founders propose, and since when they do.
+    agreement: Option<(GroupId, Boottime)>,
 }
 
-/// Decides about the groups of other members. Returns `None` if they have no group.
-fn existing(own: u64, answers: &BTreeMap<u64, Hello>) -> Option<Decision> {
-    let mut groups: BTreeMap<GroupId, (&Group, usize)> = BTreeMap::new();
-    for hello in answers.values().filter(|hello| hello.id != own) {
-        if let Some(group) = &hello.group {
-            let (_, connected_founders) = groups.entry(group.id).or_insert((group, 0));
-            *connected_founders += usize::from(group.has_founder(hello.id));
+// === impl Bootstrap ===
+
+impl Bootstrap {
+    /// `delay` is [`super::fencing_delay`], or zero to ignore the leases of a previous group.
+    #[must_use]
+    pub fn new(delay: Duration) -> Self {
+        Self {
+            delay,
+            agreement: None,
         }
     }
 
-    // A member takes part in only one group, so it can choose any group that names it as a founder. The
-    // group that is closest to a majority leaves the fewest members behind.
-    let own_groups = groups.values().filter(|(group, _)| group.has_founder(own));
-    if let Some((group, _)) = own_groups.max_by_key(|(group, founders)| (*founders, group.id)) {
-        return Some(Decision::Adopt((*group).clone()));
-    }
+    /// Decides the next step, and updates the proposal in `own`, which the caller must send to the other members.
+    pub fn decide(&mut self, now: Boottime, own: &mut Hello, known: &KnownPeers) -> Decision {
+        let previous_agreement = self.agreement.take();
+        own.fencing.get_or_insert_default().proposal = GroupId::NONE;
+        if let Some(decision) = existing_group(own, known) {
+            return decision;
+        }
+        let group = match new_group(own, known) {
+            Ok(group) => group,
+            Err(reason) => return Decision::Wait(reason),
+        };
 
-    if groups.is_empty() {
-        return None;
-    }
-    let mut candidates = groups
-        .values()
-        .filter(|(group, founders)| groups.len() == 1 || is_majority(group, *founders));
-    match candidates.next() {
-        Some((group, _)) => Some(Decision::Join((*group).clone())),
-        None => Some(Decision::Wait(
-            "the other members belong to different groups",
-        )),
+        own.fencing.get_or_insert_default().proposal = group.id;
+        let mut founders = known.others(own).filter(|it| group.has_founder(it.id));
+        if !founders.all(|it| {
+            it.fencing
+                .as_ref()
+                .is_some_and(|it| it.proposal == group.id)
+        }) {
+            return Decision::Wait("the founders do not all list and reach each other yet");
+        }
+
+        let since = match previous_agreement {
+            Some((id, since)) if id == group.id => since,
+            _ => now,
+        };
+        if now.since(since) < self.delay {
+            self.agreement = Some((group.id, since));
+            return Decision::Wait(
+                "the founders are waiting until the leases of any previous group have expired",
+            );
+        }
+        Decision::Found(group)
     }
 }
 
-/// Whether the member `own` of `group` was left behind, because the other founders have created
-/// another group. A majority of the founders of that group is connected and takes part in it, and
-/// the group of this member has no majority.
-///
-/// If this member has also never voted or written an entry, which the caller must know, no other
-/// member relies on its disk. The data folder may then be emptied, as if the disk had been lost.
-#[must_use]
-pub fn is_stranded(own: u64, group: &Group, answers: &BTreeMap<u64, Hello>) -> bool {
-    let connected_founders = |group: &Group| {
-        let members = answers
-            .values()
-            .filter(|hello| hello.group.as_ref().is_some_and(|it| it.id == group.id));
-        members.filter(|hello| group.has_founder(hello.id)).count()
-    };
+/// The group of this member and all listed ones, or the reason why they cannot bootstrap it.
+fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, &'static str> {
+    let listed = known.others(own).filter(|it| known.listed.contains(&it.id));
+    let founders: Vec<&Hello> = listed.chain([own]).collect();
+    let names: BTreeSet<_> = founders.iter().map(|hello| &hello.name).collect();
 
-    // This member counts for its own group, even if the answers do not include it.
-    let is_missing_founder = group.has_founder(own) && !answers.contains_key(&own);
-    let own_founders = connected_founders(group) + usize::from(is_missing_founder);
-    if is_majority(group, own_founders) {
-        return false;
+    if own.expected == 0 {
+        Err("no group exists yet, and this member may only join one, not found it")
+    } else if names.len() < founders.len() {
+        Err("two members have the same name")
+    } else if founders.iter().any(|hello| hello.expected != own.expected) {
+        Err("the members are configured with different numbers of founders")
+    } else if founders.len() < usize::from(own.expected) {
+        Err("fewer members answer than are needed to found the group")
+    } else if founders.len() > super::FOUNDERS_MAX {
+        Err("more than 99 members answer, which is too many to bootstrap a group")
+    } else if known.unanswered > 0 {
+        Err("one of the configured members does not answer")
+    } else if founders.iter().all(|hello| hello.witness) {
+        Err("all members are witnesses, and a group needs at least one other member")
+    } else {
+        Ok(Group::of(founders.into_iter().map(Founder::from).collect()))
     }
-
-    let peers = answers.values().filter(|hello| hello.id != own);
-    let mut other_groups = peers
-        .filter_map(|hello| hello.group.as_ref())
-        .filter(|other| other.id != group.id);
-    other_groups.any(|other| is_majority(other, connected_founders(other)))
 }
 
-/// Whether this number of founders is a majority of the group's founders.
-fn is_majority(group: &Group, founders: usize) -> bool {
-    founders > group.founders.len() / 2
+/// Decides about the groups of other members. Returns `None` if no seed has a group and no group grants leases.
+fn existing_group(own: &Hello, known: &KnownPeers) -> Option<Decision> {
+    let mut groups: BTreeMap<GroupId, (&Group, Vec<&Hello>)> = BTreeMap::new();
+    for hello in known.others(own) {
+        if let Some(group) = &hello.group
+            && (known.is_seed(hello.id) || hello.may_grant())
+        {
+            let (_, members) = groups.entry(group.id).or_insert((group, Vec::new()));
+            members.push(hello);
+        }
+    }
+
+    let is_granting = |members: &[&Hello]| members.iter().any(|hello| hello.may_grant());
+    let (group, members) = groups.values().max_by_key(|(group, members)| {
+        let is_founder = group.has_founder(own.id);
+        (is_granting(members), is_founder, members.len())
+    })?;
+
+    let group = (*group).clone();
+    Some(if group.has_founder(own.id) {
+        Decision::Adopt(group)
+    } else if is_granting(members) {
+        Decision::Join(group)
+    } else if groups.len() > 1 {
+        Decision::Wait("the other members belong to different groups")
+    } else {
+        // The last members of a group that is ending must not bind their successors, which could never be admitted.
+        Decision::Wait("the existing group has no majority, so it cannot admit this member")
+    })
 }
 
 // === impl Founder ===

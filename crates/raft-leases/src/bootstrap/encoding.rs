@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::{ADDRESS_BYTES_MAX, FOUNDERS_MAX, Founder, Group, GroupId, Hello, Identity, PodState};
+use super::{
+    ADDRESS_BYTES_MAX, FOUNDERS_MAX, FencingState, Founder, GROUP_NAME_BYTES_MAX, Group, GroupId,
+    Hello, Identity, PodState,
+};
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
 use crate::membership::MEMBERS_MAX;
@@ -13,6 +16,8 @@ use crate::wire::PROTOCOL_VERSION;
 
 /// Begins the hashed data, so that no other use of SHA-256 gives the same value.
 const GROUP_DOMAIN: &[u8] = b"leader-elector group 1\0";
+/// Begins the [`FencingState`] of a hello. A [`PodState`] in its place begins with 0 or 1.
+const FENCING_TAG: u8 = 2;
 
 // === impl GroupId ===
 
@@ -149,6 +154,11 @@ impl Hello {
             .text(&self.advertise);
         writer.number(u64::from(self.expected));
         Group::write_optional(self.group.as_ref(), &mut writer);
+        if let Some(fencing) = &self.fencing
+            && version >= 3
+        {
+            fencing.write(&mut writer);
+        }
         if let Some(pod) = &self.pod
             && version >= 2
         {
@@ -170,6 +180,10 @@ impl Hello {
             advertise: reader.text(ADDRESS_BYTES_MAX)?,
             expected: u16::try_from(reader.number()?).map_err(|_| CodecError::Large)?,
             group: Group::read_optional(&mut reader)?,
+            fencing: match bytes.get(bytes.len() - reader.remaining()) {
+                Some(&FENCING_TAG) => Some(FencingState::read(&mut reader)?),
+                _ => None,
+            },
             pod: PodState::read_optional(&mut reader)?,
         };
         reader.end()?;
@@ -179,6 +193,35 @@ impl Hello {
         } else {
             Ok(hello)
         }
+    }
+}
+
+// === impl FencingState ===
+
+impl FencingState {
+    fn write(&self, writer: &mut Writer) {
+        writer
+            .number(FENCING_TAG.into())
+            .optional(self.group_name.as_deref())
+            .slice(&self.proposal.0.to_be_bytes())
+            .flag(self.sees_higher_rank)
+            .flag(self.rank.is_some());
+        if let Some(rank) = self.rank {
+            writer.number(rank);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        reader.format(FENCING_TAG.into())?;
+        let group_name = reader.optional(GROUP_NAME_BYTES_MAX)?;
+        let proposal = reader.slice(size_of::<GroupId>())?;
+        let proposal = proposal.try_into().map_err(|_| CodecError::Number)?;
+        Ok(Self {
+            group_name,
+            proposal: GroupId(u128::from_be_bytes(proposal)),
+            sees_higher_rank: reader.flag()?,
+            rank: reader.flag()?.then(|| reader.number()).transpose()?,
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the creation of groups: when it happens, who takes part, and that only one group can
 //! work.
 
+mod fence;
 mod simulation;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
+use crate::Boottime;
 use crate::codec::{CodecError, Reader, Writer};
 
 fn hello(id: u64, name: &str, expected: u16) -> Hello {
@@ -20,6 +22,7 @@ fn hello(id: u64, name: &str, expected: u16) -> Hello {
         expected,
         group: None,
         pod: None,
+        fencing: Some(FencingState::default()),
     }
 }
 
@@ -32,6 +35,7 @@ fn group(ids: &[(u64, &str)]) -> Group {
     Group::of(ids.iter().map(founder).collect())
 }
 
+/// A member of a group without a quorum.
 fn in_group(hello: Hello, group: &Group) -> Hello {
     Hello {
         group: Some(group.clone()),
@@ -39,26 +43,80 @@ fn in_group(hello: Hello, group: &Group) -> Hello {
     }
 }
 
+/// A member of a group that grants leases.
+fn granting(hello: Hello, group: &Group) -> Hello {
+    let mut hello = in_group(hello, group);
+    hello.fencing.get_or_insert_default().rank = Some(1);
+    hello
+}
+
+/// Connected members that are all in the peer list.
+fn listed(peers: &[Hello]) -> KnownPeers {
+    KnownPeers {
+        hellos: peers.iter().map(|it| (it.id, it.clone())).collect(),
+        listed: peers.iter().map(|it| it.id).collect(),
+        ..KnownPeers::default()
+    }
+}
+
+fn at(seconds: u64) -> Boottime {
+    Boottime(Duration::from_secs(seconds))
+}
+
+fn decide(own: &Hello, known: &KnownPeers) -> Decision {
+    Bootstrap::new(Duration::ZERO).decide(at(0), &mut own.clone(), known)
+}
+
 /// The decision of the member `a`, which expects three members.
 fn decision_of_a(peers: &[Hello]) -> Decision {
-    let answers = peers
-        .iter()
-        .map(|hello| (hello.id, hello.clone()))
-        .collect();
-    decide(&hello(1, "a", 3), &answers, 0)
+    decide(&hello(1, "a", 3), &listed(peers))
+}
+
+/// Four members that expect three, and have exchanged their proposals.
+fn agreeing_founders() -> [Hello; 4] {
+    let mut all = [(7, "a"), (3, "b"), (5, "c"), (9, "d")].map(|(id, name)| hello(id, name, 3));
+    let known = listed(&all);
+    for own in &mut all {
+        let decision = Bootstrap::new(Duration::ZERO).decide(at(0), own, &known);
+        assert!(
+            matches!(decision, Decision::Wait(_)),
+            "the others have not agreed yet"
+        );
+    }
+    all
 }
 
 #[test]
-fn all_founders_found_the_same_group() {
-    let all = [hello(7, "a", 3), hello(3, "b", 3), hello(5, "c", 3)];
-    let answers = all.iter().map(|hello| (hello.id, hello.clone())).collect();
-    let expected = group(&[(3, "b"), (5, "c"), (7, "a")]);
+fn all_listed_members_bootstrap_the_same_group() {
+    let all = agreeing_founders();
+    let expected = group(&[(3, "b"), (5, "c"), (7, "a"), (9, "d")]);
     for own in &all {
-        assert_eq!(decide(own, &answers, 0), Decision::Found(expected.clone()));
-        assert!(
-            matches!(decide(own, &answers, 1), Decision::Wait(_)),
-            "an address is silent"
+        assert_eq!(
+            decide(own, &listed(&all)),
+            Decision::Found(expected.clone())
         );
+    }
+    let partial_list = listed(&all[..3]);
+    assert!(matches!(decide(&all[0], &partial_list), Decision::Wait(_)));
+}
+
+#[test]
+fn a_silent_address_restarts_the_delay_of_a_bootstrap() {
+    let all = agreeing_founders();
+    let mut bootstrap = Bootstrap::new(Duration::from_secs(8));
+    for (time, unanswered, is_founded) in [
+        (0, 0, false),
+        (8, 1, false),
+        (9, 0, false),
+        (16, 0, false),
+        (17, 0, true),
+    ] {
+        let known = KnownPeers {
+            unanswered,
+            ..listed(&all)
+        };
+        let decision = bootstrap.decide(at(time), &mut all[0].clone(), &known);
+        assert_eq!(matches!(decision, Decision::Found(_)), is_founded, "{time}");
     }
 }
 
@@ -66,14 +124,12 @@ fn all_founders_found_the_same_group() {
 fn one_founder_is_enough_if_one_is_expected() {
     let own = hello(1, "a", 1);
     let expected = Decision::Found(group(&[(1, "a")]));
-    assert_eq!(decide(&own, &Default::default(), 0), expected);
+    assert_eq!(decide(&own, &listed(&[])), expected);
 }
 
 #[test]
 fn no_group_is_founded_unless_the_members_are_as_expected() {
     let b = hello(2, "b", 3);
-    let c = hello(3, "c", 3);
-    let d = hello(4, "d", 3);
     let wait = |peers: &[Hello], reason| assert_eq!(decision_of_a(peers), Decision::Wait(reason));
     wait(
         &[],
@@ -82,10 +138,6 @@ fn no_group_is_founded_unless_the_members_are_as_expected() {
     wait(
         std::slice::from_ref(&b),
         "fewer members answer than are needed to found the group",
-    );
-    wait(
-        &[b.clone(), c.clone(), d],
-        "more members answer than are configured to found the group",
     );
     wait(
         &[b.clone(), hello(3, "c", 5)],
@@ -101,7 +153,7 @@ fn no_group_is_founded_unless_the_members_are_as_expected() {
     );
     wait(&[b, hello(3, "a", 3)], "two members have the same name");
     let own = hello(1, "a", 0);
-    let alone = decide(&own, &Default::default(), 0);
+    let alone = decide(&own, &listed(&[]));
     assert_eq!(
         alone,
         Decision::Wait("no group exists yet, and this member may only join one, not found it")
@@ -114,7 +166,7 @@ fn witnesses_alone_do_not_found_a_group() {
         witness: true,
         ..hello(1, "a", 1)
     };
-    let decision = decide(&own, &Default::default(), 0);
+    let decision = decide(&own, &listed(&[]));
     let reason = "all members are witnesses, and a group needs at least one other member";
     assert_eq!(decision, Decision::Wait(reason));
 }
@@ -130,7 +182,7 @@ fn an_existing_group_is_preferred_to_founding_one() {
         Decision::Adopt(mine.clone())
     );
     assert_eq!(
-        decision_of_a(&[in_group(b.clone(), &other), c.clone()]),
+        decision_of_a(&[granting(b.clone(), &other), c.clone()]),
         Decision::Join(other.clone())
     );
     let both = decision_of_a(&[in_group(b, &mine), in_group(c, &other)]);
@@ -149,41 +201,8 @@ fn of_two_groups_the_one_that_works_is_joined() {
         none,
         Decision::Wait("the other members belong to different groups")
     );
-    let works = decision_of_a(&[in_group(b, &one), in_group(c, &two), in_group(d, &two)]);
+    let works = decision_of_a(&[in_group(b, &one), granting(c, &two), granting(d, &two)]);
     assert_eq!(works, Decision::Join(two));
-}
-
-#[test]
-fn a_member_detects_that_the_others_are_in_a_new_group() {
-    let old = group(&[(1, "a"), (2, "b"), (3, "c")]);
-    let new = group(&[(1, "a"), (2, "b"), (4, "c")]);
-    let answers = |peers: &[Hello]| {
-        peers
-            .iter()
-            .map(|hello| (hello.id, hello.clone()))
-            .collect()
-    };
-    let b = hello(2, "b", 3);
-    let c = hello(4, "c", 3);
-    assert!(is_stranded(
-        1,
-        &old,
-        &answers(&[in_group(b.clone(), &new), in_group(c.clone(), &new)])
-    ));
-    assert!(
-        !is_stranded(1, &old, &answers(&[in_group(b.clone(), &new), c.clone()])),
-        "no majority"
-    );
-    let third = in_group(hello(3, "c", 3), &old);
-    assert!(
-        !is_stranded(
-            1,
-            &old,
-            &answers(&[in_group(b, &new), in_group(c, &new), third])
-        ),
-        "its own works"
-    );
-    assert!(!is_stranded(1, &old, &answers(&[])));
 }
 
 #[test]
@@ -227,8 +246,11 @@ proptest! {
 }
 
 #[test]
-fn the_state_of_a_pod_is_sent_only_to_members_that_can_read_it() {
-    let plain = hello(1, "a", 3);
+fn a_hello_has_only_the_parts_that_its_receiver_can_read() {
+    let plain = Hello {
+        fencing: None,
+        ..hello(1, "a", 3)
+    };
     let pod = PodState {
         is_stopping: true,
         has_quorum: false,
@@ -238,8 +260,21 @@ fn the_state_of_a_pod_is_sent_only_to_members_that_can_read_it() {
         pod: Some(pod),
         ..plain.clone()
     };
-    assert_eq!(in_pod.to_bytes_in(1), plain.to_bytes());
-    assert_eq!(Hello::from_bytes(&in_pod.to_bytes_in(2)), Ok(in_pod));
+    let newest = Hello {
+        fencing: Some(FencingState {
+            group_name: Some("shop".into()),
+            proposal: GroupId(u128::MAX - 1),
+            rank: Some(7),
+            sees_higher_rank: true,
+        }),
+        ..in_pod.clone()
+    };
+    for (version, expected) in [(1, plain), (2, in_pod), (3, newest.clone())] {
+        assert_eq!(
+            Hello::from_bytes(&newest.to_bytes_in(version)),
+            Ok(expected)
+        );
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::{Critical, Handle};
-use raft_leases::bootstrap::{Hello, PodState};
+use raft_leases::bootstrap::{FencingState, Hello, KnownPeers, PodState, fencing_delay};
 use raft_leases::replica::Options;
 use raft_leases::store::{DiskStore, MemoryStore, Store};
 use raft_leases::wire::Frame;
@@ -36,6 +36,7 @@ pub(super) struct Group {
     listen: SocketAddr,
     backend: Arc<Raft>,
     follows_pods: bool,
+    lists_everyone: bool,
 }
 
 // === impl Group ===
@@ -63,6 +64,10 @@ impl Group {
             expected: raft.expect,
             group: identity.group.clone(),
             pod: raft.follows_pods.then(PodState::default),
+            fencing: Some(FencingState {
+                group_name: raft.group_name.clone(),
+                ..FencingState::default()
+            }),
         };
         let inbox_of_transport = Arc::new(InboxAdapter(mailbox.clone()));
         let transport = Transport::bind(
@@ -92,8 +97,14 @@ impl Group {
             identity,
             options,
             hello,
-            raft.is_alone(),
+            fencing_delay(config.agent.ttl),
         );
+        let lists_everyone = raft.discovery.lists_everyone();
+        // The mailbox is empty, so it has room. A group of one can then serve its very first request.
+        let _ = mailbox.send(Input::Peers(KnownPeers {
+            lists_everyone,
+            ..KnownPeers::default()
+        }));
         let shared = driver.shared();
         let discovery = Discovery::new(&raft.discovery, raft.expect);
         let election = 2 * raft.election_timeout();
@@ -107,6 +118,7 @@ impl Group {
             listen,
             backend,
             follows_pods: raft.follows_pods,
+            lists_everyone,
         })
     }
 
@@ -138,6 +150,7 @@ impl Group {
             mailbox,
             backend,
             follows_pods,
+            lists_everyone,
             ..
         } = self;
         let check = move || {
@@ -165,7 +178,10 @@ impl Group {
         handle.spawn("discovery", discovery.run());
         handle.spawn("acquaintance", async move {
             loop {
-                let known = members.borrow_and_update().clone();
+                let known = KnownPeers {
+                    lists_everyone,
+                    ..members.borrow_and_update().clone()
+                };
                 if !mailbox.send(Input::Peers(known)) {
                     // The mailbox is full, so the members are sent again after a short pause.
                     members.mark_changed();

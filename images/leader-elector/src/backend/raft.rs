@@ -68,6 +68,17 @@ impl Raft {
     /// Carries out a command. A caller that gets a lease must read the clock before this call, because the lease
     /// counts from that time.
     async fn ask(&self, command: Command) -> Result<Outcome, Failure> {
+        if matches!(command, Command::Resign { .. }) {
+            return self.replicate(command).await;
+        }
+        self.shared.check_fence().map_err(Failure::NoQuorum)?;
+        let outcome = self.replicate(command).await?;
+        // A process that was frozen may send a request before it notices that its connections have closed.
+        self.shared.check_fence().map_err(Failure::Unknown)?;
+        Ok(outcome)
+    }
+
+    async fn replicate(&self, command: Command) -> Result<Outcome, Failure> {
         let (reply, outcome) = oneshot::channel();
         self.send(Input::Request {
             command,
@@ -135,6 +146,7 @@ impl Raft {
 
     /// Waits until the table of this member is as new as this request.
     async fn refresh(&self) -> Result<(), Failure> {
+        self.shared.check_fence().map_err(Failure::NoQuorum)?;
         let (reply, done) = oneshot::channel();
         self.send(Input::Read { reply })?;
         match tokio::time::timeout(self.patience, done).await {
@@ -270,6 +282,7 @@ impl Backend for Raft {
     }
 
     fn ready(&self) -> Result<(), String> {
+        self.shared.check_fence()?;
         if self.shared.phase() != Phase::Member || !self.has_leader() {
             return Err(self.why_not_ready());
         }

@@ -12,7 +12,8 @@ mod tests;
 const RENEW_PARTS: u32 = 3;
 /// Part of the time to live that passes at least between two renewals. A failed one is repeated after this pause.
 const RETRY_PARTS: u32 = 10;
-/// First pause after a failed attempt. Each further pause is twice as long, up to the time to live.
+/// First pause after a failed attempt. Each further pause is twice as long, up to the pause between two attempts
+/// to renew, so that a backend that recovers soon has a leader.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
 /// The next step of a candidate.
@@ -64,7 +65,7 @@ impl Campaign {
         };
         let policy = RetryPolicy {
             first_pause: BACK_OFF,
-            pause_max: ttl,
+            pause_max: ttl / RETRY_PARTS,
         };
         Self {
             ttl,

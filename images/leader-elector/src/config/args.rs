@@ -146,8 +146,12 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub peers_file: Option<PathBuf>,
 
-    /// Number of members that a new group starts with. The group is created when exactly so many
-    /// members without data have found each other
+    /// Name of the Raft group. Members with different names refuse each other, and a member without a name accepts all
+    #[arg(long, value_name = "NAME")]
+    pub group: Option<String>,
+
+    /// Minimum number of members that a new group starts with. The group is bootstrapped when all members in the peer
+    /// list have found each other and none has data
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=99))]
     pub expect: Option<u16>,
 

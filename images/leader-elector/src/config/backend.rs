@@ -18,7 +18,8 @@ const PREFIX_BYTES_MAX: usize = 256;
 /// Maximum number of etcd endpoints.
 const ENDPOINTS_MAX: usize = 16;
 /// Flags that have an effect only with `--backend raft`.
-const RAFT_FLAGS: [&str; 22] = [
+const RAFT_FLAGS: [&str; 23] = [
+    "group",
     "peer-listen",
     "advertise",
     "peers",

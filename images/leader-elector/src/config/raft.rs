@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::{ConfigError, Secret, WatchedFile};
+use raft_leases::bootstrap::{AWAITED_TTL_MAX, GROUP_NAME_BYTES_MAX};
 
 use super::values::{host_port, name};
 use super::{Flags, PEERS_MAX, Storage, files, in_units};
@@ -29,7 +30,9 @@ pub struct RaftConfig {
     pub advertise: Option<String>,
     /// How members find each other.
     pub discovery: DiscoveryConfig,
-    /// Number of members that create the group.
+    /// Value of `--group`.
+    pub group_name: Option<Arc<str>>,
+    /// Minimum number of members that bootstrap the group.
     pub expect: u16,
     /// How members authenticate each other.
     pub auth: PeerAuth,
@@ -117,6 +120,58 @@ impl RaftConfig {
     }
 }
 
+// === impl DiscoveryConfig ===
+
+impl DiscoveryConfig {
+    /// Whether every member is in the peer list, sooner or later.
+    #[must_use]
+    pub fn lists_everyone(&self) -> bool {
+        matches!(self, Self::Static(_) | Self::Dns { .. })
+    }
+}
+
+// === checks ===
+
+fn group_name(flags: &Flags<'_>) -> Result<Option<Arc<str>>, ConfigError> {
+    match flags.args.group.as_deref() {
+        None | Some("") => Ok(None),
+        Some(name) if name.len() <= GROUP_NAME_BYTES_MAX => Ok(Some(name.into())),
+        Some(name) => {
+            let expected = format!("at most {GROUP_NAME_BYTES_MAX} bytes");
+            Err(flags.invalid_value("group", name, expected))
+        }
+    }
+}
+
+/// Names the settings under which the bootstrap rules cannot rule out two leaders.
+fn split_brain_warnings(flags: &Flags<'_>, discovery: &DiscoveryConfig) -> Vec<String> {
+    let args = flags.args;
+    let mut warnings = Vec::new();
+    if matches!(discovery, DiscoveryConfig::Dns { .. }) {
+        warnings.push(
+            "--peers-dns prevents a split brain only if the name lists every running member: set \
+             publishNotReadyAddresses and never force-delete pods, or use --backend kubernetes"
+                .to_owned(),
+        );
+    }
+    if args.follow_pods && args.ttl > AWAITED_TTL_MAX {
+        let max = in_units(AWAITED_TTL_MAX);
+        warnings.push(format!(
+            "after all listed members have lost their data, a lease of more than {max} can overlap \
+             with the first lease of the new group; lower --ttl, or keep --data-dir on a volume"
+        ));
+    }
+    let has_peers = args.peers.len() != 1;
+    if args.storage == Storage::Memory && has_peers && !args.follow_pods {
+        warnings.push(
+            "with --storage memory, a lease can overlap with the first lease of the new group after \
+             all members have restarted together; use --storage disk, or set --follow-pods"
+                .to_owned(),
+        );
+    }
+    warnings
+}
+
 /// Refuses a data folder that no user can create, and warns of one that this user cannot write to: `check` may
 /// run as another user than the member.
 fn check_data_dir(flags: &Flags<'_>, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
@@ -174,6 +229,7 @@ pub(super) fn config(
                 .to_owned(),
         );
     }
+    warnings.extend(split_brain_warnings(flags, &discovery));
     if args.storage == Storage::Disk {
         check_data_dir(flags, warnings)?;
     }
@@ -181,6 +237,7 @@ pub(super) fn config(
         listen: args.peer_listen,
         advertise: args.advertise.clone(),
         discovery,
+        group_name: group_name(flags)?,
         expect,
         auth: PeerAuth::None,
         max_voters: args.max_voters,

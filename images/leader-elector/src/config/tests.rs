@@ -67,6 +67,19 @@ fn members_must_authenticate_each_other() {
 }
 
 #[test]
+fn settings_that_can_give_two_leaders_cause_a_warning() {
+    let warnings = |flags| {
+        config(&format!("--expect 3 --insecure-peers {flags}"))
+            .warnings
+            .concat()
+    };
+    assert_eq!(warnings("--peers-template a-{i}:1 --follow-pods"), "");
+    assert!(warnings("--peers-dns a:1 --follow-pods").contains("split brain"));
+    assert!(warnings("--peers-file a --follow-pods --ttl 2m").contains("lower --ttl"));
+    assert!(warnings("--peers-file a --storage memory").contains("can overlap"));
+}
+
+#[test]
 fn peers_dns_advises_to_follow_the_pods() {
     let advises = |flags: &str| {
         let warnings = config(flags).warnings;

@@ -90,8 +90,8 @@ fn lists_and_templates_need_no_lookup() {
     let template = DiscoveryConfig::Template("app-{i}.app.svc:4041".to_owned());
     let template = Discovery::new(&template, 2);
     let expected = [
-        target("", "app-0.app.svc:4041"),
-        target("", "app-1.app.svc:4041"),
+        target("app-0", "app-0.app.svc:4041"),
+        target("app-1", "app-1.app.svc:4041"),
     ];
     assert_eq!(*template.targets().borrow(), expected);
 }

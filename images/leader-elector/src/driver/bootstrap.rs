@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use raft_leases::bootstrap::{Decision, Identity, decide, is_stranded};
+use raft_leases::bootstrap::{Decision, Identity};
 use raft_leases::replica::{Replica, logger};
 use raft_leases::store::Store;
 use raft_leases::{Boottime, token_base};
@@ -48,23 +48,22 @@ pub fn random() -> anyhow::Result<u64> {
 }
 
 impl Driver {
-    /// Checks whether this member can create a group, or join one.
+    /// Lets a member without a group bootstrap or join one, if it can.
     pub(super) fn find_group(&mut self) -> anyhow::Result<()> {
-        let hellos = &self.known.hellos;
-        let unanswered = self.known.unanswered;
-        let decision = match decide(&self.hello, hellos, unanswered) {
-            Decision::Join(group) if !self.may_join(&group) => {
-                Decision::Wait("the existing group has no majority, so it cannot admit this member")
-            }
-            decision => decision,
-        };
+        if self.replica.is_some() {
+            return Ok(());
+        }
+        let decision = self
+            .bootstrap
+            .decide(Boottime::now(), &mut self.hello, &self.known);
         let group = match decision {
             Decision::Wait(reason) => {
+                self.send_hello();
                 if self.shared.set_phase(Phase::Waiting(reason)) {
                     info!(
                         reason,
-                        answering = hellos.len(),
-                        unanswered,
+                        answering = self.known.hellos.len(),
+                        unanswered = self.known.unanswered,
                         "this member belongs to no group yet; waiting for the other members"
                     );
                 }
@@ -104,7 +103,9 @@ impl Driver {
             return Ok(());
         };
         self.hello.group = Some(group.clone());
-        self.peers.greet(self.hello.clone());
+        self.send_hello();
+        // A previous group may have been bootstrapped after the start of this process.
+        self.options.token_base = token_base();
         let saved_state = self
             .store
             .load()
@@ -134,20 +135,5 @@ impl Driver {
         self.reads.clear();
         self.options.seed = random()?;
         self.start()
-    }
-
-    /// Warns if the other founders have created another group without this member.
-    pub(super) fn check_for_other_group(&mut self) {
-        let Some(group) = &self.identity.group else {
-            return;
-        };
-        let is_stranded = is_stranded(self.identity.id, group, &self.known.hellos);
-        if self.shared.set_stranded(is_stranded) && is_stranded {
-            warn!(
-                group = %group.id,
-                "this member is alone in its group, and the others work in another one; stop it, \
-                 empty its data folder and start it again"
-            );
-        }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use raft_leases::Boottime;
-use raft_leases::bootstrap::{Group, Hello, PodState};
+use raft_leases::bootstrap::Hello;
 use raft_leases::pods::Pods;
 use raft_leases::replica::Status;
 use raft_leases::wire::Frame;
@@ -19,27 +19,26 @@ impl Driver {
         }
         let now = Boottime::now();
         let pods = self.pods(status);
-        self.announce(status, &pods);
+        self.update_pod_state(&pods);
         self.remove_in_place_of_leader(now, status, &pods);
 
         let own = self.options.id;
         let min_voters = usize::from(self.options.min_voters);
         let max_voters = usize::from(self.options.max_voters);
+        // The group is fenced when its last seed exits. A peer list that is only late soon names the other members.
+        let running = || pods.running.iter().filter(|id| **id != own);
+        let other_seeds = running().filter(|id| self.known.is_seed(**id)).count();
+        let is_seed = self.known.is_seed(own);
+        let is_last_seed = is_seed && other_seeds == 0 && running().next().is_some();
         self.shared
-            .set_vote_needed(pods.needs_vote_of(own, status, min_voters));
+            .set_lacks_spare_seed(!is_seed && other_seeds < 2);
+        self.shared
+            .set_vote_needed(is_last_seed || pods.needs_vote_of(own, status, min_voters));
         self.shared
             .set_awaited_vote(pods.awaited_vote(own, status, max_voters));
         if let Some(replica) = &mut self.replica {
             replica.set_pods(now, pods);
         }
-    }
-
-    /// Whether a new member should join this group now. The last pods of a group that is ending must not bind their
-    /// successors, which could never be admitted.
-    pub(super) fn may_join(&self, group: &Group) -> bool {
-        let may_admit = |hello: &Hello| hello.pod.as_ref().is_none_or(|pod| pod.has_quorum);
-        let mut hellos = self.known.hellos.values();
-        self.hello.pod.is_none() || hellos.any(|it| it.group_id() == group.id && may_admit(it))
     }
 
     /// The state of the pods, from the connections and the addresses that discovery has found.
@@ -74,20 +73,16 @@ impl Driver {
         pods
     }
 
-    /// Sends a new hello if the state of this pod has changed.
-    fn announce(&mut self, status: &Status, pods: &Pods) {
+    /// Updates the state of this pod in its hello.
+    fn update_pod_state(&mut self, pods: &Pods) {
         let contacts = self.known.hellos.values().filter(|hello| {
             let has_address = !hello.advertise.is_empty() && !hello.advertise.starts_with(':');
             has_address && hello.group_id() == self.hello.group_id()
         });
-        let pod = Some(PodState {
-            is_stopping: pods.stopping.contains(&self.hello.id),
-            has_quorum: status.leader != 0 && pods.has_majority(status),
-            contacts: contacts.map(|it| (it.id, it.advertise.clone())).collect(),
-        });
-        if pod != self.hello.pod {
-            self.hello.pod = pod;
-            self.peers.greet(self.hello.clone());
+        let contacts = contacts.map(|it| (it.id, it.advertise.clone())).collect();
+        if let Some(pod) = &mut self.hello.pod {
+            pod.is_stopping = pods.stopping.contains(&self.hello.id);
+            pod.contacts = contacts;
         }
     }
 

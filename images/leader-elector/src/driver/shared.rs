@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use management::{NamedMutex, lock};
 use raft_leases::Boottime;
-use raft_leases::bootstrap::Group;
+use raft_leases::bootstrap::{Fenced, Group};
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
 use raft_leases::pods::AwaitedVote;
 use raft_leases::replica::Status;
@@ -19,6 +19,8 @@ use crate::backend::View;
 /// Maximum number of elections in this copy, in addition to those that are held or watched. The
 /// replicated table has fewer.
 const ELECTIONS_KEPT_MAX: usize = 2 * ELECTIONS_MAX;
+/// A second group is reported for this time after the last contact, so that a scrape also catches a short meeting.
+const CONFLICT_REPORT_TIME: Duration = Duration::from_mins(2);
 
 /// How far a member has come on its way into a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub enum Phase {
 /// State that the driver writes and all threads read.
 pub struct Shared {
     name: Arc<str>,
-    id: u64,
+    id: AtomicU64,
     phase: Mutex<Phase>,
     group: Mutex<Option<Group>>,
     status: NamedMutex<Status>,
@@ -53,8 +55,12 @@ pub struct Shared {
     contact: AtomicU64,
     /// When this member was started. No state is older.
     start: Boottime,
-    /// Whether the other founders have created another group without this member.
-    is_stranded: AtomicBool,
+    fenced: Mutex<Option<Fenced>>,
+    /// Until when a second group is reported.
+    conflict_until: Mutex<Boottime>,
+    lacks_spare_seed: AtomicBool,
+    /// Added to all versions, so that they keep growing when this member moves to a group with a shorter log.
+    version_offset: AtomicU64,
     /// Number of writes to the store.
     saves: AtomicU64,
     /// Total time of all writes to the store.
@@ -80,7 +86,7 @@ impl Shared {
     /// Id of this member.
     #[must_use]
     pub fn id(&self) -> u64 {
-        self.id
+        self.id.load(Ordering::Relaxed)
     }
 
     /// How far this member has come on its way into a group.
@@ -129,6 +135,21 @@ impl Shared {
     /// Whether this member should hand its vote over before it ends. Never true without `--follow-pods`.
     pub(crate) fn is_vote_needed(&self) -> bool {
         self.is_vote_needed.load(Ordering::Relaxed)
+    }
+
+    /// Why this member may not acquire or renew leases.
+    pub(crate) fn fenced(&self) -> Option<Fenced> {
+        *lock(&self.fenced)
+    }
+
+    /// Whether this member has recently been connected to a second group.
+    pub(crate) fn has_conflict(&self, now: Boottime) -> bool {
+        now < *lock(&self.conflict_until)
+    }
+
+    /// Whether the stop of one other member could fence this one. Never true without `--follow-pods`.
+    pub(crate) fn lacks_spare_seed(&self) -> bool {
+        self.lacks_spare_seed.load(Ordering::Relaxed)
     }
 
     /// Why this member will soon get a vote. Always `None` without `--follow-pods`.
@@ -233,7 +254,7 @@ impl Shared {
     pub(crate) fn new(name: Arc<str>, id: u64) -> Self {
         Self {
             name,
-            id,
+            id: AtomicU64::new(id),
             phase: Mutex::default(),
             group: Mutex::default(),
             status: NamedMutex::new("group status", Status::default()),
@@ -246,7 +267,10 @@ impl Shared {
             forgotten_version: AtomicU64::new(0),
             contact: AtomicU64::new(0),
             start: Boottime::now(),
-            is_stranded: AtomicBool::new(false),
+            fenced: Mutex::default(),
+            conflict_until: Mutex::default(),
+            lacks_spare_seed: AtomicBool::new(false),
+            version_offset: AtomicU64::new(0),
             saves: AtomicU64::new(0),
             saves_nanos: AtomicU64::new(0),
         }
@@ -258,9 +282,35 @@ impl Shared {
         previous_phase != phase
     }
 
-    /// Returns whether the value has changed.
-    pub(super) fn set_stranded(&self, is_stranded: bool) -> bool {
-        self.is_stranded.swap(is_stranded, Ordering::Relaxed) != is_stranded
+    pub(super) fn set_fenced(&self, fenced: Option<Fenced>) {
+        *lock(&self.fenced) = fenced;
+    }
+
+    pub(super) fn note_conflict(&self, now: Boottime) {
+        *lock(&self.conflict_until) = now + CONFLICT_REPORT_TIME;
+    }
+
+    pub(super) fn set_lacks_spare_seed(&self, lacks_seed: bool) {
+        self.lacks_spare_seed.store(lacks_seed, Ordering::Relaxed);
+    }
+
+    /// Stores that this member has left its group and has a new id. Clients see all leases end.
+    pub(super) fn start_over(&self, id: u64) {
+        self.id.store(id, Ordering::Relaxed);
+        self.set_phase(Phase::Starting);
+        self.set_fenced(None);
+        *lock(&self.group) = None;
+
+        let status = std::mem::take(&mut *self.status.lock());
+        self.version_offset
+            .fetch_add(status.applied + 1, Ordering::Relaxed);
+        let ended_leases = self.views().into_iter().map(|(election, _)| Change {
+            token: self.token_highest(&election),
+            election,
+            version: 0,
+            lease: None,
+        });
+        self.publish(ended_leases.collect());
     }
 
     /// Stores that this member belongs to a group.
@@ -323,7 +373,7 @@ impl Shared {
         {
             let view = View {
                 lease,
-                version,
+                version: version + self.version_offset.load(Ordering::Relaxed),
                 observed,
             };
             match elections.get_mut(&election) {
@@ -341,6 +391,7 @@ impl Shared {
 
     /// Forgets free elections up to this version, as the replicated table has done.
     pub(super) fn set_forgotten(&self, version: u64) {
+        let version = version + self.version_offset.load(Ordering::Relaxed);
         if self.forgotten_version.swap(version, Ordering::Relaxed) == version {
             return;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_leases::Boottime;
+use raft_leases::bootstrap::Fenced;
 
 use super::Shared;
 
@@ -49,6 +50,31 @@ impl Shared {
         "the other members answer, but no leader of the group reaches this one; check that all members can \
          connect to each other, and that each one has its own --id"
             .to_owned()
+    }
+
+    /// Fails with the reason while this member may not acquire or renew leases.
+    pub(crate) fn check_fence(&self) -> Result<(), String> {
+        let reason = match self.fenced() {
+            None => return Ok(()),
+            Some(Fenced::NoSeed | Fenced::Abandoned) => {
+                "it reaches no member of its group that the peer list names; start the listed \
+                 members, or add this one to the list"
+            }
+            Some(Fenced::Outranked) => {
+                "a second Raft group with higher tokens grants leases; restart all members of \
+                 this group with empty data directories"
+            }
+        };
+        Err(format!("this member is fenced, because {reason}"))
+    }
+
+    /// Whether all listed members respond and none of them has a group.
+    pub(crate) fn is_first_start(&self) -> bool {
+        let known = self.known();
+        let has_whole_list = known.unanswered == 0 && !known.listed.is_empty();
+        has_whole_list
+            && self.group().is_none()
+            && known.hellos.values().all(|it| it.group.is_none())
     }
 
     /// Says that other members refuse this one, if they do.
@@ -146,11 +172,7 @@ mod tests {
         let hello = |id| Hello {
             id,
             name: if id == 7 { "a" } else { "b" }.into(),
-            witness: false,
-            advertise: "".into(),
-            expected: 3,
-            group: None,
-            pod: None,
+            ..Hello::default()
         };
         KnownPeers {
             hellos: ids.iter().map(|&id| (id, hello(id))).collect(),

@@ -108,9 +108,12 @@ async fn connection(
             },
             () = &mut secret_expiry => return Ok(()),
             Ok(()) = changes.changed() => {
-                let own_hello = changes.borrow_and_update().clone();
+                let new_hello = changes.borrow_and_update().clone();
+                if new_hello.id != own_hello.id {
+                    return Ok(());
+                }
                 let mut bytes = Vec::new();
-                append_hello(&key, &own_hello, sequence, &mut bytes);
+                append_hello(&key, &new_hello, sequence, &mut bytes);
                 sequence += 1;
                 send(&mut *stream, &bytes).await?;
                 add(&counters.bytes_out, bytes.len());

@@ -35,7 +35,7 @@ const OWN_ADDRESS_PAUSE: Duration = Duration::from_secs(10);
 enum End {
     /// This member has connected to itself.
     Own,
-    /// The other side has closed it, or its secret has expired.
+    /// The other side has closed it, its secret has expired, or this member has a new id.
     Closed,
 }
 
@@ -233,6 +233,9 @@ async fn serve(
             }
             Ok(()) = own_hello.changed() => {
                 let hello = own_hello.borrow_and_update().clone();
+                if hello.id != sent_hello.id {
+                    return Ok(End::Closed);
+                }
                 route.greet(&hello);
             }
         }

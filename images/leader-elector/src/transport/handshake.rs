@@ -16,6 +16,7 @@
 //! directions come from the same greetings. The dialer proves first, so a stranger gets nothing from a member to
 //! guess the secret by. The hellos are the first packets, and are signed like all others.
 
+use std::sync::Arc;
 use std::{fmt, io};
 
 use hmac::{Hmac, KeyInit, Mac};
@@ -75,6 +76,10 @@ pub(super) enum Failure {
         "the other member speaks {theirs} of the peer protocol, and this one {ours}; upgrade the older one of the two"
     )]
     Version { ours: Versions, theirs: Versions },
+    #[error(
+        "the other member belongs to the group {theirs:?}, and this one to {ours:?}; check the peer list, or give both the same --group"
+    )]
+    GroupName { ours: Arc<str>, theirs: Arc<str> },
     /// The other side has closed the connection instead of proving that it knows the secret.
     #[error(
         "the other side closed the connection during authentication, perhaps because --peer-secret-file differs: {0}"
@@ -150,6 +155,7 @@ impl Failure {
             Self::Io(_) | Self::Rejected(_) | Self::Lookup(_) => None,
             Self::Tls(_) => Some(Refused::Auth),
             Self::Version { .. } => Some(Refused::Version),
+            Self::GroupName { .. } => Some(Refused::Foreign),
             Self::Refused(reason) => Some(*reason),
         }
     }
@@ -223,7 +229,9 @@ pub(super) async fn open(
         send(stream, &bytes).await?;
         verify(stream, acceptor_proof).await?;
         let checker = PacketVerifier::new(acceptor_key);
-        return hello(stream, process, dialer_key, checker).await;
+        let session = hello(stream, process, dialer_key, checker).await?;
+        check_group_names(own, &session.hello)?;
+        return Ok(session);
     }
     verify(stream, dialer_proof).await?;
     let checker = PacketVerifier::new(dialer_key);
@@ -231,7 +239,20 @@ pub(super) async fn open(
     let mut bytes = acceptor_proof.map_or_else(Vec::new, |proof| finish(proof).to_vec());
     append_hello(&session.key, own, 0, &mut bytes);
     send(stream, &bytes).await?;
+    check_group_names(own, &session.hello)?;
     Ok(session)
+}
+
+/// Refuses a member with another `--group`. Members whose disks have the same group are only being renamed.
+fn check_group_names(own: &Hello, other: &Hello) -> Result<(), Failure> {
+    let is_same_group = own.group.is_some() && own.group_id() == other.group_id();
+    match (own.group_name(), other.group_name()) {
+        (Some(ours), Some(theirs)) if ours != theirs && !is_same_group => Err(Failure::GroupName {
+            ours: Arc::clone(ours),
+            theirs: Arc::clone(theirs),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// Appends a signed hello.

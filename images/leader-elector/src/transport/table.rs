@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use super::handshake::{Process, Session, Versions};
 use super::route::Route;
 use super::{Counters, Credentials, Inbox, KnownPeers, Refused, lock};
+use crate::discovery;
 
 /// Data that all connections share.
 pub(super) struct Shared {
@@ -34,6 +35,8 @@ struct Table {
     routes: HashMap<u64, Arc<Route>>,
     /// Addresses that discovery has found.
     targets: BTreeSet<String>,
+    /// Names of the members at those addresses, as far as discovery knows them.
+    listed_names: BTreeSet<Arc<str>>,
     /// Addresses at which this member reaches itself.
     own_addresses: BTreeSet<String>,
     /// The member that last answered at each address of `targets`.
@@ -172,8 +175,14 @@ impl Shared {
         });
     }
 
-    pub(super) fn set_targets(&self, targets: BTreeSet<String>) {
-        self.update(|table| table.targets = targets);
+    pub(super) fn set_targets(&self, targets: &[discovery::Target]) {
+        self.update(|table| {
+            table.targets = targets.iter().map(|it| it.address.clone()).collect();
+            // A file is empty for a moment while a program rewrites it, which must not fence the group.
+            if !targets.is_empty() {
+                table.listed_names = targets.iter().filter_map(|it| it.name.clone()).collect();
+            }
+        });
     }
 
     /// The addresses to which this member should be connected: those that discovery has found, those
@@ -187,6 +196,10 @@ impl Shared {
         addresses.extend(table.missing_contacts(&own_hello));
         for connection in table.connections.values() {
             let hello = &connection.hello;
+            if hello.is_rival_of(&own_hello) {
+                // A pod of another application may have taken over an address. The contact ends with the listing.
+                continue;
+            }
             let address = &*hello.advertise;
             if let Some(target) = &connection.target {
                 if !table.has_found(hello.id, &target.address) {
@@ -212,7 +225,7 @@ impl Shared {
             Some(Arc::clone(&target.route))
         });
         table.forget_former_targets();
-        let known = table.known();
+        let known = table.known(&self.own_hello.borrow());
         // Published while the table is locked, so that an older state never replaces a newer one.
         self.known.send_if_modified(|old| {
             let is_new = *old != known;
@@ -269,9 +282,27 @@ impl Table {
         self.obstacles.retain(|it, _| targets.contains(it));
     }
 
-    fn known(&self) -> KnownPeers {
+    /// Ids of the members that the peer list has. A name counts too, because its address may be out of date.
+    fn listed(&self, own: &Hello) -> BTreeSet<u64> {
+        let mut ids = BTreeSet::new();
+        if self.listed_names.contains(&own.name) || !self.own_addresses.is_disjoint(&self.targets) {
+            ids.insert(own.id);
+        }
+        for Connection { hello, target, .. } in self.connections.values() {
+            let has_listed_address = target
+                .as_ref()
+                .is_some_and(|it| self.targets.contains(&it.address));
+            if has_listed_address || self.listed_names.contains(&hello.name) {
+                ids.insert(hello.id);
+            }
+        }
+        ids
+    }
+
+    fn known(&self, own: &Hello) -> KnownPeers {
         let mut known = KnownPeers {
             hellos: BTreeMap::from_iter(self.newest(|it| Some(it.hello.clone()))),
+            listed: self.listed(own),
             ..KnownPeers::default()
         };
         for address in self.unanswered() {

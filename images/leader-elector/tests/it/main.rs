@@ -27,6 +27,7 @@ mod readme;
 mod reasons;
 mod released;
 mod single;
+mod split_brain;
 mod support;
 mod transfer;
 #[cfg(feature = "old-binary")]

@@ -3,8 +3,8 @@
 use std::process::Output;
 
 use serde_json::Value;
-use testing::child;
 use testing::wait::{until, until_some};
+use testing::{Signal, child};
 
 use crate::support::{Group, Member, PROGRAM};
 
@@ -65,17 +65,24 @@ fn replace(group: &Group, name: &str, text: &str) {
 }
 
 #[test]
-fn a_rollout_of_a_deployment_keeps_the_group_although_dns_lists_only_the_old_pods() {
+fn a_rollout_of_a_deployment_keeps_the_group_although_the_list_is_late() {
     let mut group = Group::start(3, FOLLOW);
     let group_id = cluster(&group, 0)["group"].clone();
-    for old in 0..3 {
+    for old in 0..2 {
         group.launch(old + 3);
         await_ready(&group, old + 3);
         assert_eq!(group.stop(old), Some(0));
     }
+    group.launch(5);
+    await_ready(&group, 5);
 
-    group.member(5).acquire("{}");
+    // The last listed member stays until the list names another one.
+    group.member(2).child.signal(Signal::SIGTERM);
     await_voters(&group, 5, &["app-3", "app-4", "app-5"]);
+    group.member(5).acquire("{}");
+    group.introduce();
+    assert_eq!(group.await_end(2), Some(0));
+    group.await_ready(5);
     assert_eq!(cluster(&group, 5)["group"], group_id);
 
     group.introduce();

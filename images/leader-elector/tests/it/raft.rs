@@ -33,6 +33,7 @@ struct Group {
 #[derive(Default)]
 struct Network {
     mailboxes: Mutex<BTreeMap<u64, Mailbox>>,
+    hellos: Mutex<BTreeMap<u64, Hello>>,
     cut: AtomicBool,
 }
 
@@ -57,7 +58,17 @@ impl Peers for Link {
             .is_some_and(|mailbox| mailbox.send(input))
     }
 
-    fn greet(&self, _: Hello) {}
+    fn greet(&self, hello: Hello) {
+        let mut hellos = lock(&self.network.hellos);
+        hellos.insert(hello.id, hello);
+        for mailbox in lock(&self.network.mailboxes).values() {
+            assert!(mailbox.send(Input::Peers(driver::KnownPeers {
+                hellos: hellos.clone(),
+                listed: hellos.keys().copied().collect(),
+                ..driver::KnownPeers::default()
+            })));
+        }
+    }
 }
 
 impl Drop for Group {
@@ -71,7 +82,6 @@ impl Deployment for Group {
     async fn start() -> Self {
         let network: Arc<Network> = Arc::default();
         let mut sidecars: Vec<Arc<dyn Backend>> = Vec::new();
-        let mut hellos = BTreeMap::new();
         let mut first = 0;
         for number in 1..=3 {
             let name: Arc<str> = format!("member-{number}").into();
@@ -87,8 +97,8 @@ impl Deployment for Group {
                 expected: 3,
                 group: None,
                 pod: None,
+                fencing: None,
             };
-            hellos.insert(id, hello.clone());
             let options = options(id, name);
             let election = options.tick * 2 * u32::from(options.election_ticks);
             let (mailbox, inbox) = driver::mailbox();
@@ -103,7 +113,7 @@ impl Deployment for Group {
                 identity,
                 options,
                 hello,
-                false,
+                Duration::ZERO,
             );
             sidecars.push(Arc::new(Raft::new(
                 mailbox.clone(),
@@ -112,12 +122,6 @@ impl Deployment for Group {
             )));
             network.mailboxes.lock().unwrap().insert(id, mailbox);
             std::thread::spawn(move || driver.run(|| {}));
-        }
-        for mailbox in network.mailboxes.lock().unwrap().values() {
-            assert!(mailbox.send(Input::Peers(driver::KnownPeers {
-                hellos: hellos.clone(),
-                ..driver::KnownPeers::default()
-            })));
         }
         let first = network.mailboxes.lock().unwrap()[&first].clone();
         let place = Self {

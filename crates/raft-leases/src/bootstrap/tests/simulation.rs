@@ -1,213 +1,255 @@
-//! Simulates members that start, stop and lose their disks while hellos arrive late. At most one
-//! group may ever have a majority. When the faults end, all members must belong to it.
+//! Simulates pods with real replicas and empty disks, while DNS is late or partial, the network is partitioned, and
+//! several pods stop at once. Terms must never overlap, and tokens must never go back. After the faults, all pods must
+//! form one group, at the latest when the seeds have been replaced.
+//!
+//! `TEST_SEED=N` replays a failure, and `TEST_SEEDS=100000` runs that many seeds.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+mod member;
+mod network;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use testing::Rng;
 
-use super::super::*;
+use self::member::{Member, Term};
+use self::network::Network;
+use crate::Boottime;
 
-const SEEDS: u64 = 2000;
-const STEPS: usize = 400;
+/// The simulation advances in steps of this length, which is also the latency of the network and Raft's tick.
+const STEP: Duration = Duration::from_millis(250);
+const TTL: Duration = Duration::from_secs(8);
+const EXPECT: u16 = 3;
+const FAULTS_DURATION: Duration = Duration::from_secs(50);
+const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
 
-struct Node {
-    id: u64,
-    name: Arc<str>,
-    up: bool,
-    group: Option<Group>,
-    /// Whether the member has joined the group later. Only founders count for the majority.
-    joined: bool,
-    /// The hellos that the member has received, some of them long ago.
-    heard: BTreeMap<u64, Hello>,
+/// The rules that the members follow. The tests switch them off, to show that each one is needed.
+#[derive(Clone, Copy)]
+struct Rules {
+    has_fence: bool,
+    has_delay: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Workload {
+    /// Pods keep their names, and the peer list names only the first [`EXPECT`] of them.
+    StatefulSet,
+    /// Pods get new names, and the peer list has all pods that existed when DNS was last updated.
+    Deployment,
+}
+
+/// A pod that exists or has existed. Its index is its address.
+struct Pod {
+    ordinal: usize,
+    created: Boottime,
+    deleted: Option<Boottime>,
+    member: Option<Member>,
 }
 
 struct World {
     rng: Rng,
-    nodes: Vec<Node>,
-    last_id: u64,
-    /// Groups that once had a majority of their founders, and have not lost it for good.
-    alive: BTreeSet<GroupId>,
+    rules: Rules,
+    workload: Workload,
+    replicas: usize,
+    now: Boottime,
+    pods: Vec<Pod>,
+    network: Network,
+    /// The newest term. Its application may act until the deadline, even if the sidecar was killed.
+    term: Option<Term>,
+    /// Number of groups that have granted a lease.
+    groups: u64,
 }
-
-// === impl World ===
 
 impl World {
-    fn new(seed: u64, size: usize) -> Self {
-        let mut world = Self {
-            rng: Rng::new(seed),
-            nodes: Vec::new(),
-            last_id: 0,
-            alive: BTreeSet::new(),
-        };
-        for number in 0..size {
-            let id = world.new_id();
-            let name = format!("n{number}").into();
-            let up = false;
-            let group = None;
-            let heard = BTreeMap::new();
-            world.nodes.push(Node {
-                id,
-                name,
-                up,
-                group,
-                joined: false,
-                heard,
+    fn new(seed: u64, rules: Rules) -> Self {
+        let mut rng = Rng::new(seed);
+        Self {
+            workload: [Workload::StatefulSet, Workload::Deployment][rng.below(2)],
+            replicas: usize::from(EXPECT) + rng.below(5),
+            rng,
+            rules,
+            now: Boottime(Duration::from_mins(1)),
+            pods: Vec::new(),
+            network: Network::default(),
+            term: None,
+            groups: 0,
+        }
+    }
+
+    /// Returns the number of groups that have granted a lease.
+    fn run(mut self) -> Result<u64, String> {
+        // In the other runs, the faults also hit the first bootstrap.
+        if self.rng.below(4) > 0 {
+            self.converges(RECOVERY_TIME_MAX)?;
+        }
+        let faults_end = self.now + FAULTS_DURATION;
+        while self.now < faults_end {
+            self.inject_fault();
+            self.step()?;
+        }
+
+        self.network.heal();
+        if !self.converges(RECOVERY_TIME_MAX / 2)? {
+            // A group that has lost most of its voters, but not all its seeds, waits for an operator.
+            self.stop_seeds(Duration::ZERO);
+            if !self.converges(RECOVERY_TIME_MAX)? {
+                let members = self.pods.iter().filter_map(|pod| pod.member.as_ref());
+                let states: Vec<String> = members.map(Member::describe).collect();
+                return Err(format!("no common leader:\n{}", states.join("\n")));
+            }
+        }
+        Ok(self.groups)
+    }
+
+    fn converges(&mut self, within: Duration) -> Result<bool, String> {
+        let start = self.now;
+        while self.now < start + within {
+            self.step()?;
+            let Some(term) = self.term.filter(|term| term.deadline > start + TTL) else {
+                continue;
+            };
+            let members = self.pods.iter().filter_map(|pod| pod.member.as_ref());
+            if members
+                .filter(|it| it.hello.group_id() == term.group)
+                .count()
+                == self.replicas
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn inject_fault(&mut self) {
+        // A member either is killed, or may take this long to hand over its vote.
+        let grace = Duration::from_secs([0, 15][self.rng.below(2)]);
+        match self.rng.below(240) {
+            0 => self.stop_seeds(grace),
+            1 => {
+                self.stop_seeds(grace);
+                self.network.stale_dns = usize::MAX << EXPECT;
+            }
+            2 | 3 => {
+                let ordinal = self.rng.below(self.replicas);
+                self.stop(grace, |it| it == ordinal);
+            }
+            4 => {
+                let mask = self.rng.below(1 << self.replicas);
+                self.stop(grace, |it| mask >> it & 1 == 1);
+            }
+            5 | 6 => self.network.partition = self.rng.below(1 << self.replicas),
+            7..=12 => self.network.partition = 0,
+            13 | 14 => self.network.stale_dns = self.rng.below(1 << self.replicas),
+            15..=17 => self.network.stale_dns = 0,
+            _ => {}
+        }
+    }
+
+    fn stop_seeds(&mut self, grace: Duration) {
+        let is_deployment = self.workload == Workload::Deployment;
+        self.stop(grace, |ordinal| is_deployment || ordinal < EXPECT.into());
+    }
+
+    fn stop(&mut self, grace: Duration, is_chosen: impl Fn(usize) -> bool) {
+        let pods = self.pods.iter_mut().filter(|pod| is_chosen(pod.ordinal));
+        for member in pods.filter_map(|pod| pod.member.as_mut()) {
+            member.stop_deadline = Some(self.now + grace);
+        }
+    }
+
+    /// Deletes the pods whose members have exited, and creates missing ones after a random delay.
+    fn control_pods(&mut self) {
+        let mut ordinals = BTreeSet::new();
+        for pod in &mut self.pods {
+            if pod.member.take_if(|it| it.has_exited(self.now)).is_some() {
+                pod.deleted = Some(self.now);
+            }
+            // A Deployment does not wait until a stopping pod has exited.
+            if let Some(member) = &pod.member
+                && (member.stop_deadline.is_none() || self.workload == Workload::StatefulSet)
+            {
+                ordinals.insert(pod.ordinal);
+            }
+        }
+
+        for ordinal in 0..self.replicas {
+            if ordinals.contains(&ordinal) || self.rng.below(3) > 0 {
+                continue;
+            }
+            let name = match self.workload {
+                Workload::StatefulSet => format!("app-{ordinal}"),
+                Workload::Deployment => format!("app-{}", self.pods.len()),
+            };
+            self.pods.push(Pod {
+                ordinal,
+                created: self.now,
+                deleted: None,
+                member: Some(Member::new(name.into(), self.rules, &mut self.rng)),
             });
         }
-        world
     }
 
-    /// Ids are random numbers, as on real disks.
-    fn new_id(&mut self) -> u64 {
-        self.last_id += 1;
-        (self.rng.below(1 << 20) as u64) << 32 | self.last_id
-    }
-
-    fn hello(&self, node: usize) -> Hello {
-        let it = &self.nodes[node];
-        let expected = u16::try_from(self.nodes.len()).unwrap();
-        let name = Arc::clone(&it.name);
-        let group = it.group.clone();
-        Hello {
-            id: it.id,
-            name,
-            witness: false,
-            advertise: "".into(),
-            expected,
-            group,
-            pod: None,
-        }
-    }
-
-    /// `to` receives the current hello of `from`, which replaces older ones with the same name.
-    fn deliver_hello(&mut self, from: usize, to: usize) {
-        if from == to || !self.nodes[from].up || !self.nodes[to].up {
-            return;
-        }
-        let hello = self.hello(from);
-        let heard = &mut self.nodes[to].heard;
-        heard.retain(|_, old| old.name != hello.name);
-        heard.insert(hello.id, hello);
-    }
-
-    fn decide(&mut self, node: usize) {
-        let own = self.hello(node);
-        let it = &mut self.nodes[node];
-        if !it.up {
-            return;
-        }
-        if let Some(group) = &it.group {
-            // A group that never had a majority has never voted on anything.
-            if !it.joined && !self.alive.contains(&group.id) && is_stranded(it.id, group, &it.heard)
+    fn step(&mut self) -> Result<(), String> {
+        self.now += STEP;
+        self.control_pods();
+        self.network
+            .deliver(self.now, self.workload, &mut self.pods, &mut self.rng);
+        for index in 0..self.pods.len() {
+            if let Some(member) = &mut self.pods[index].member
+                && let Some(term) = member.turn(self.now, &mut self.rng)
             {
-                self.wipe(node);
-            }
-            return;
-        }
-        match decide(&own, &it.heard, 0) {
-            Decision::Wait(_) => {}
-            Decision::Found(group) | Decision::Adopt(group) => it.group = Some(group),
-            // The member can join only if the group has a leader.
-            Decision::Join(group) if self.alive.contains(&group.id) => {
-                it.group = Some(group);
-                it.joined = true;
-            }
-            Decision::Join(_) => {}
-        }
-        self.check();
-    }
-
-    fn wipe(&mut self, node: usize) {
-        let id = self.new_id();
-        let it = &mut self.nodes[node];
-        it.id = id;
-        it.group = None;
-        it.joined = false;
-        it.heard.clear();
-        self.check();
-    }
-
-    /// Groups that have a majority of their founders, whether these run or not.
-    fn majorities(&self) -> BTreeMap<GroupId, usize> {
-        let mut majorities = BTreeMap::new();
-        for group in self.nodes.iter().filter_map(|node| node.group.as_ref()) {
-            let of = |node: &&Node| node.group.as_ref().is_some_and(|it| it.id == group.id);
-            let members = self.nodes.iter().filter(of);
-            let founders = members.filter(|node| group.has_founder(node.id)).count();
-            if founders > group.founders.len() / 2 {
-                majorities.insert(group.id, founders);
+                self.check_term(term)?;
             }
         }
-        majorities
+        Ok(())
     }
 
-    fn check(&mut self) {
-        let majorities = self.majorities();
-        assert!(majorities.len() <= 1, "two groups work: {majorities:?}");
-        self.alive = majorities.into_keys().collect();
-    }
-
-    fn step(&mut self, wipes: &mut usize) {
-        let one = self.rng.below(self.nodes.len());
-        let other = self.rng.below(self.nodes.len());
-        match self.rng.below(20) {
-            0 | 1 => self.nodes[one].up = true,
-            2 => {
-                let node = &mut self.nodes[one];
-                node.up = false;
-                node.heard.clear();
-            }
-            3 if *wipes > 0 => {
-                *wipes -= 1;
-                self.wipe(one);
-            }
-            4..=9 => self.decide(one),
-            _ => self.deliver_hello(other, one),
+    fn check_term(&mut self, term: Term) -> Result<(), String> {
+        let previous = self.term.replace(term);
+        self.groups += u64::from(previous.is_none_or(|it| it.group != term.group));
+        let Some(previous) = previous.filter(|it| (it.group, it.token) != (term.group, term.token))
+        else {
+            return Ok(());
+        };
+        if self.now < previous.deadline {
+            return Err(format!("split brain: {term:?} overlaps with {previous:?}"));
         }
-    }
-
-    /// Ends all faults: every member runs and hears from all others.
-    fn settle(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.up = true);
-        for _ in 0..8 {
-            for node in 0..self.nodes.len() {
-                (0..self.nodes.len()).for_each(|from| self.deliver_hello(from, node));
-                self.decide(node);
-            }
+        if term.token <= previous.token {
+            return Err(format!("a token goes back: {term:?} after {previous:?}"));
         }
+        Ok(())
     }
 }
 
 #[test]
-fn at_most_one_group_works_and_in_the_end_one_does() {
-    for seed in 0..SEEDS {
-        let size = [1, 2, 3, 5][(seed % 4) as usize];
-        let mut world = World::new(seed, size);
-        // Number of lost disks that a group of this size can survive.
-        let mut wipes = (size - 1) / 2;
-        for _ in 0..STEPS {
-            world.step(&mut wipes);
-        }
-        world.settle();
-        let groups: BTreeSet<_> = world
-            .nodes
-            .iter()
-            .map(|node| node.group.as_ref().map(|group| group.id))
-            .collect();
-        assert_eq!(groups.len(), 1, "seed {seed}: {groups:?}");
-        assert!(groups.iter().all(Option::is_some), "seed {seed}: no group");
-        assert_eq!(world.alive.len(), 1, "seed {seed}: no majority");
+fn replaced_pods_never_cause_a_split_brain() {
+    let rules = Rules {
+        has_fence: true,
+        has_delay: true,
+    };
+    let seeds = testing::rng::seeds(40);
+    let mut replaced_groups = 0;
+    for seed in seeds.clone() {
+        let groups = World::new(seed, rules).run();
+        replaced_groups += groups.unwrap_or_else(|error| panic!("TEST_SEED={seed}: {error}")) - 1;
     }
+    eprintln!("seeds {seeds:?}: {replaced_groups} groups were replaced");
+    // A simulation in which no group has a successor would prove nothing.
+    assert!(replaced_groups >= (seeds.end - seeds.start) / 4);
 }
 
 #[test]
-fn any_number_of_lost_disks_never_makes_two_groups() {
-    for seed in 0..SEEDS {
-        let mut world = World::new(seed, [2, 3, 4, 5][(seed % 4) as usize]);
-        let mut wipes = 20;
-        for _ in 0..STEPS {
-            world.step(&mut wipes);
-        }
+fn a_split_brain_is_found_without_the_fence_or_the_delay() {
+    for (has_fence, has_delay) in [(false, false), (false, true), (true, false)] {
+        let rules = Rules {
+            has_fence,
+            has_delay,
+        };
+        let seed = (1..2_000).find(|seed| {
+            let result = World::new(*seed, rules).run();
+            result.is_err_and(|error| error.starts_with("split brain"))
+        });
+        eprintln!("fence {has_fence}, delay {has_delay}: first split brain at seed {seed:?}");
+        assert!(seed.is_some());
     }
 }

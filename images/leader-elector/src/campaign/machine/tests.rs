@@ -64,17 +64,17 @@ fn an_unhealthy_application_resigns_and_is_a_candidate_again_later() {
 }
 
 #[test]
-fn failures_back_off_up_to_the_time_to_live() {
+fn failures_back_off_up_to_a_tenth_of_the_time_to_live() {
     let mut campaign = candidate();
     let mut pauses = Vec::new();
-    for _ in 0..9 {
+    for _ in 0..5 {
         campaign.failed(at(0));
         let Step::Wait(Some(until)) = campaign.next(at(0)) else {
             panic!("expected a pause")
         };
         pauses.push(until.0.as_millis());
     }
-    assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 6000, 6000, 6000]);
+    assert_eq!(pauses, [100, 200, 400, 600, 600]);
     campaign.elected(at(0), at(0));
     campaign.lost(at(0));
     assert_eq!(campaign.next(at(0)), Step::Wait(Some(at(100))));

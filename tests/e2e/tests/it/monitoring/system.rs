@@ -18,6 +18,8 @@ pub(super) struct System {
     pods: BTreeMap<String, Child>,
     targets: Vec<Target>,
     redis: [Redis; 2],
+    /// The peer ports of leader-elector.
+    members: [SocketAddr; 3],
     proxy: SocketAddr,
     search: SocketAddr,
     statsd: SocketAddr,
@@ -34,6 +36,7 @@ impl System {
             pods: BTreeMap::new(),
             targets: Vec::new(),
             redis: [Redis::start(&[]), Redis::start(&[])],
+            members: [free_address(), free_address(), free_address()],
             proxy: free_address(),
             search: free_address(),
             statsd: free_address(),
@@ -59,7 +62,7 @@ impl System {
 
     fn start_members(&mut self) -> Result<()> {
         self.write("healthy", "")?;
-        let addresses = [free_address(), free_address(), free_address()];
+        let addresses = self.members;
         let [first, second, third] = addresses;
         for (number, address) in addresses.iter().enumerate() {
             let api = free_address();
@@ -71,6 +74,16 @@ impl System {
             self.run("app", number, "leader-elector", &args);
         }
         Ok(())
+    }
+
+    /// Starts a group of one at the address of `app-1`, which must have been killed.
+    pub(super) fn start_second_group(&mut self) {
+        let address = self.members[1];
+        let api = free_address();
+        let args = format!(
+            "--id app-1 --http {api} --storage memory --peer-listen {address} --peers app-1={address}"
+        );
+        self.run("app", 1, "leader-elector", &args);
     }
 
     fn start_proxy(&mut self) -> Result<()> {

@@ -1,0 +1,95 @@
+//! Stops a member from acquiring and renewing leases while another group could grant them.
+
+use std::time::Duration;
+
+use super::{Hello, KnownPeers};
+use crate::Boottime;
+use crate::status::Status;
+
+/// A rank leaves out the lowest bits of the last token, so that few grants change the hello.
+const RANK_SHIFT: u32 = 10;
+
+/// Why a member may not use its group for leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fenced {
+    /// The member reaches no seed of its group, so the seeds may be bootstrapping another one.
+    NoSeed,
+    /// The member must discard its state and find a group again: all seeds have moved to a new group, or its own has
+    /// stopped working before it admitted the member.
+    Abandoned,
+    /// The group has met another one with higher tokens.
+    Outranked,
+}
+
+/// The fencing state of a member that belongs to a group.
+#[derive(Debug)]
+pub struct Fence {
+    /// How long the leases of another group can outlast the last contact with it.
+    delay: Duration,
+    outranked_until: Boottime,
+}
+
+impl Fence {
+    /// `delay` is [`super::fencing_delay`].
+    #[must_use]
+    pub fn new(delay: Duration) -> Self {
+        Self {
+            delay,
+            outranked_until: Boottime::default(),
+        }
+    }
+
+    /// Forgets the previous group of the member.
+    pub fn reset(&mut self) {
+        self.outranked_until = Boottime::default();
+    }
+
+    /// Returns why the member is fenced, and updates `own`, which the caller must send to the other members.
+    /// `last_token` is the highest token of the group.
+    pub fn update(
+        &mut self,
+        now: Boottime,
+        own: &mut Hello,
+        known: &KnownPeers,
+        status: &Status,
+        last_token: u64,
+    ) -> Option<Fenced> {
+        let has_seed = known.group_members(own).any(|it| known.is_seed(it.id));
+        let connected_voters = known
+            .group_members(own)
+            .filter(|it| status.voters.contains(&it.id));
+        let has_quorum = connected_voters.count() > status.voters.len() / 2 && status.leader != 0;
+        let rank = (has_quorum && has_seed).then_some(last_token >> RANK_SHIFT);
+        own.fencing.get_or_insert_default().rank = rank;
+        own.fencing.get_or_insert_default().sees_higher_rank = sees_higher_rank(own, known);
+        if known.group_members(own).any(Hello::sees_higher_rank) {
+            self.outranked_until = now + self.delay;
+        }
+
+        let is_successor = |rival: &Hello| known.is_seed(rival.id) && rival.may_grant();
+        let fenced = if status.applied == 0 && !known.group_members(own).any(Hello::may_grant) {
+            Some(Fenced::Abandoned)
+        } else if has_seed {
+            (now < self.outranked_until).then_some(Fenced::Outranked)
+        } else if known.unanswered == 0 && known.rivals(own).any(is_successor) {
+            Some(Fenced::Abandoned)
+        } else {
+            Some(Fenced::NoSeed)
+        };
+        if let Some(pod) = &mut own.pod {
+            pod.has_quorum = has_quorum && fenced.is_none();
+        }
+        fenced
+    }
+}
+
+/// Whether a connected group outranks the member's own. Stores refuse lower tokens, so the higher ones must go on.
+fn sees_higher_rank(own: &Hello, known: &KnownPeers) -> bool {
+    let ranks = known.group_members(own).filter_map(Hello::rank);
+    // A group without a quorum grants nothing. If it yielded, each Raft election of the winner would fence both groups.
+    let Some(own_rank) = ranks.max() else {
+        return false;
+    };
+    let mut rivals = known.rivals(own);
+    rivals.any(|rival| (rival.rank(), rival.group_id()) > (Some(own_rank), own.group_id()))
+}
