@@ -24,6 +24,7 @@ const OPEN_PATHS: &[&str] = &[
     "/livez",
     "/healthz",
     "/readyz",
+    "/pod-readyz",
     "/startupz",
     "/metrics",
 ];

@@ -20,6 +20,19 @@ pub(crate) const NETWORK_LOST: &str = "this container has lost its network, prob
 
 type LivenessCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
+type PodCheck = Arc<dyn Fn() -> PodReadiness + Send + Sync>;
+
+/// Whether a sidecar lets the application's pod receive traffic, which is the result of `/pod-readyz`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PodReadiness {
+    /// The pod may receive traffic, whatever the state of the sidecar is.
+    Ready,
+    /// The pod must wait for this reason.
+    Waiting(String),
+    /// The application depends on this process, so `/readyz` decides.
+    SameAsProcess,
+}
+
 /// The health of this process, as the probes report it.
 pub struct Health {
     pub(crate) lifecycle: Arc<Lifecycle>,
@@ -32,6 +45,7 @@ pub struct Health {
     pub(crate) network_lost: AtomicBool,
     /// An extra liveness check of the image.
     liveness: Mutex<Option<LivenessCheck>>,
+    pod_check: Mutex<Option<PodCheck>>,
 }
 
 /// The answer of `/readyz`.
@@ -66,6 +80,7 @@ impl Health {
             not_ready_reason: Mutex::default(),
             network_lost: AtomicBool::new(false),
             liveness: Mutex::default(),
+            pod_check: Mutex::default(),
         }
     }
 
@@ -89,6 +104,17 @@ impl Health {
     /// Sets an extra liveness check, which returns `Err` with a reason to make `/livez` fail.
     pub fn set_liveness(&self, check: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
         *lock(&self.liveness) = Some(Arc::new(check));
+    }
+
+    /// Sets the check behind `/pod-readyz`.
+    pub fn set_pod_readiness(&self, check: impl Fn() -> PodReadiness + Send + Sync + 'static) {
+        *lock(&self.pod_check) = Some(Arc::new(check));
+    }
+
+    /// The result of `/pod-readyz`.
+    pub fn pod_readiness(&self) -> PodReadiness {
+        let check = lock(&self.pod_check).clone();
+        check.map_or(PodReadiness::SameAsProcess, |check| check())
     }
 
     /// Makes `/startupz` pass, although the process may not be ready yet.

@@ -1,4 +1,4 @@
-//! The read-only endpoints `/livez`, `/readyz`, `/startupz` and `/metrics`.
+//! The read-only endpoints `/livez`, `/readyz`, `/pod-readyz`, `/startupz` and `/metrics`.
 
 use axum::body::Body;
 use axum::extract::{Extension, State};
@@ -9,7 +9,7 @@ use axum::{Json, Router};
 use http_server::Endpoint;
 use http_server::listener::Slot;
 use http_server::problem::Problem;
-use lifecycle::Health;
+use lifecycle::{Health, PodReadiness};
 use serde_json::{Value, json};
 use telemetry::metrics::Format;
 use tokio::time::Instant;
@@ -41,6 +41,12 @@ pub const PROBES: &[Endpoint] = &[
     ),
     endpoint(
         "GET",
+        "/pod-readyz",
+        "Whether the application's pod should receive traffic: 200 or 503. Unlike `/readyz`, it \
+         ignores failures of a sidecar that the application can work without",
+    ),
+    endpoint(
+        "GET",
         "/startupz",
         "Whether the process has started: 503 until it is ready for the first time, then always 200",
     ),
@@ -57,6 +63,7 @@ pub(crate) fn routes() -> Router<ApiParts> {
         .route("/livez", get(livez).options(livez))
         .route("/healthz", get(livez).options(livez))
         .route("/readyz", get(readyz).options(readyz))
+        .route("/pod-readyz", get(pod_readyz).options(pod_readyz))
         .route("/startupz", get(startupz).options(startupz))
         .route("/metrics", get(metrics))
 }
@@ -73,6 +80,16 @@ async fn livez(State(health): Part<Health>) -> Response {
 async fn readyz(State(health): Part<Health>) -> Response {
     let (is_ready, body) = health.readiness_report();
     answer(is_ready, json!(body))
+}
+
+async fn pod_readyz(health: Part<Health>) -> Response {
+    match health.pod_readiness() {
+        PodReadiness::Ready => answer(true, json!({"status": "pass"})),
+        PodReadiness::Waiting(reason) => {
+            answer(false, json!({"status": "fail", "errors": [reason]}))
+        }
+        PodReadiness::SameAsProcess => readyz(health).await,
+    }
 }
 
 async fn startupz(State(health): Part<Health>) -> Response {

@@ -43,6 +43,8 @@ struct Entry {
     names: [String; 2],
     /// False for a moment while a process starts its program, and while it ends.
     has_command_line: bool,
+    /// Whether an argument is `exec`. With that, leader-elector runs the application instead of being a sidecar.
+    has_exec_argument: bool,
     control_group: String,
     start_ticks: u64,
     /// Whether the process lives, and runs a program of its own. A worker that was only forked does not, nor does a
@@ -88,11 +90,16 @@ impl Entry {
             parent: process.parent,
             names: [short_name, file_name],
             has_command_line: !command_line.is_empty(),
+            has_exec_argument: command_line.split('\0').any(|word| word == "exec"),
             control_group: read("cgroup").unwrap_or_default(),
             start_ticks: process.start_ticks,
             runs_program: !process.is_zombie() && !process.is_only_forked,
             has_terminal: process.has_terminal,
         })
+    }
+
+    fn is_sidecar(&self) -> bool {
+        SIDECARS.iter().any(|name| self.is_called(name)) && !self.has_exec_argument
     }
 
     fn is_called(&self, name: &str) -> bool {
@@ -127,8 +134,7 @@ impl Table {
     /// sidecar, nor the shell of `kubectl debug`.
     fn is_application(&self, entry: &Entry) -> bool {
         // Without the command line, a sidecar cannot be recognised: the other name is cut to 15 bytes, or still runc's.
-        let may_be_sidecar =
-            !entry.has_command_line || SIDECARS.iter().any(|name| entry.is_called(name));
+        let may_be_sidecar = !entry.has_command_line || entry.is_sidecar();
         let is_other = entry.pid != self.own && !entry.pid.is_init();
         let is_first = entry.parent.is_none() && self.is_first_of_container(entry);
         is_first && is_other && !may_be_sidecar && !entry.has_terminal

@@ -16,7 +16,8 @@ use anyhow::Context;
 use clap::ArgMatches;
 use management::settings::ProcessEnvironment;
 use management::{
-    Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, Subcommand, docs,
+    Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, PodReadiness, Subcommand,
+    docs,
 };
 use supervision::own_program;
 use tokio_util::sync::CancellationToken;
@@ -200,6 +201,12 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.check("quorum", critical, second / 4, second, move || {
         std::future::ready(backend_of_check.ready())
     });
+    if !config.api.ready_needs_quorum {
+        match group.and_then(|group| group.rollout_gate()) {
+            Some(raft) => handle.set_pod_readiness(move || raft.pod_readiness()),
+            None => handle.set_pod_readiness(|| PodReadiness::Ready),
+        }
+    }
     api::admin::add_to(&handle, Arc::clone(&agent), runtime.clone());
     info!(%http, backend = backend.name(), id = &*config.agent.id, "listening");
 

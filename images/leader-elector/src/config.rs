@@ -177,7 +177,7 @@ impl Config {
             agent,
             api: values::api(&flags)?,
             campaign: values::campaign(&flags, &mut warnings)?,
-            label: label::config(&flags, &backend, env)?,
+            label: label::config(&flags, &backend, env, &mut warnings)?,
             backend,
             warnings,
         })

@@ -15,7 +15,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use management::{Builder, Critical, Handle, Loaded, ReloadOn, Subcommand, docs};
+use management::{Builder, Critical, Handle, Loaded, PodReadiness, ReloadOn, Subcommand, docs};
 use serde_json::json;
 use tailing::disk::Disk;
 use tailing::journal::{Journal, JournalState, Medium, NullMedium};
@@ -227,6 +227,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
 
     let second = Duration::from_secs(1);
     let check_tailer = Arc::clone(tailer);
+    handle.set_pod_readiness(|| PodReadiness::Ready);
     handle.check("saving", Critical::Yes, second, second, move || {
         std::future::ready(keeps_up(&check_tailer.snapshot.lock(), &check_tailer))
     });

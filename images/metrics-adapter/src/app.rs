@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use clap::FromArgMatches;
 use management::settings::{LogFormat, ProcessEnvironment, Source};
 use management::{
-    Builder, Chart, Critical, Effective, Endpoint, Listener, Loaded, ReloadOn, SharedArgs,
-    Subcommand, docs,
+    Builder, Chart, Critical, Effective, Endpoint, Listener, Loaded, PodReadiness, ReloadOn,
+    SharedArgs, Subcommand, docs,
 };
 use tracing::{debug, info, warn};
 
@@ -240,6 +240,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
         pulled.keep_alive();
     }
     handle.spawn("page", Arc::clone(&site).serve());
+    handle.set_pod_readiness(|| PodReadiness::Ready);
     handle.set_ready(true);
     let reason = handle.run(Arc::new(Work { site }));
     if let Some(ingest) = ingest {

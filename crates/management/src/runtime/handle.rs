@@ -9,8 +9,8 @@ use std::{fmt, io};
 use http_server::page::Chart;
 use http_server::{AdminCall, Listener};
 use lifecycle::{
-    Check, CheckFuture, Critical, Drain, ExitReason, Heartbeat, Lifecycle, Request, SavedState,
-    Signal, State, moment,
+    Check, CheckFuture, Critical, Drain, ExitReason, Heartbeat, Lifecycle, PodReadiness, Request,
+    SavedState, Signal, State, moment,
 };
 use operator_tools::facts::Facts;
 use resource_limits::blocking;
@@ -204,6 +204,12 @@ impl Handle {
     /// the image's own dependencies, use [`Handle::check`].
     pub fn set_liveness(&self, ask: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
         self.parts.health.set_liveness(ask);
+    }
+
+    /// Sets the check behind `/pod-readyz`, for a sidecar that does not carry the application's traffic. Without
+    /// one, that endpoint is the same as `/readyz`.
+    pub fn set_pod_readiness(&self, check: impl Fn() -> PodReadiness + Send + Sync + 'static) {
+        self.parts.health.set_pod_readiness(check);
     }
 
     /// Checks liveness as `/livez` does, for an image that also answers this probe on one of its own ports.

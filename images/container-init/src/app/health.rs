@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use management::{Critical, Handle, LoggedReasons, lock};
+use management::{Critical, Handle, LoggedReasons, PodReadiness, lock};
 use rustix::io::Errno;
 use tokio::sync::watch;
 
@@ -77,6 +77,20 @@ impl Health {
         }
         let asked = Arc::clone(&health);
         handle.set_liveness(move || asked.liveness());
+
+        // A sidecar that cannot identify the program knows nothing against it, unless it has a check or a restore to run.
+        let has_conditions =
+            args.startup.is_some() || args.ready.is_some() || args.restore.is_some();
+        if health.caller.program.is_foreign() && !has_conditions {
+            let is_found = running.clone();
+            handle.set_pod_readiness(move || {
+                if *is_found.borrow() {
+                    PodReadiness::SameAsProcess
+                } else {
+                    PodReadiness::Ready
+                }
+            });
+        }
 
         let _entered = handle.runtime().enter();
         handle.spawn(

@@ -9,6 +9,7 @@ fn process(pid: i32, parent: i32, container: &str, name: &str) -> Entry {
         parent: Pid::from_raw(parent),
         names: [name.chars().take(15).collect(), name.to_owned()],
         has_command_line: true,
+        has_exec_argument: false,
         control_group: container.to_owned(),
         start_ticks: pid.unsigned_abs().into(),
         runs_program: true,
@@ -88,4 +89,14 @@ fn several_candidates_are_named_and_none_is_chosen() {
         search(pod("java"), Some("java")),
         several("java (20), java (21)")
     );
+}
+
+#[test]
+fn a_container_that_runs_through_leader_elector_exec_is_the_application() {
+    let sidecar = process(20, 0, "elector", "leader-elector");
+    let exec = Entry {
+        has_exec_argument: true,
+        ..process(30, 0, "app", "leader-elector")
+    };
+    assert_eq!(search(vec![sidecar, exec], None), Ok(30));
 }

@@ -63,6 +63,17 @@ fn a_sidecar_waits_for_a_named_program_and_finds_it_again_after_a_restart() {
 }
 
 #[test]
+fn a_program_that_is_not_found_blocks_the_pod_only_if_it_has_a_check() {
+    for (flags, status) in [(&[][..], 200), (&["--ready=exec:true"], 503)] {
+        let folder = tempdir().unwrap();
+        let args = [&["sidecar", "--process=no-such-program"], flags].concat();
+        let sidecar = Wrapped::start(folder.path(), &args);
+        sidecar.until_failure("/readyz", "no other container runs a process called");
+        assert_eq!(sidecar.status("/pod-readyz"), status);
+    }
+}
+
+#[test]
 fn a_sidecar_that_ends_leaves_the_program_running() {
     for (is_forced, exit_code) in [(false, 0), (true, 1)] {
         let (program, mut sidecar) = program_with_sidecar(&[]);

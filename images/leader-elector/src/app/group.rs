@@ -127,6 +127,11 @@ impl Group {
         Arc::clone(&self.backend)
     }
 
+    /// The backend, if a rollout should wait for this member.
+    pub(super) fn rollout_gate(&self) -> Option<Arc<Raft>> {
+        self.follows_pods.then(|| self.backend())
+    }
+
     /// Data for the metrics and the management interface.
     pub(super) fn parts(&self) -> GroupParts {
         GroupParts {

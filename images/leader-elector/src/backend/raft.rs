@@ -28,6 +28,9 @@ pub struct Raft {
     silence: Duration,
     /// Whether this member has once been ready with `--follow-pods`.
     has_joined: AtomicBool,
+    /// Whether `/pod-readyz` has passed once.
+    was_pod_ready: AtomicBool,
+    start: Boottime,
 }
 
 /// Answer to a request for a lease.
@@ -51,6 +54,8 @@ impl Raft {
             patience,
             silence: election * 2,
             has_joined: AtomicBool::new(false),
+            was_pod_ready: AtomicBool::new(false),
+            start: Boottime::now(),
         }
     }
 

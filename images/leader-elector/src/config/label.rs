@@ -24,6 +24,7 @@ pub(super) fn config(
     flags: &Flags<'_>,
     backend: &BackendConfig,
     env: &dyn Environment,
+    warnings: &mut Vec<String>,
 ) -> Result<Option<LabelConfig>, ConfigError> {
     let Some(key) = flags.args.leader_label.clone() else {
         return Ok(None);
@@ -36,6 +37,13 @@ pub(super) fn config(
     if !is_dns_name(&pod) {
         let message = format!("{pod:?} is not the name of a pod; set the variable POD_NAME");
         return Err(flags.error("leader-label", message));
+    }
+    if !flags.is_set("mode") {
+        warnings.push(
+            "no pod gets the label of --leader-label until the application or `exec` acquires the \
+             lease; set `mode: auto` for an unmodified application, or else `mode: managed`"
+                .to_owned(),
+        );
     }
 
     let mut server = backend::api_server(flags, env)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_leases::Boottime;
-use raft_leases::bootstrap::Fenced;
+use raft_leases::bootstrap::{Fenced, GroupId};
 
 use super::Shared;
 
@@ -68,13 +68,13 @@ impl Shared {
         Err(format!("this member is fenced, because {reason}"))
     }
 
-    /// Whether all listed members respond and none of them has a group.
-    pub(crate) fn is_first_start(&self) -> bool {
-        let known = self.known();
-        let has_whole_list = known.unanswered == 0 && !known.listed.is_empty();
-        has_whole_list
-            && self.group().is_none()
-            && known.hellos.values().all(|it| it.group.is_none())
+    /// Whether the listed members are bootstrapping a group, so that none exists yet.
+    pub(crate) fn is_bootstrapping(&self) -> bool {
+        let hellos = self.known().hellos.into_values();
+        let mut states = hellos
+            .filter(|it| it.group.is_none())
+            .filter_map(|it| it.fencing);
+        self.group().is_none() && states.any(|state| state.proposal != GroupId::NONE)
     }
 
     /// Says that other members refuse this one, if they do.

@@ -38,6 +38,10 @@ pub(super) enum PodError {
     Changed,
     #[error("{0}; --leader-label needs a Role with the verbs list and patch on pods")]
     Refused(String),
+    #[error(
+        "the Kubernetes API server rejects the token ({0}); check that its ServiceAccount and its Secret exist"
+    )]
+    Unauthorized(String),
     #[error("the Kubernetes API server is unavailable: {0}")]
     Unavailable(String),
 }
@@ -147,7 +151,8 @@ impl From<kube::Error> for PodError {
         match status.code {
             404 => Self::Absent(message),
             409 => Self::Changed,
-            401 | 403 => Self::Refused(message),
+            401 => Self::Unauthorized(message),
+            403 => Self::Refused(message),
             _ => Self::Unavailable(message),
         }
     }

@@ -47,6 +47,10 @@ fn await_ready(group: &Group, number: usize) {
     until("the pod is ready", || is_ready(group, number));
 }
 
+fn is_pod_ready(member: &Member) -> bool {
+    member.get(member.probe, "/pod-readyz").0 == 200
+}
+
 fn membership_error(member: &Member) -> String {
     let (_, status) = member.get(member.admin, "/mgmt/v1/status");
     status["ready"]["checks"]["membership"]["error"].to_string()
@@ -89,6 +93,24 @@ fn a_rollout_of_a_deployment_keeps_the_group_although_the_list_is_late() {
     until("the old pods are forgotten", || {
         names(&group, 5, "learner").is_empty()
     });
+}
+
+#[test]
+fn a_pod_without_a_group_gets_traffic_after_a_bounded_wait_unless_it_needs_a_quorum() {
+    let group = Group::folder(3, &[]);
+    replace(
+        &group,
+        "peers",
+        &format!("old={}\n", testing::free_address()),
+    );
+    let flags = ["--expect=3", "--follow-pods", "--ready-needs-quorum"];
+    let strict = Member::launch(&group.path(""), 0, &flags);
+    let member = Member::launch(&group.path(""), 1, &flags[..2]);
+    assert!(!is_pod_ready(&member));
+
+    until("the pod is ready", || is_pod_ready(&member));
+    assert_eq!(member.get(member.probe, "/readyz").0, 503);
+    assert!(!is_pod_ready(&strict));
 }
 
 #[test]

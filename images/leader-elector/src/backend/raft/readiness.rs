@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use management::PodReadiness;
 use raft_leases::Boottime;
 use raft_leases::pods::AwaitedVote;
 
@@ -12,8 +13,35 @@ use crate::backend::Backend;
 /// Longest wait for a vote that only makes the group larger. During a rollout that changes `--max-voters`, the leader
 /// may never give it.
 const GROWTH_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Longest time for which a new pod waits to find a working group. DNS may be late, or there may be no group at all.
+const SEARCH_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Longest time for which a new pod waits for its place in a group whose leader it hears.
+const JOIN_WAIT_MAX: Duration = Duration::from_mins(1);
 
 impl Raft {
+    /// Delays a rollout for a bounded time, until the group can spare the next pod. A pod that was ready stays ready.
+    pub(crate) fn pod_readiness(&self) -> PodReadiness {
+        let has_joined = self.has_joined.load(Ordering::Relaxed);
+        let (wait_max, goal) = if has_joined {
+            (SEARCH_WAIT_MAX, "appear in the peer list")
+        } else if self.has_leader() {
+            (JOIN_WAIT_MAX, "get its place in the group")
+        } else {
+            (SEARCH_WAIT_MAX, "find a working group")
+        };
+
+        let is_ready = (has_joined && !self.shared.lacks_spare_seed())
+            || self.shared.is_bootstrapping()
+            || Boottime::now().since(self.start) >= wait_max;
+        if self.was_pod_ready.fetch_or(is_ready, Ordering::Relaxed) || is_ready {
+            return PodReadiness::Ready;
+        }
+        PodReadiness::Waiting(format!(
+            "this member waits up to {} seconds to {goal}",
+            wait_max.as_secs()
+        ))
+    }
+
     /// Fails while other members refuse this one, and it has no leader. With `follows_pods`, also fails until this
     /// member has passed [`Self::check_joined`] once.
     pub(crate) async fn check_membership(&self, follows_pods: bool) -> Result<(), String> {
