@@ -148,20 +148,21 @@ impl Config {
         }
         let backend = backend::config(&flags, &id, &elections, env, &mut warnings)?;
         let ttl_min = backend.ttl_min();
-        if args.ttl > TTL_MAX {
-            let found = in_units(args.ttl);
+        let (ttl_flag, ttl) = flags.ttl();
+        if ttl > TTL_MAX {
+            let found = in_units(ttl);
             let max = in_units(TTL_MAX);
             warnings.push(format!(
-                "--ttl is {found}, but leases last for {max} at most; using {max}"
+                "--{ttl_flag} is {found}, but leases last for {max} at most; using {max}"
             ));
         }
-        let ttl = args.ttl.min(TTL_MAX);
+        let ttl = ttl.min(TTL_MAX);
         if ttl < ttl_min {
             let from = in_units(ttl_min);
             let to = in_units(TTL_MAX);
             let expected =
                 format!("from {from} (twice --tick times --election-ticks, at least 1s) to {to}");
-            return Err(flags.invalid_value("ttl", &in_units(args.ttl), expected));
+            return Err(flags.invalid_value(ttl_flag, &in_units(ttl), expected));
         }
         let agent = AgentConfig {
             id,
@@ -197,6 +198,15 @@ impl Flags<'_> {
     fn is_set(&self, flag: &str) -> bool {
         let value = self.effective.get(flag);
         value.is_some_and(|value| value.source != Source::Default)
+    }
+
+    /// The flag that sets the time to live of leases, and its value.
+    fn ttl(&self) -> (&'static str, Duration) {
+        let is_kubernetes = self.args.backend == BackendKind::Kubernetes;
+        match self.args.kubernetes_default_ttl {
+            Some(ttl) if is_kubernetes && !self.is_set("ttl") => ("kubernetes-default-ttl", ttl),
+            _ => ("ttl", self.args.ttl),
+        }
     }
 
     /// An error about the value `found` of `flag`.

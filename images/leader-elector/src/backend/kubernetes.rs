@@ -39,8 +39,8 @@ use crate::config::{KubernetesConfig, is_lease_name};
 
 /// Maximum number of Lease objects that are watched, each with its own connection.
 const WATCHED_MAX: usize = 1000;
-/// Longest wait until a Lease object was read for the first time.
-const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(4);
+/// The wait for the first read of a Lease object outlasts its request by this time, to get the error of that request.
+const FIRST_READ_MARGIN: Duration = Duration::from_secs(1);
 /// How long the API server may be silent before it is asked whether it still answers.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// A Lease object is watched for this time after the last request that needed it.
@@ -139,9 +139,8 @@ impl Kubernetes {
             follower.last_use = Instant::now();
             follower.first_read.subscribe()
         };
-        if let Ok(Ok(result)) =
-            timeout(FIRST_READ_TIMEOUT, first_read.wait_for(Option::is_some)).await
-        {
+        let time_limit = self.objects.server.default_timeout() + FIRST_READ_MARGIN;
+        if let Ok(Ok(result)) = timeout(time_limit, first_read.wait_for(Option::is_some)).await {
             return match &*result {
                 Some(Err(reason)) => Err(Failure::NoQuorum(reason.clone())),
                 _ => Ok(()),

@@ -255,6 +255,11 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub etcd_password_file: Option<PathBuf>,
 
+    /// Default of --ttl with the backend kubernetes, where a lease should outlast a restart of the API server. Other
+    /// backends ignore it
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub kubernetes_default_ttl: Option<Duration>,
+
     /// Kubeconfig file with the address and the credentials of the Kubernetes API server (backend
     /// kubernetes)
     #[arg(long, value_name = "FILE")]

@@ -114,6 +114,8 @@ pub struct KubernetesConfig {
     pub ca: Option<PathBuf>,
     /// Lowest token that may be given.
     pub token_floor: u64,
+    /// Default time to live of leases, from which the timeouts of requests follow.
+    pub ttl: Duration,
 }
 
 // === impl BackendConfig ===
@@ -288,6 +290,7 @@ pub(super) fn api_server(
         }
         None => Some(account.join("ca.crt")).filter(|path| path.exists()),
     };
+    let (_, ttl) = flags.ttl();
     Ok(KubernetesConfig {
         kubeconfig: args.kubeconfig.clone(),
         url,
@@ -296,6 +299,7 @@ pub(super) fn api_server(
         token_file,
         ca,
         token_floor: args.token_floor,
+        ttl,
     })
 }
 

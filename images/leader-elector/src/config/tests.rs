@@ -80,6 +80,19 @@ fn settings_that_can_give_two_leaders_cause_a_warning() {
 }
 
 #[test]
+fn the_default_ttl_for_kubernetes_overrides_neither_the_user_nor_raft() {
+    let lease = "--backend kubernetes --kubernetes-url http://localhost:1";
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "ttl: 5s").unwrap();
+    let with_file = format!("{lease} --config {}", file.path().display());
+
+    for (flags, seconds) in [(lease, 30), (&with_file, 5), (ALONE, 5)] {
+        let config = config(&format!("{flags} --kubernetes-default-ttl 30s"));
+        assert_eq!(config.agent.ttl.as_secs(), seconds, "{flags}");
+    }
+}
+
+#[test]
 fn peers_dns_advises_to_follow_the_pods() {
     let advises = |flags: &str| {
         let warnings = config(flags).warnings;

@@ -243,7 +243,8 @@ pub(super) fn on_lost(
     if args.signal_process.is_some() && !matches!(action, Action::Signal { .. }) {
         return Err(flags.error("signal-process", "is used only with --on-lost signal:NAME"));
     }
-    let deadline = args.ttl * DEADLINE_TENTHS / 10;
+    let (_, ttl) = flags.ttl();
+    let deadline = ttl * DEADLINE_TENTHS / 10;
     if args.stop_margin >= deadline {
         let expected = format!("less than {}, nine tenths of --ttl", in_units(deadline));
         return Err(flags.invalid_value("stop-margin", &in_units(args.stop_margin), expected));

@@ -31,9 +31,6 @@ use crate::config::ExecConfig;
 
 /// The variable in which the command gets its fencing token.
 const TOKEN_VARIABLE: &str = "LEADER_TOKEN";
-/// Number of renewals in a time to live. `SIGTERM` comes well before the end of the lease, so they are more frequent
-/// than the sidecar advises.
-const RENEWALS_PER_TTL: u32 = 5;
 /// Pause before a failed renewal is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The supervisor gets this part of `--kill-after` to send `SIGTERM`, before `exec` does it.
@@ -314,10 +311,10 @@ async fn next_report(socket: &UnixDatagram) -> io::Result<Option<Report>> {
 /// Renews the lease again and again. Returns when the sidecar says that the lease has ended.
 async fn renew_until_lost(sidecar: &Sidecar<'_>, lease: &Lease) {
     let mut logged_reasons = LoggedReasons::default();
-    let mut next_renewal = Boottime::now() + lease.ttl / RENEWALS_PER_TTL;
+    let mut next_renewal = Boottime::now() + renewal_pause(lease.ttl);
     loop {
         sleep(next_renewal.since(Boottime::now())).await;
-        next_renewal = Boottime::now() + lease.ttl / RENEWALS_PER_TTL;
+        next_renewal = Boottime::now() + renewal_pause(lease.ttl);
         match sidecar.renew(lease).await {
             Ok(()) => logged_reasons.clear(),
             Err(RequestError::Lost) => return,
@@ -333,4 +330,10 @@ async fn renew_until_lost(sidecar: &Sidecar<'_>, lease: &Lease) {
             }
         }
     }
+}
+
+/// The pause between two renewals. `SIGTERM` comes well before the end of the lease, so renewals are more frequent
+/// than the sidecar advises. From 10 seconds on, a command survives an outage of half its lease.
+fn renewal_pause(ttl: Duration) -> Duration {
+    Duration::from_secs(1).clamp(ttl / 10, ttl / 5)
 }

@@ -1,7 +1,5 @@
 //! Reads and changes the leader's label on pods. Only the metadata of pods is transferred.
 
-use std::time::Duration;
-
 use anyhow::Context;
 use axum::http;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -20,8 +18,6 @@ use crate::config::{KubernetesConfig, LabelConfig};
 
 /// The annotation that holds the [`LeaseAnnotation`] as JSON.
 const ANNOTATION: &str = "container-patterns/leader-lease";
-/// Longest wait for an answer.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pods of one namespace.
 pub(super) struct Pods {
@@ -127,7 +123,7 @@ impl Pods {
 
         // The library logs each failure without its cause. The caller logs the cause.
         let answer = client.request(request).with_subscriber(Dispatch::none());
-        match timeout(REQUEST_TIMEOUT, answer).await {
+        match timeout(client::request_timeout(self.server.ttl), answer).await {
             Ok(answer) => answer.map_err(PodError::from),
             Err(_) => Err(PodError::Unavailable("the request timed out".to_owned())),
         }

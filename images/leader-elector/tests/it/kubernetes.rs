@@ -1,6 +1,7 @@
 //! Tests with a simulated API server.
 
 mod former_namespace;
+mod outages;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,6 +36,7 @@ impl Cluster {
             token_file: None,
             ca: None,
             token_floor: 0,
+            ttl: Duration::from_secs(5),
         }
     }
 

@@ -240,12 +240,15 @@ fn replaced_pods_never_cause_a_split_brain() {
 
 #[test]
 fn a_split_brain_is_found_without_the_fence_or_the_delay() {
-    for (has_fence, has_delay) in [(false, false), (false, true), (true, false)] {
+    // Each search begins at a seed that has found the bug before.
+    for (has_fence, has_delay, first_seed) in
+        [(false, false, 10), (false, true, 286), (true, false, 39)]
+    {
         let rules = Rules {
             has_fence,
             has_delay,
         };
-        let seed = (1..2_000).find(|seed| {
+        let seed = (first_seed..2_000).find(|seed| {
             let result = World::new(*seed, rules).run();
             result.is_err_and(|error| error.starts_with("split brain"))
         });

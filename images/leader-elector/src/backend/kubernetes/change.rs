@@ -129,7 +129,10 @@ impl LeaseObjects {
             session: None,
         };
         for _ in 0..ATTEMPTS_MAX {
-            let last_seen = self.read(&acquire.election).await.map_err(no_effect)?;
+            let last_seen = self
+                .read_for(&acquire.election, Some(acquire.ttl))
+                .await
+                .map_err(no_effect)?;
             let new = self.grant_if_free(acquire, floor, &last_seen)?;
 
             let since = Boottime::now();

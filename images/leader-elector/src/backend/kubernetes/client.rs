@@ -9,10 +9,16 @@ use management::read_text;
 
 use crate::config::KubernetesConfig;
 
-/// Longest wait for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// The API server ends a request after this time by default.
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 /// Maximum size of a token file. Tokens of service accounts have a few kilobytes.
 const TOKEN_BYTES_MAX: u64 = 64 * 1024;
+
+/// Longest wait for a response about a lease with this time to live. A renewal that times out can be retried once.
+pub(crate) fn request_timeout(ttl: Duration) -> Duration {
+    (ttl / 3).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX)
+}
 
 /// The settings of a client, with the current credentials.
 pub(crate) fn settings(config: &KubernetesConfig) -> anyhow::Result<Config> {
@@ -57,7 +63,7 @@ pub(crate) fn settings(config: &KubernetesConfig) -> anyhow::Result<Config> {
         // These certificates are not needed: only the CA file is trusted, or there is no TLS.
         settings.root_cert = Some(Vec::new());
     }
-    settings.connect_timeout = Some(CONNECT_TIMEOUT);
+    settings.connect_timeout = Some(request_timeout(config.ttl) / 3);
     // The library must not repeat requests, because some must be sent only once.
     settings.default_retry = false;
     Ok(settings)

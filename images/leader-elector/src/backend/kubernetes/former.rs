@@ -92,7 +92,7 @@ impl FormerNamespace {
     }
 
     async fn read(&self, election: &Arc<str>) -> Result<LastObservation, Error> {
-        let object = match self.server.get(election).await {
+        let object = match self.server.get(election, None).await {
             Ok(object) => Some(object),
             Err(Error::Absent) => None,
             // A sidecar with the same credentials cannot hold a Lease there either.

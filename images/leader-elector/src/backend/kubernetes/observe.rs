@@ -269,9 +269,19 @@ impl LeaseObjects {
 
     /// Reads a Lease object, and stores the answer.
     pub(super) async fn read(&self, election: &Arc<str>) -> Result<ObservedLease, Error> {
+        let lease = self.last_seen(election).object.and_then(|it| it.lease());
+        self.read_for(election, lease.map(|lease| lease.ttl)).await
+    }
+
+    /// Reads a Lease object with the timeout for this time to live.
+    pub(super) async fn read_for(
+        &self,
+        election: &Arc<str>,
+        ttl: Option<Duration>,
+    ) -> Result<ObservedLease, Error> {
         let sent_at = Boottime::now();
         let count = self.last_seen(election).count;
-        match self.server.get(election).await {
+        match self.server.get(election, ttl).await {
             Ok(object) => Ok(self.store_object(election, object, Some(sent_at))),
             Err(Error::Absent) => {
                 Ok(self.store_absence(election, &Absence::Read { count, sent_at }))

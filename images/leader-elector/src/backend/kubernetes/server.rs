@@ -30,8 +30,6 @@ use super::observe::jitter;
 use super::traffic::Traffic;
 use crate::config::KubernetesConfig;
 
-/// Longest wait for an answer.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A read without an answer is repeated on a new connection after this time.
 const READ_PATIENCE: Duration = Duration::from_millis(500);
 /// A write without an answer is repeated on a new connection after a fifth of the lease's time to live,
@@ -77,6 +75,14 @@ struct Health {
 enum Write {
     Create,
     Replace,
+}
+
+/// The time limits of one request.
+#[derive(Clone, Copy)]
+struct Timeouts {
+    /// A second copy of the request is sent on a new connection after this time.
+    hedge: Duration,
+    total: Duration,
 }
 
 /// A client with its own connections.
@@ -169,11 +175,23 @@ impl Server {
         lock(&self.last_heard).elapsed()
     }
 
-    pub(super) async fn get(&self, name: &str) -> Result<Object, Error> {
-        self.object(
-            READ_PATIENCE,
-            |leases| async move { leases.get(name).await },
-        )
+    /// Longest wait for a response that concerns no particular lease.
+    pub(super) fn default_timeout(&self) -> Duration {
+        client::request_timeout(self.config.ttl)
+    }
+
+    fn read_timeouts(&self, ttl: Option<Duration>) -> Timeouts {
+        Timeouts {
+            hedge: READ_PATIENCE,
+            total: client::request_timeout(ttl.unwrap_or(self.config.ttl)),
+        }
+    }
+
+    /// Reads an object. `ttl` is the time to live of the lease that the caller holds or wants.
+    pub(super) async fn get(&self, name: &str, ttl: Option<Duration>) -> Result<Object, Error> {
+        self.object(self.read_timeouts(ttl), |leases| async move {
+            leases.get(name).await
+        })
         .await
     }
 
@@ -217,9 +235,13 @@ impl Server {
     where
         F: Future<Output = kube::Result<Lease>>,
     {
-        let patience = (new.duration() / 5).clamp(WRITE_PATIENCE_MIN, WRITE_PATIENCE_MAX);
+        let ttl = new.lease().map(|lease| lease.ttl);
+        let timeouts = Timeouts {
+            hedge: (new.duration() / 5).clamp(WRITE_PATIENCE_MIN, WRITE_PATIENCE_MAX),
+            ..self.read_timeouts(ttl)
+        };
         let attempts = AtomicU32::new(0);
-        let write = self.object(patience, |leases| {
+        let write = self.object(timeouts, |leases| {
             attempts.fetch_add(1, Ordering::Relaxed);
             ask(leases)
         });
@@ -238,7 +260,7 @@ impl Server {
         if result != Err(Error::Conflict) || attempts.load(Ordering::Relaxed) < 2 {
             return result;
         }
-        match self.get(new.name()).await {
+        match self.get(new.name(), ttl).await {
             Ok(object) if object.renewal_marks() == new.renewal_marks() => Ok(object),
             _ => Err(Error::Conflict),
         }
@@ -251,7 +273,7 @@ impl Server {
         for _ in 0..PAGES_MAX {
             let page_params = &params;
             let page = self
-                .ask(READ_PATIENCE, |leases| async move {
+                .ask(self.read_timeouts(None), |leases| async move {
                     leases.list(page_params).await
                 })
                 .await?;
@@ -269,7 +291,7 @@ impl Server {
         let params = WatchParams::default().fields(&format!("metadata.name={name}"));
         let params = &params.timeout(WATCH_SECONDS);
         let version = version.unwrap_or_default();
-        let events = self.ask(READ_PATIENCE, |leases| async move {
+        let events = self.ask(self.read_timeouts(None), |leases| async move {
             leases.watch(params, version).await
         });
         Ok(events.await?.boxed())
@@ -278,13 +300,13 @@ impl Server {
     /// Sends a request for one object. Its result decides whether this backend is healthy.
     async fn object<F>(
         &self,
-        patience: Duration,
+        timeouts: Timeouts,
         ask: impl Fn(Api<Lease>) -> F,
     ) -> Result<Object, Error>
     where
         F: Future<Output = kube::Result<Lease>>,
     {
-        let result = self.ask(patience, ask).await;
+        let result = self.ask(timeouts, ask).await;
         lock(&self.health).last_result = match &result {
             Ok(_) | Err(Error::Absent | Error::Conflict | Error::Gone | Error::Refused(_)) => {
                 Ok(())
@@ -295,15 +317,15 @@ impl Server {
     }
 
     /// Sends a request, and repeats it if the API server has too many.
-    async fn ask<T, F>(&self, patience: Duration, ask: impl Fn(Api<Lease>) -> F) -> Result<T, Error>
+    async fn ask<T, F>(&self, timeouts: Timeouts, ask: impl Fn(Api<Lease>) -> F) -> Result<T, Error>
     where
         F: Future<Output = kube::Result<T>>,
     {
-        let until = Instant::now() + REQUEST_TIMEOUT;
+        let until = Instant::now() + timeouts.total;
         let mut has_new_token = false;
         loop {
             let permit = self.traffic.admit(until).await?;
-            let Ok(answer) = timeout_at(until, self.send(patience, &ask)).await else {
+            let Ok(answer) = timeout_at(until, self.send(timeouts.hedge, &ask)).await else {
                 // The connections of the spare client got no answer either, so they are not used again.
                 lock(&self.client).spare = None;
                 return Err(Error::Unknown(

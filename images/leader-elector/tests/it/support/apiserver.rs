@@ -43,6 +43,8 @@ pub(crate) struct Faults {
     pub(crate) no_namespace: bool,
     /// Connections are closed without an answer.
     pub(crate) away: bool,
+    /// Each request waits for this time before it is served.
+    pub(crate) delay: Duration,
     /// Lease objects cannot be created.
     pub(crate) no_create: bool,
     /// This number of requests is served at the same time, each for [`SERVICE_TIME`]. Further ones are
@@ -158,7 +160,12 @@ impl ApiServer {
 impl Shared {
     fn serve(&self, request: &Request, stream: &mut TcpStream) -> io::Result<()> {
         let client = stream.peer_addr()?;
-        let mut state = self.state.lock().unwrap();
+        let state = self.state.lock().unwrap();
+        let delay = state.faults.delay;
+        let (mut state, _) = self
+            .changed
+            .wait_timeout_while(state, delay, |_| !delay.is_zero())
+            .unwrap();
         if state.faults.away {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
@@ -265,6 +272,12 @@ fn query(request: &Request, name: &str) -> Option<String> {
 impl State {
     fn refuses(&mut self, request: &Request) -> Option<(u16, Value)> {
         let faults = &mut self.faults;
+        let shown = request
+            .header("authorization")
+            .and_then(|text| text.strip_prefix("Bearer "));
+        if faults.token.is_some() && faults.token.as_deref() != shown {
+            return Some((401, status(401, "Unauthorized")));
+        }
         let listing = request.path.split('?').next() == Some(PREFIX) && request.method == "GET";
         let is_in_other_namespace = request.path.starts_with(OTHER_PREFIX);
         let is_allowed = request.path.starts_with(PREFIX)
@@ -277,12 +290,6 @@ impl State {
         }
         if faults.busy.is_some() {
             return Some((429, json!("too many requests, please try again later")));
-        }
-        let shown = request
-            .header("authorization")
-            .and_then(|text| text.strip_prefix("Bearer "));
-        if faults.token.is_some() && faults.token.as_deref() != shown {
-            return Some((401, status(401, "Unauthorized")));
         }
         if faults.no_namespace {
             return Some((404, status(404, "namespaces \"ns\" not found")));

@@ -1,0 +1,84 @@
+//! A sidecar with the settings of the kustomize component, while the API server is slow, down or refuses it.
+
+use std::time::{Duration, Instant};
+
+use testing::wait::until;
+use testing::{Child, child, http};
+
+use crate::support::PROGRAM;
+use crate::support::apiserver::{ApiServer, Faults};
+
+const OUTAGE: Duration = Duration::from_secs(10);
+
+fn start_sidecar(server: &ApiServer, flags: &[&str]) -> Child {
+    let mut command = child::command(PROGRAM, flags);
+    command
+        .env("POD_NAME", "app-0")
+        .args(["--backend=kubernetes", "--kubernetes-default-ttl=30s"])
+        .args(["--election-namespace=ns", "--kubernetes-url", &server.url()])
+        .args(["--http=127.0.0.1:0", "--log-format=json"])
+        .args(["--probe-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0"]);
+    Child::start(command)
+}
+
+fn check_command_survives(set_outage: fn(&mut Faults, bool)) {
+    let server = ApiServer::start();
+    let sidecar = start_sidecar(&server, &[]);
+    let http = format!("--http={}", sidecar.address("http"));
+    let arguments = ["exec", "--log-format=json", &http, "/bin/sleep", "600"];
+    let exec = Child::start(child::command(PROGRAM, &arguments));
+    exec.logged("this instance leads; starting the command");
+
+    server.fault(|faults| set_outage(faults, true));
+    let start = Instant::now();
+    until("the outage is over", || start.elapsed() >= OUTAGE);
+    server.fault(|faults| set_outage(faults, false));
+    for _ in 0..2 {
+        let previous_lease = server.lease("default");
+        until("a renewal", || server.lease("default") != previous_lease);
+    }
+    assert!(!exec.log().concat().contains("stopping the command"));
+}
+
+#[test]
+fn a_command_survives_ten_seconds_of_server_errors() {
+    check_command_survives(|faults, is_on| faults.errors = if is_on { usize::MAX } else { 0 });
+}
+
+#[test]
+fn a_command_survives_ten_seconds_of_closed_connections() {
+    check_command_survives(|faults, is_on| faults.away = is_on);
+}
+
+#[test]
+fn a_command_survives_ten_seconds_without_responses() {
+    check_command_survives(|faults, is_on| faults.silent = is_on);
+}
+
+#[test]
+fn a_long_lease_is_granted_by_a_slow_server_whatever_the_default_ttl_is() {
+    let server = ApiServer::start();
+    server.fault(|faults| faults.delay = Duration::from_millis(3500));
+    let sidecar = start_sidecar(&server, &["--ttl=5s"]);
+    let response = http::post(
+        sidecar.address("http"),
+        "/becomeLeader",
+        r#"{"ttl_ms": 60000}"#,
+    )
+    .unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
+}
+
+#[test]
+fn a_refused_token_leaves_the_pod_ready() {
+    let server = ApiServer::start();
+    server.fault(|faults| faults.token = Some("another".to_owned()));
+    let sidecar = start_sidecar(&server, &["--leader-label=leader"]);
+    let probe = |path| http::get(sidecar.address("probe"), path).unwrap();
+
+    until("the refusal is reported", || {
+        probe("/readyz").text().contains("rejects the token")
+    });
+    assert_eq!(probe("/readyz").status, 503);
+    assert_eq!(probe("/pod-readyz").status, 200);
+}
