@@ -11,8 +11,8 @@ metadata:
 spec:
   serviceName: app
   replicas: 3
-  # All pods start together. The group begins only when all its members answer, so the first
-  # pod would otherwise wait forever.
+  # All pods start together. The group begins only when all its members answer, so starting
+  # them in order would delay the first leader.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: app}

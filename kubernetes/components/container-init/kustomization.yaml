@@ -8,12 +8,14 @@
 # For checks and hooks, put the file container-init.yml into a ConfigMap named container-init.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components: [../internal/open-cronjobs]
+transformers: [../internal/close-cronjobs]
 patches:
   - path: sidecar.yaml
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/container-init=enabled
-  # The sidecar gets the user of the first container, because only that user may signal and inspect the
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/container-init in (enabled,explicit)
+  # With `enabled`, the sidecar gets the user of the first container, because only that user may signal and inspect the
   # program.
   - patch: |
       - {op: test, path: /spec/template/spec/initContainers/0/name, value: container-init}
@@ -21,13 +23,13 @@ patches:
         from: /spec/template/spec/containers/0/securityContext
         path: /spec/template/spec/initContainers/0/securityContext
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/container-init=enabled
   # The copy has replaced the sidecar's own settings, which this patch adds again.
   - path: sidecar.yaml
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/container-init=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/container-init in (enabled,explicit)
   # An annotation of the workload names the program.
   - patch: |
       - {op: add, path: /spec/template/spec/initContainers/0/args/-, value: --process}
@@ -35,6 +37,25 @@ patches:
         from: /metadata/annotations/container-patterns~1process
         path: /spec/template/spec/initContainers/0/args/-
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/container-init=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/container-init in (enabled,explicit)
       annotationSelector: container-patterns/process
+  # An annotation of the workload names its own ConfigMap and Secret.
+  - patch: |
+      - {op: test, path: /spec/template/spec/volumes/0/name, value: container-init}
+      - op: copy
+        from: /metadata/annotations/container-patterns~1container-init-config
+        path: /spec/template/spec/volumes/0/projected/sources/1/configMap/name
+      - op: copy
+        from: /metadata/annotations/container-patterns~1container-init-config
+        path: /spec/template/spec/volumes/0/projected/sources/2/secret/name
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/container-init in (enabled,explicit)
+      annotationSelector: container-patterns/container-init-config
+  # The build fails for a labelled workload of a kind that the patches do not fit.
+  - patch: |
+      - {op: remove, path: "/container-init does not support this kind of workload; copy the lines of helm.md"}
+    target:
+      kind: Pod|ReplicationController|Rollout|DeploymentConfig
+      labelSelector: container-patterns/container-init in (enabled,explicit)

@@ -26,7 +26,7 @@ spec:
             periodSeconds: 1
             failureThreshold: 120
           readinessProbe:
-            httpGet: {path: /readyz, port: init-probe}
+            httpGet: {path: /pod-readyz, port: init-probe}
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: init-probe}

@@ -9,6 +9,11 @@ spec:
       initContainers:
         - name: leader-elector
           env:
+            # Kubernetes expands only variables that stand earlier in the list.
+            - name: LEADER_ELECTOR_ELECTION
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: LEADER_ELECTOR_GROUP, value: $(POD_NAMESPACE)/$(LEADER_ELECTOR_ELECTION)}
             - {name: LEADER_ELECTOR_BACKEND, value: raft}
             - {name: LEADER_ELECTOR_FOLLOW_PODS, value: "true"}
             - {name: LEADER_ELECTOR_PEER_SECRET_FILE, value: /etc/leader-elector/peer-secret}

@@ -8,27 +8,48 @@
 # The component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components: [../internal/open-cronjobs]
+transformers: [../internal/close-cronjobs]
 resources: [account.yaml, role.yaml]
 configurations: [names.yaml]
 patches:
   - path: sidecar.yaml
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/leader-elector=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)
   # The election is named like the workload, so that two workloads do not compete for one lease.
   - patch: |
       - op: copy
         from: /metadata/name
         path: /spec/template/metadata/annotations/container-patterns~1election
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/leader-elector=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)
   # An annotation of the workload chooses another name.
   - patch: |
       - op: copy
         from: /metadata/annotations/container-patterns~1election
         path: /spec/template/metadata/annotations/container-patterns~1election
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/leader-elector=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)
       annotationSelector: container-patterns/election
+  # An annotation of the workload names its own ConfigMap and Secret.
+  - patch: |
+      - {op: test, path: /spec/template/spec/volumes/0/name, value: leader-elector}
+      - op: copy
+        from: /metadata/annotations/container-patterns~1leader-elector-config
+        path: /spec/template/spec/volumes/0/projected/sources/1/configMap/name
+      - op: copy
+        from: /metadata/annotations/container-patterns~1leader-elector-config
+        path: /spec/template/spec/volumes/0/projected/sources/2/secret/name
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)
+      annotationSelector: container-patterns/leader-elector-config
+  # The build fails for a labelled workload of a kind that the patches do not fit.
+  - patch: |
+      - {op: remove, path: "/leader-elector does not support this kind of workload; copy the lines of helm.md"}
+    target:
+      kind: Pod|ReplicationController|Rollout|DeploymentConfig
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)

@@ -15,3 +15,9 @@ nameReference:
   - kind: Job
     fieldSpecs:
       - {kind: Job, path: spec/template/metadata/annotations/container-patterns\/election}
+  - kind: ReplicaSet
+    fieldSpecs:
+      - {kind: ReplicaSet, path: spec/template/metadata/annotations/container-patterns\/election}
+  - kind: CronJob
+    fieldSpecs:
+      - {kind: CronJob, path: spec/jobTemplate/spec/template/metadata/annotations/container-patterns\/election}

@@ -15,6 +15,7 @@ spec:
           restartPolicy: Always
           env:
             - {name: LEADER_ELECTOR_BACKEND, value: kubernetes}
+            - {name: LEADER_ELECTOR_KUBERNETES_DEFAULT_TTL, value: 30s}
             - name: LEADER_ELECTOR_ELECTION
               valueFrom: {fieldRef: {fieldPath: "metadata.annotations['container-patterns/election']"}}
             - name: POD_NAME
@@ -24,12 +25,13 @@ spec:
             - {name: LEADER_ELECTOR_PRE_DRAIN, value: 0s}
           ports:
             - {name: elector-probe, containerPort: 9611}
+          # The application starts and stays in its Services, whatever the state of the election.
           startupProbe:
-            httpGet: {path: /startupz, port: elector-probe}
+            httpGet: {path: /livez, port: elector-probe}
             periodSeconds: 1
             failureThreshold: 120
           readinessProbe:
-            httpGet: {path: /readyz, port: elector-probe}
+            httpGet: {path: /pod-readyz, port: elector-probe}
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: elector-probe}

@@ -24,10 +24,6 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: leader-exec, mountPath: /leader-exec}
-      containers:
-        - name: leader-exec-application
-          volumeMounts:
-            - {name: leader-exec, mountPath: /leader-exec, readOnly: true}
       volumes:
         - name: leader-exec
           emptyDir: {}

@@ -1,27 +1,44 @@
-# Runs the first container's program only in the pod that leads, in each workload with the label
-# `container-patterns/leader-exec: enabled`. docs/leader-elector/exec.md says more.
+# Copies leader-elector into the volume `leader-exec`, so that a container can run its program only while it leads.
+# docs/leader-elector/exec.md has the lines.
 #
 #   components:
 #     - patterns/kubernetes/components/leader-elector
 #     - patterns/kubernetes/components/leader-exec
 #
-# The workload also needs the label of leader-elector, and its first container needs a `command`:
-#
-#   containers:
-#     - {name: cron, image: my-jobs, command: [cron, -f]}
+# With the label `container-patterns/leader-exec: explicit`, you write the mount and the command.
+# With `enabled`, the component adds both to the first container, which must be the only one with a `command`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components: [../internal/open-cronjobs]
+transformers: [../internal/close-cronjobs]
 patches:
-  # install.yaml can merge its mount only into a container whose name it knows, so the first one is renamed meanwhile.
+  - path: install.yaml
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-exec in (enabled,explicit)
+  - path: one-command.yaml
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-exec=enabled
+  # A mount can be merged only into a container whose name is known, so the first one is renamed meanwhile.
   - patch: |
       - {op: move, from: /spec/template/spec/containers/0/name, path: /spec/template/spec/containers/0/ownName}
       - {op: add, path: /spec/template/spec/containers/0/name, value: leader-exec-application}
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec=enabled
-  - path: install.yaml
+  - patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: any}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: leader-exec-application
+                volumeMounts: [{name: leader-exec, mountPath: /leader-exec, readOnly: true}]
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec=enabled
   - patch: |
       - {op: move, from: /spec/template/spec/containers/0/ownName, path: /spec/template/spec/containers/0/name}
@@ -29,5 +46,5 @@ patches:
       - {op: add, path: /spec/template/spec/containers/0/command/0, value: exec}
       - {op: add, path: /spec/template/spec/containers/0/command/0, value: /leader-exec/leader-elector}
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec=enabled

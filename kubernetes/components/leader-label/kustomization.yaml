@@ -6,6 +6,8 @@
 #     - patterns/kubernetes/components/leader-label
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components: [../internal/open-cronjobs]
+transformers: [../internal/close-cronjobs]
 resources: [role.yaml]
 patches:
   - patch: |
@@ -20,5 +22,5 @@ patches:
                 env:
                   - {name: LEADER_ELECTOR_LEADER_LABEL, value: container-patterns/leader}
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/leader-elector=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)

@@ -5,16 +5,19 @@
 #   configMapGenerator:
 #     - {name: log-sidecar, files: [log-sidecar.yml], options: {disableNameSuffixHash: true}}
 #
-# The logs must be on a volume of the first container. The keys of a Secret named log-sidecar become
+# The logs must be on a volume of the first container. With the label value `explicit`, you declare the
+# sidecar's mount and user instead. The keys of a Secret named log-sidecar become
 # variables, such as AWS_ACCESS_KEY_ID.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components: [../internal/open-cronjobs]
+transformers: [../internal/close-cronjobs]
 patches:
   - path: sidecar.yaml
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/log-sidecar=enabled
-  # The sidecar gets the user and the volumes of the first container, so it reads the same files
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)
+  # With `enabled`, the sidecar gets the user and the volumes of the first container, so it reads the same files
   # under the same paths.
   - patch: |
       - {op: test, path: /spec/template/spec/initContainers/0/name, value: log-sidecar}
@@ -25,10 +28,41 @@ patches:
         from: /spec/template/spec/containers/0/volumeMounts
         path: /spec/template/spec/initContainers/0/volumeMounts
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/log-sidecar=enabled
   # The copies have replaced the sidecar's own settings, which this patch adds again.
   - path: sidecar.yaml
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/log-sidecar=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)
+  # With `explicit`, the build fails unless the workload has added a mount to the two of sidecar.yaml.
+  - patch: |
+      - op: copy
+        from: /spec/template/spec/initContainers/0/volumeMounts/2
+        path: /mount
+      - {op: remove, path: /mount}
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/log-sidecar=explicit
+  # An annotation of the workload names its own ConfigMap and Secret.
+  - patch: |
+      - {op: test, path: /spec/template/spec/volumes/0/name, value: log-sidecar}
+      - op: copy
+        from: /metadata/annotations/container-patterns~1log-sidecar-config
+        path: /spec/template/spec/volumes/0/projected/sources/0/configMap/name
+      - op: copy
+        from: /metadata/annotations/container-patterns~1log-sidecar-config
+        path: /spec/template/spec/volumes/0/projected/sources/1/secret/name
+      - op: copy
+        from: /metadata/annotations/container-patterns~1log-sidecar-config
+        path: /spec/template/spec/initContainers/0/envFrom/0/secretRef/name
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)
+      annotationSelector: container-patterns/log-sidecar-config
+  # The build fails for a labelled workload of a kind that the patches do not fit.
+  - patch: |
+      - {op: remove, path: "/log-sidecar does not support this kind of workload; copy the lines of helm.md"}
+    target:
+      kind: Pod|ReplicationController|Rollout|DeploymentConfig
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)

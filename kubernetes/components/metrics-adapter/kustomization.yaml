@@ -7,8 +7,29 @@
 # For other inputs, put the file metrics-adapter.yml into a ConfigMap named metrics-adapter.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components: [../internal/open-cronjobs]
+transformers: [../internal/close-cronjobs]
 patches:
   - path: sidecar.yaml
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: container-patterns/metrics-adapter=enabled
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/metrics-adapter in (enabled,explicit)
+  # An annotation of the workload names its own ConfigMap and Secret.
+  - patch: |
+      - {op: test, path: /spec/template/spec/volumes/0/name, value: metrics-adapter}
+      - op: copy
+        from: /metadata/annotations/container-patterns~1metrics-adapter-config
+        path: /spec/template/spec/volumes/0/projected/sources/1/configMap/name
+      - op: copy
+        from: /metadata/annotations/container-patterns~1metrics-adapter-config
+        path: /spec/template/spec/volumes/0/projected/sources/2/secret/name
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/metrics-adapter in (enabled,explicit)
+      annotationSelector: container-patterns/metrics-adapter-config
+  # The build fails for a labelled workload of a kind that the patches do not fit.
+  - patch: |
+      - {op: remove, path: "/metrics-adapter does not support this kind of workload; copy the lines of helm.md"}
+    target:
+      kind: Pod|ReplicationController|Rollout|DeploymentConfig
+      labelSelector: container-patterns/metrics-adapter in (enabled,explicit)

@@ -28,8 +28,9 @@ spec:
             httpGet: {path: /startupz, port: adapter-probe}
             periodSeconds: 1
             failureThreshold: 120
+          # A paused adapter must not take the application out of its Services.
           readinessProbe:
-            httpGet: {path: /readyz, port: adapter-probe}
+            httpGet: {path: /livez, port: adapter-probe}
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: adapter-probe}

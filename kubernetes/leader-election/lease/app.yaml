@@ -17,6 +17,7 @@ spec:
     spec:
       # Otherwise the containers get environment variables for each Service of the namespace.
       enableServiceLinks: false
+      serviceAccountName: app
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

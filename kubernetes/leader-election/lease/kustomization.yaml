@@ -19,7 +19,8 @@
 #     kubectl delete lease work
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [app.yaml, ../store]
+resources: [app.yaml, rbac.yaml, ../store]
 components:
   - ../../components/leader-elector
   - ../../components/leader-label
+  - ../../components/leader-pod-token

@@ -10,8 +10,8 @@ metadata:
 spec:
   serviceName: app
   replicas: 2
-  # Both pods start together. The group begins only when all its members answer, so the first
-  # pod would otherwise wait forever.
+  # Both pods start together. The group begins only when all its members answer, so starting
+  # them in order would delay the first leader.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: app}

@@ -1,10 +1,13 @@
 //! Applies the kustomize components to a user's workloads, and checks the resulting manifests.
 
+mod isolation;
+mod workloads;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::kustomize::{build, containers, find, has_kubectl, items};
+use super::kustomize::{containers, find, has_kubectl, items, try_build};
 use crate::{read, root};
 
 const SIDECARS: [&str; 5] = [
@@ -40,6 +43,18 @@ fn with_components(workloads: &[Value]) -> Vec<Value> {
 }
 
 fn build_beside_patterns(kustomization: &Value, workloads: &[Value]) -> Vec<Value> {
+    try_beside_patterns(kustomization, workloads).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+/// A kustomization that applies these components to the workloads of a test.
+fn kustomization(components: &[&str]) -> Value {
+    let paths = components
+        .iter()
+        .map(|it| format!("patterns/kubernetes/components/{it}"));
+    json!({"resources": ["workloads.yaml"], "components": Vec::from_iter(paths)})
+}
+
+fn try_beside_patterns(kustomization: &Value, workloads: &[Value]) -> Result<Vec<Value>, String> {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
     let documents: Vec<String> = workloads.iter().map(Value::to_string).collect();
@@ -48,7 +63,7 @@ fn build_beside_patterns(kustomization: &Value, workloads: &[Value]) -> Vec<Valu
     std::os::unix::fs::symlink(root(), folder.join("patterns")).expect("a link");
     std::fs::write(folder.join("workloads.yaml"), documents).expect("a file");
     std::fs::write(folder.join("kustomization.yaml"), kustomization.to_string()).expect("a file");
-    build(folder)
+    try_build(folder)
 }
 
 fn bare_pod() -> Value {
@@ -184,10 +199,7 @@ fn leader_exec_wraps_the_command_of_labelled_workloads() {
         return;
     }
     let components = ["leader-elector", "leader-exec"];
-    let kustomization = json!({
-        "resources": ["workloads.yaml"],
-        "components": components.map(|it| format!("patterns/kubernetes/components/{it}")),
-    });
+    let kustomization = kustomization(&components);
     let mut pod = bare_pod();
     pod["containers"][0]["command"] = json!(["cron", "-f"]);
     let mut pod_with_volume = pod.clone();
@@ -224,10 +236,7 @@ fn the_blocks_for_helm_are_what_the_components_add() {
     let mut pod = bare_pod();
     pod["containers"][0]["securityContext"] = json!({"runAsNonRoot": true, "runAsUser": 1000});
     pod["containers"][0]["volumeMounts"] = json!([{"name": "logs", "mountPath": "/var/log/app"}]);
-    let kustomization = json!({
-        "resources": ["workloads.yaml"],
-        "components": SIDECARS.map(|it| format!("patterns/kubernetes/components/{it}")),
-    });
+    let kustomization = kustomization(&[&SIDECARS[..], &["leader-pod-token"]].concat());
     let workloads = SIDECARS.map(|it| workload("Deployment", it, &[it], &pod));
     let objects = build_beside_patterns(&kustomization, &workloads);
 
@@ -269,11 +278,7 @@ fn the_patches_of_the_manual_apply() {
         container(shop, "ambassador-proxy")["resources"]["limits"]["memory"],
         "1Gi"
     );
-    assert!(!json!(objects).to_string().contains("leader-elector-token"));
-    for binding in ["leader-elector", "leader-label"] {
-        assert_eq!(
-            find(&objects, "RoleBinding", binding)["subjects"][0]["name"],
-            "shop"
-        );
-    }
+    let elector = container(shop, "leader-elector");
+    assert_eq!(elector["resources"]["limits"]["cpu"], "500m");
+    assert_eq!(elector["securityContext"].get("runAsUser"), None);
 }

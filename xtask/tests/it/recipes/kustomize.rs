@@ -19,18 +19,21 @@ pub(super) fn has_kubectl() -> bool {
 
 /// The objects that `kubectl apply -k` would send. A warning of kustomize fails the test.
 pub(super) fn build(folder: &Path) -> Vec<Value> {
+    try_build(folder).unwrap_or_else(|errors| panic!("{}: {errors}", folder.display()))
+}
+
+/// Like [`build`], but returns the errors and warnings of kustomize.
+pub(super) fn try_build(folder: &Path) -> Result<Vec<Value>, String> {
     let output = Command::new(kubectl())
         .arg("kustomize")
         .arg(folder)
         .output();
     let output = output.expect("kubectl starts");
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success() && errors.is_empty(),
-        "{}: {errors}",
-        folder.display()
-    );
-    serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("YAML")
+    if !output.status.success() || !errors.is_empty() {
+        return Err(errors.into_owned());
+    }
+    Ok(serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("YAML"))
 }
 
 /// The object of this kind and name.

@@ -46,12 +46,18 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
     let blocks = blocks("docs/kubernetes.md");
     let block_with = |text: &str| blocks.iter().find(|it| it.contains(text)).expect(text);
     let deployment = format!("apiVersion: apps/v1\n{}", block_with("image: my-app"));
+    // One of the labels comes from an overlay.
+    let deployment = deployment.replace(", container-patterns/metrics-adapter: enabled", "");
+    let kustomization =
+        block_with("credentials.env").replace("components:", "components:\n  - labels");
 
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
     std::os::unix::fs::symlink(root(), folder.join("patterns")).expect("a link");
+    fs::create_dir(folder.join("labels")).expect("a folder");
     for (name, content) in [
-        ("kustomization.yaml", block_with("credentials.env").as_str()),
+        ("kustomization.yaml", kustomization.as_str()),
+        ("labels/kustomization.yaml", block_with("kind: Component")),
         ("shop.yaml", &deployment),
         ("log-sidecar.yml", block_with("stream: app")),
         ("credentials.env", "AWS_ACCESS_KEY_ID=any\n"),

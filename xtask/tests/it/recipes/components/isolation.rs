@@ -1,0 +1,76 @@
+//! Two applications in one namespace.
+
+use super::*;
+
+#[test]
+fn a_workload_with_its_own_names_and_token_shares_no_object() {
+    if !has_kubectl() {
+        return;
+    }
+    let mut shop = workload("Deployment", "shop", &SIDECARS, &bare_pod());
+    for sidecar in SIDECARS {
+        shop["metadata"]["annotations"][format!("container-patterns/{sidecar}-config")] =
+            json!(format!("shop-{sidecar}"));
+    }
+
+    for backend in ["leader-elector", "leader-elector-raft"] {
+        let sidecars = SIDECARS.map(|it| if it == "leader-elector" { backend } else { it });
+        let components = [&sidecars[..], &["leader-label", "leader-pod-token"]].concat();
+        let objects = build_beside_patterns(&kustomization(&components), &[shop.clone()]);
+        assert_eq!(objects.len(), 1, "only the workload");
+
+        let text = objects[0].to_string();
+        assert!(!text.contains("secretName"));
+        for (source, count) in [("configMap", 5), ("secret", 5), ("secretRef", 1)] {
+            let own_name = format!(r#""{source}":{{"name":"shop-"#);
+            assert_eq!(text.matches(&own_name).count(), count, "{source}");
+        }
+    }
+}
+
+#[test]
+fn a_raft_group_is_named_after_its_election_or_its_annotation() {
+    if !has_kubectl() {
+        return;
+    }
+    let [shop, mut blog] =
+        ["shop", "blog"].map(|it| workload("StatefulSet", it, &["leader-elector"], &bare_pod()));
+    blog["metadata"]["annotations"] = json!({"container-patterns/group": "site"});
+    let objects = build_beside_patterns(&kustomization(&["leader-elector-raft"]), &[shop, blog]);
+
+    for (name, group) in [
+        ("shop", "$(POD_NAMESPACE)/$(LEADER_ELECTOR_ELECTION)"),
+        ("blog", "site"),
+    ] {
+        let variables = &container(find(&objects, "StatefulSet", name), "leader-elector")["env"];
+        assert_eq!(variables[0]["name"], "LEADER_ELECTOR_ELECTION");
+        assert_eq!(variables[1]["name"], "POD_NAMESPACE");
+        assert_eq!(
+            variables[2],
+            json!({"name": "LEADER_ELECTOR_GROUP", "value": group})
+        );
+    }
+}
+
+#[test]
+fn patches_for_the_account_of_commit_224771a_still_apply() {
+    if !has_kubectl() {
+        return;
+    }
+    let mut kustomization = kustomization(&["leader-elector", "leader-label"]);
+    kustomization["patches"] = json!([
+        {
+            "target": {"kind": "RoleBinding", "name": "leader-elector|leader-label"},
+            "patch": "- {op: replace, path: /subjects/0/name, value: shop}",
+        },
+        {"patch": "$patch: delete\napiVersion: v1\nkind: Secret\nmetadata: {name: leader-elector-token}"},
+    ]);
+    let shop = workload("Deployment", "shop", &["leader-elector"], &bare_pod());
+    let objects = build_beside_patterns(&kustomization, &[shop]);
+    for binding in ["leader-elector", "leader-label"] {
+        assert_eq!(
+            find(&objects, "RoleBinding", binding)["subjects"][0]["name"],
+            "shop"
+        );
+    }
+}

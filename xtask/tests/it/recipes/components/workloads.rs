@@ -1,0 +1,101 @@
+//! A component applies correctly to a workload, or fails the build.
+
+use super::*;
+
+fn explicit(component: &str, pod: &Value) -> Value {
+    let mut workload = workload("Deployment", "app", &[], pod);
+    workload["metadata"]["labels"][format!("container-patterns/{component}")] = json!("explicit");
+    workload
+}
+
+fn two_commands() -> Value {
+    json!({"containers": [
+        {"name": "proxy", "command": ["proxy"], "securityContext": {"runAsUser": 1}},
+        {"name": "app", "command": ["cron"]},
+    ]})
+}
+
+#[test]
+fn a_cron_job_gets_the_same_pod_as_a_job() {
+    if !has_kubectl() {
+        return;
+    }
+    let labels = [&SIDECARS[..], &["leader-exec"]].concat();
+    let mut components = [&labels[..], &["leader-label", "leader-pod-token"]].concat();
+    components[1] = "leader-elector-raft";
+    let pod = json!({
+        "initContainers": [{"name": "migrate"}],
+        "containers": [{"name": "app", "command": ["backup"]}],
+        "volumes": [{"name": "own", "emptyDir": {}}],
+    });
+    let as_cron_job = |job: &Value| {
+        let mut cron_job = job.clone();
+        cron_job["kind"] = json!("CronJob");
+        cron_job["spec"] = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": job["spec"]}});
+        cron_job
+    };
+    let job = workload("Job", "nightly", &labels, &pod);
+    let unlabelled = as_cron_job(&workload("Job", "plain", &[], &pod));
+
+    let workloads = [as_cron_job(&job), job, unlabelled.clone()];
+    let objects = build_beside_patterns(&kustomization(&components), &workloads);
+    assert_eq!(
+        *find(&objects, "CronJob", "nightly"),
+        as_cron_job(find(&objects, "Job", "nightly"))
+    );
+    assert_eq!(*find(&objects, "CronJob", "plain"), unlabelled);
+}
+
+#[test]
+fn the_explicit_form_neither_copies_from_the_application_nor_changes_it() {
+    if !has_kubectl() {
+        return;
+    }
+    for component in ["leader-exec", "log-sidecar", "container-init"] {
+        let mut pod = two_commands();
+        pod["containers"][0]["volumeMounts"] =
+            json!([{"name": "conf", "mountPath": "/a", "subPath": "a"}]);
+        pod["initContainers"] =
+            json!([{"name": component, "volumeMounts": [{"name": "logs", "mountPath": "/logs"}]}]);
+        let objects =
+            build_beside_patterns(&kustomization(&[component]), &[explicit(component, &pod)]);
+
+        assert_eq!(
+            objects[0]["spec"]["template"]["spec"]["containers"],
+            pod["containers"]
+        );
+        let added = container(&objects[0], component);
+        assert!(added["image"].is_string());
+        assert_ne!(added["securityContext"]["runAsUser"], 1);
+        let has_mount = |name| items(&added["volumeMounts"]).any(|it| it["name"] == name);
+        assert!(has_mount("logs") && !has_mount("conf"), "{added}");
+    }
+}
+
+#[test]
+fn a_component_that_cannot_apply_fails_the_build() {
+    if !has_kubectl() {
+        return;
+    }
+    let exec = |pod| workload("Deployment", "app", &["leader-exec"], &pod);
+    let rollout = workload("Rollout", "app", &SIDECARS, &bare_pod());
+    for (component, workload, message) in [
+        (
+            "leader-exec",
+            exec(two_commands()),
+            "cannot choose among several containers",
+        ),
+        ("leader-exec", exec(bare_pod()), "command"),
+        (
+            "log-sidecar",
+            explicit("log-sidecar", &bare_pod()),
+            "volumeMounts/2",
+        ),
+        ("metrics-adapter", rollout, "does not support this kind"),
+        ("leader-pod-token", exec(bare_pod()), "leader-elector-token"),
+    ] {
+        let errors =
+            try_beside_patterns(&kustomization(&[component]), &[workload]).expect_err(message);
+        assert!(errors.contains(message), "{errors}");
+    }
+}
