@@ -2,15 +2,12 @@
 
 use anyhow::{Result, ensure};
 use e2e::docker;
-use e2e::kubernetes::{Node, Started};
+use e2e::kubernetes::{Node, Started, USUAL_DNS_CACHE};
 
 use crate::nextest::Nextest;
 use crate::process::all_images;
 use crate::steps::Steps;
 use crate::{dist, images, setup, stand_ins};
-
-/// Seconds for which CoreDNS caches names in most clusters. It also caches that a name does not exist.
-const USUAL_DNS_CACHE: u32 = 30;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {

@@ -6,6 +6,7 @@
 mod namespace;
 mod node;
 mod pod;
+mod workers;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
@@ -16,9 +17,13 @@ use testing::skip::{self, Equipment};
 pub use self::namespace::Namespace;
 pub use self::node::{Node, Started};
 pub use self::pod::Pod;
+pub use self::workers::Workers;
 
 /// An image that every node has, with busybox, bash, redis-server and redis-cli.
 pub const TOOLS_IMAGE: &str = "cluster.local/tools:1";
+
+/// Seconds for which CoreDNS caches names in most clusters. It also caches that a name does not exist.
+pub const USUAL_DNS_CACHE: u32 = 30;
 
 /// Time limit for every condition. Only a failing test reaches it.
 const WITHIN: Duration = Duration::from_secs(180);
@@ -37,6 +42,24 @@ pub fn test(body: impl FnOnce(&Namespace) -> Result<()>) -> Result<()> {
         skip::for_lack_of(Equipment::KubernetesNode);
         return Ok(());
     };
+    run_on(node, body)
+}
+
+/// Like [`test()`], on a cluster of its own with three worker nodes, which the test may break.
+///
+/// # Errors
+/// The cluster cannot start, or the test fails.
+pub fn test_with_workers(body: impl FnOnce(&Namespace, &Workers) -> Result<()>) -> Result<()> {
+    if Node::of_this_run().is_none() {
+        skip::for_lack_of(Equipment::KubernetesNode);
+        return Ok(());
+    }
+    let cluster = Node::start(USUAL_DNS_CACHE)?;
+    let workers = Workers::start(cluster.folder())?;
+    run_on(cluster.node(), |namespace| body(namespace, &workers))
+}
+
+fn run_on(node: Node, body: impl FnOnce(&Namespace) -> Result<()>) -> Result<()> {
     node.enter_network()?;
     let namespace = Namespace::create(node)?;
 

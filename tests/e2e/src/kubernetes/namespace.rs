@@ -92,7 +92,9 @@ impl Namespace {
         let folder = tempfile::tempdir()?;
         std::os::unix::fs::symlink(crate::root(), folder.path().join("patterns"))?;
         for (name, text) in files {
-            std::fs::write(folder.path().join(name), text)?;
+            let path = folder.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap_or(folder.path()))?;
+            std::fs::write(path, text)?;
         }
         self.apply(folder.path())
     }

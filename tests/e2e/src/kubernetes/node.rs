@@ -123,6 +123,12 @@ impl Started {
         &self.folder
     }
 
+    pub(super) fn node(&self) -> Node {
+        Node {
+            folder: self.folder.clone(),
+        }
+    }
+
     /// Waits until the script has removed the node, and returns the script's error messages.
     fn stop(&mut self) -> String {
         self.holder.stdin = None;

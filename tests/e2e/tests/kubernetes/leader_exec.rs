@@ -54,6 +54,25 @@ fn one_program_runs_after_a_frozen_sidecar_an_eviction_and_a_rollout() -> Result
     })
 }
 
+#[test]
+fn container_init_finds_the_application_in_the_leader_and_the_follower() -> Result<()> {
+    kubernetes::test(|namespace| {
+        let kustomization =
+            format!("{KUSTOMIZATION}  - patterns/kubernetes/components/container-init");
+        let jobs = JOBS.replace("$IMAGE", TOOLS_IMAGE).replace(
+            "enabled}",
+            "enabled, container-patterns/container-init: enabled}",
+        );
+        namespace.apply_files(&[("kustomization.yaml", &kustomization), ("jobs.yaml", &jobs)])?;
+        for pod in namespace.ready_pods("app=jobs", 2)? {
+            until("container-init to find the program", || {
+                pod.get(9671, "/readyz")
+            })?;
+        }
+        only_program(namespace, 0).map(drop)
+    })
+}
+
 /// Waits until exactly one pod runs the program, with a higher token than before. Returns the pod and its token.
 fn only_program(namespace: &Namespace, previous_token: u64) -> Result<(Pod, u64)> {
     until("one pod to run the program", || {

@@ -8,6 +8,8 @@ mod components;
 mod leader_exec;
 mod leader_service;
 mod leaders;
+mod manual;
+mod nodes;
 mod raft;
 mod recipes;
 mod replicas;

@@ -1,0 +1,115 @@
+//! Follows the section on leader election in docs/kubernetes.md, with a web server that knows nothing of it.
+
+use anyhow::{Context, Result, ensure};
+use e2e::kubernetes::{self, Namespace, Pod, until};
+
+use crate::leaders::token_of;
+
+/// The application before it gets a sidecar.
+const SHOP: &str = "
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: shop}
+spec:
+  replicas: 4
+  selector: {matchLabels: {app: shop}}
+  template:
+    metadata: {labels: {app: shop}}
+    spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 1000, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: web
+          image: cluster.local/tools:1
+          command: [sh, -c, 'trap exit TERM; httpd -f -p 8000 & wait']
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: shop}
+spec: {clusterIP: None, publishNotReadyAddresses: true, selector: {app: shop}}
+";
+
+#[test]
+fn an_application_keeps_electing_after_its_neighbour_was_deleted() -> Result<()> {
+    kubernetes::test(|namespace| {
+        apply_manual(namespace, &[])?;
+        apply_manual(namespace, &[("shop", "blog")])?;
+        only_leader(namespace, "app=blog")?;
+        let leader = only_leader(namespace, "app=shop")?;
+
+        namespace.kubectl(&["delete", "deployment,serviceaccount", "blog"])?;
+        namespace.kubectl(&["delete", "configmap,role,rolebinding", "blog-elector"])?;
+        namespace.evict(&leader)?;
+        ensure!(only_leader(namespace, "app=shop")?.name != leader.name);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_rolling_update_adds_raft_to_more_pods_than_expected() -> Result<()> {
+    kubernetes::test(|namespace| {
+        namespace.apply_files(&[
+            ("kustomization.yaml", "resources: [shop.yaml]"),
+            ("shop.yaml", SHOP),
+        ])?;
+        namespace.rolled_out("deployment/shop")?;
+
+        let secret = "--from-literal=peer-secret=secret-of-the-members-in-a-test";
+        namespace.kubectl(&["create", "secret", "generic", "shop-elector", secret])?;
+        let edits = [
+            (
+                "components/leader-elector",
+                "components/leader-elector-raft",
+            ),
+            ("mode: auto", "mode: auto\npeers-dns: shop:4041\nexpect: 3"),
+        ];
+        apply_manual(namespace, &edits)?;
+        namespace.rolled_out("deployment/shop")?;
+        only_leader(namespace, "app=shop").map(drop)
+    })
+}
+
+/// Applies the manual's blocks to [`SHOP`], after replacing texts in all of them.
+fn apply_manual(namespace: &Namespace, edits: &[(&str, &str)]) -> Result<()> {
+    let manual = std::fs::read_to_string(e2e::root().join("docs/kubernetes.md"))?;
+    let block = |text: &str| {
+        let mut blocks = manual
+            .split("```")
+            .filter_map(|it| it.strip_prefix("yaml\n"));
+        blocks
+            .find(|it| it.contains(text))
+            .context("a block is missing")
+    };
+    let mut files = [
+        (
+            "kustomization.yaml",
+            block("rbac.yaml")?.replace("shop.yaml", "base"),
+        ),
+        ("rbac.yaml", block("RoleBinding")?.to_owned()),
+        ("leader-elector.yml", block("mode: auto")?.to_owned()),
+        (
+            "base/kustomization.yaml",
+            "resources: [app.yaml]\npatches: [path: edit.yaml]".to_owned(),
+        ),
+        ("base/app.yaml", SHOP.to_owned()),
+        (
+            "base/edit.yaml",
+            format!("apiVersion: apps/v1\n{}", block("serviceAccountName")?),
+        ),
+    ];
+    for (_, text) in &mut files {
+        for (from, to) in edits {
+            *text = text.replace(from, to);
+        }
+    }
+    namespace.apply_files(&files.each_ref().map(|(name, text)| (*name, text.as_str())))
+}
+
+fn only_leader(namespace: &Namespace, selector: &str) -> Result<Pod> {
+    until("one leader", || {
+        let mut pods = namespace.ready_pods(selector, 4)?;
+        pods.retain(|pod| token_of(pod).is_some());
+        ensure!(pods.len() == 1, "{} pods lead", pods.len());
+        Ok(pods.remove(0))
+    })
+}
