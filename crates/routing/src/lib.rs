@@ -9,10 +9,43 @@
 //!
 //! Log lines have targets that begin with `ambassador_proxy::routing`, because users filter the log of the proxy by
 //! these names.
+//!
+//! Each layer imports only those above it:
+//!
+//! | modules | job |
+//! | --- | --- |
+//! | `limits`, `failure`, `refusal`, `latency`, `memory` | constants, errors and buffers |
+//! | `pool` | the way from a key to a server |
+//! | `state` | transactions, subscriptions, redirects and split requests that are in progress |
+//! | `client` | one client: its reply queue, flow control and Redis session |
+//! | `connection` | shared and dedicated connections to servers |
+//! | `forward` | sends a request to one or several servers |
+//! | `redis`, `memcache` | decide what to do with each command |
+//! | `streaming`, `requests` | find the requests in a client's input |
+//! | `events` | the [`Core`], which handles input, failures, timeouts and reloads |
 
-mod router;
+mod client;
+mod connection;
+mod events;
+mod failure;
+mod forward;
+mod latency;
+mod limits;
+mod memcache;
+mod memory;
+mod pool;
+mod redis;
+mod refusal;
+mod requests;
+mod state;
+mod streaming;
 
 pub use cache_pools::{config, counters, ejection, placement, slots};
+pub use connection::upstream::ConnectionState;
+pub use events::Core;
 #[cfg(any(test, feature = "simulation"))]
-pub use router::simulation;
-pub use router::{Budget, ClientId, ConnectionState, Core, Failure, PoolPlan};
+pub use events::simulation;
+pub use failure::Failure;
+pub use memory::budget::Budget;
+pub use pool::PoolPlan;
+pub use state::request::ClientId;

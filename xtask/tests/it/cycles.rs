@@ -35,6 +35,28 @@ fn no_library_has_a_cycle_of_modules() {
 }
 
 #[test]
+fn no_layer_of_the_router_has_a_cycle_of_modules() {
+    let files = files();
+    for layer in ["client", "connection", "events", "memory", "redis", "state"] {
+        // A layer is checked like a library. Its paths that begin with `crate::` lead to other layers.
+        let folder = format!("crates/routing/src/{layer}/");
+        let as_library = |path| {
+            let text = read(path).replace(&format!("crate::{layer}::"), "super::");
+            text.replace("crate::", "")
+        };
+        let mut sources: Vec<(&str, String)> = files
+            .iter()
+            .filter_map(|path| Some((path.strip_prefix(&folder)?, path)))
+            .filter(|(file, _)| file.ends_with(".rs") && !is_test(file))
+            .map(|(file, path)| (file, as_library(path)))
+            .collect();
+        assert!(!sources.is_empty(), "{layer}");
+        sources.push(("lib.rs", String::new()));
+        assert_eq!(find_cycle(&imports(&sources)), None, "{layer}");
+    }
+}
+
+#[test]
 fn a_cycle_is_found_through_children_groups_and_the_root() {
     let mut sources = vec![
         ("lib.rs", "pub use c::{Other, Thing};".to_owned()),

@@ -1,0 +1,187 @@
+//! Connections to servers that a single client has for itself: for a blocking command, for `WATCH`, or for
+//! subscriptions.
+//!
+//! A request on an own connection waits for the replies to the client's earlier requests, and later requests wait for
+//! its reply. So servers execute them in the order of the client, although they take different connections.
+//!
+//! A connection is used again only if the server has confirmed that no state of the client is left on it.
+//! Otherwise it is closed, which ends a blocking command, a `WATCH` and all subscriptions.
+
+use std::sync::Arc;
+
+use cache_protocol::memcache::ReplyKind;
+
+use super::upstream::{PendingReply, ReplyTarget};
+use super::upstreams::Upstreams;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::limits::NEVER;
+use crate::state::ownership::{Claim, Owner, Permit, Purpose};
+use crate::state::request::{Sender, WHOLE};
+
+/// How long a connection is kept for the next client that needs one for itself, in µs.
+const IDLE_US_MAX: u64 = 5_000_000;
+
+impl Claim {
+    /// Whether the connection leads to the server that has the keys at present.
+    pub(crate) fn is_valid(&self, upstreams: &mut Upstreams) -> bool {
+        let Some(server) = upstreams.server_of(self.upstream) else {
+            return false;
+        };
+        let now_us = upstreams.now_us;
+        let pool = upstreams.pool(upstreams.connections[self.upstream as usize].pool);
+        // A node of a cluster says itself when it loses a slot.
+        pool.ignores_keys()
+            || pool.is_cluster()
+            || (self.keys.iter()).all(|key| pool.locate(key, now_us) == Ok(server))
+    }
+}
+
+/// The target for the reply to a new request of a client.
+pub(crate) fn expect_reply(client: &mut Client) -> ReplyTarget {
+    ReplyTarget::Client {
+        id: client.id,
+        seq: client.expect_reply(),
+        fragment: WHOLE,
+    }
+}
+
+// === impl Upstreams ===
+
+impl Upstreams {
+    /// Gets a connection to `server` for one client: an idle one, or a new one.
+    pub(crate) fn open_own(
+        &mut self,
+        sender: Sender,
+        server: usize,
+        purpose: Purpose,
+    ) -> Result<u32, Failure> {
+        self.check_memory_budget()?;
+        let pool = self.pool(sender.pool);
+        let permit = Permit::take(pool)?;
+        let upstream = match pool.take_idle(server, sender.resp3) {
+            Some(upstream) => upstream,
+            None => self.open(sender, server)?,
+        };
+
+        let up = &mut self.connections[upstream as usize];
+        up.idle_until_us = NEVER;
+        up.owner = Some(Owner {
+            client: sender.id,
+            purpose,
+            permit: Some(permit),
+        });
+        Ok(upstream)
+    }
+
+    /// Sends commands on a particular connection. `write` appends the bytes, and `targets` get the replies.
+    pub(crate) fn send_own(
+        &mut self,
+        upstream: u32,
+        sender: Sender,
+        targets: impl IntoIterator<Item = ReplyTarget>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        self.append(upstream, sender, None, write);
+        self.expect_replies(upstream, targets);
+    }
+
+    /// Notes that the server owes a reply for each of the `targets`, within the timeout of the pool.
+    pub(crate) fn expect_replies(
+        &mut self,
+        upstream: u32,
+        targets: impl IntoIterator<Item = ReplyTarget>,
+    ) {
+        let up = &mut self.connections[upstream as usize];
+        let deadline_us = up.request_deadline_us(self.now_us);
+        for target in targets {
+            up.pending_replies.push_back(PendingReply {
+                target,
+                kind: ReplyKind::Line,
+                kept_bytes: 0,
+                deadline_us,
+            });
+        }
+        if let Some(last) = up.pending_replies.back_mut() {
+            last.kept_bytes += up.kept.take_new_length();
+        }
+        self.next_deadline_us = self.next_deadline_us.min(deadline_us);
+        self.account_upstream(upstream);
+    }
+
+    /// The present index of the server to which a connection leads. `None` if the server has left its pool.
+    ///
+    /// `Upstream::server_index` is also `None` after a change of the password, which an own connection outlives.
+    pub(crate) fn server_of(&mut self, upstream: u32) -> Option<usize> {
+        let up = &self.connections[upstream as usize];
+        let pool = self.pools[up.pool].as_ref()?;
+        let mut servers = pool.plan.health.servers.iter();
+        servers.position(|server| Arc::ptr_eq(server, &up.server))
+    }
+
+    /// Notes that the client has sent the command which ends its use of a connection.
+    pub(crate) fn finish_own(&mut self, upstream: u32) {
+        if let Some(owner) = &mut self.connections[upstream as usize].owner {
+            owner.purpose = Purpose::Finishing;
+            owner.permit = None;
+        }
+    }
+
+    /// Keeps a connection on which no state of its client is left for the next client, or closes it.
+    pub(crate) fn release_own(&mut self, upstream: u32) {
+        let up = &mut self.connections[upstream as usize];
+        up.owner = None;
+
+        let is_reusable = up.is_idle() && up.blocking_clients == 0 && up.unread_error.is_none();
+        let pool = up.pool;
+        let resp3 = up.resp3;
+        let server = up.server_index.filter(|_| is_reusable);
+        if !server.is_some_and(|server| self.pool(pool).keep_idle(server, resp3, upstream)) {
+            return self.close_own(upstream);
+        }
+        let idle_until_us = self.now_us + IDLE_US_MAX;
+        self.connections[upstream as usize].idle_until_us = idle_until_us;
+        self.next_deadline_us = self.next_deadline_us.min(idle_until_us);
+    }
+
+    /// Closes an own connection. Commands that were not written are discarded, and no client gets an error.
+    pub(crate) fn close_own(&mut self, upstream: u32) {
+        let up = &mut self.connections[upstream as usize];
+        up.owner = None;
+        up.pending_replies.clear();
+        up.out.clear(0);
+        self.account_upstream(upstream);
+        self.close_upstream(upstream);
+    }
+}
+
+/// Closes all own connections of a client. A blocking command gets no reply.
+pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
+    let claims = [client.blocked.take(), client.watch.take()];
+    for claim in claims.into_iter().flatten() {
+        upstreams.close_own(claim.upstream);
+    }
+    close_subscriptions(client, upstreams);
+}
+
+/// Ends the blocking command of a client without a reply, and disconnects the client after its earlier replies.
+pub(crate) fn disconnect_blocked(client: &mut Client, upstreams: &mut Upstreams) {
+    close_all(client, upstreams);
+    client.close_after_partial_reply();
+}
+
+/// Ends all subscriptions of a client by closing their connections. A command that waits for them gets no reply.
+pub(crate) fn close_subscriptions(client: &mut Client, upstreams: &mut Upstreams) {
+    let Some(subscriber) = client.subscriber.take() else {
+        return;
+    };
+    let mut is_incomplete = subscriber.change.is_some();
+    for link in subscriber.links {
+        is_incomplete |= link.message_seq.is_some();
+        upstreams.close_own(link.upstream);
+    }
+    if is_incomplete {
+        client.is_held = false;
+        client.close_after_partial_reply();
+    }
+}

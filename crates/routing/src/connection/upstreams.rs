@@ -1,0 +1,433 @@
+//! The pools of a worker and all its connections to servers: sends requests and opens connections.
+
+use std::sync::Arc;
+
+use slab::Slab;
+
+use super::upstream::{PendingReply, ReplyTarget, Upstream};
+use crate::client::Client;
+use crate::counters::WorkerStats;
+use crate::failure::Failure;
+use crate::limits::{NEVER, STREAMING_BYTES_HIGH, UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
+use crate::memory::budget::Budget;
+use crate::pool::Pool;
+use crate::state::replay_buffer::KeptRequests;
+use crate::state::request::{ClientId, ExpectedReply, Sender};
+use crate::state::split::SplitPlan;
+
+/// A connection that holds at most so many bytes gets requests even if other queues have used up their memory.
+const SHORT_QUEUE_BYTES: usize = 64 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Upstreams {
+    /// All pools. `None` is a free place, which a pool had that was removed.
+    pub(crate) pools: Vec<Option<Pool>>,
+    pub(crate) connections: Slab<Upstream>,
+    /// Connections that the worker has to open, write to or close. Each is listed once.
+    pub(crate) to_flush: Vec<u32>,
+    /// Connections that the worker may read again. Each is listed once.
+    pub(crate) to_resume: Vec<u32>,
+    /// The time of the worker's clock, in µs.
+    pub(crate) now_us: u64,
+    /// The difference between the Unix time and `now_us`, in µs.
+    pub(crate) wall_offset_us: u64,
+    /// No deadline of a connection is earlier than this.
+    pub(crate) next_deadline_us: u64,
+    /// The memory that all clients and connections of the worker hold, and its limit.
+    pub(crate) budget: Budget,
+    pub(crate) stats: Arc<WorkerStats>,
+    /// The plan of the last split request. The next one uses its memory again.
+    pub(crate) spare_plan: SplitPlan,
+    /// The clients with requests that a node of a cluster has refused.
+    pub(crate) redirected_clients: Vec<ClientId>,
+}
+
+// === impl Upstreams ===
+
+impl Upstreams {
+    #[inline]
+    pub(crate) fn pool(&mut self, index: usize) -> &mut Pool {
+        self.pools[index]
+            .as_mut()
+            .expect("a pool outlives its clients and connections")
+    }
+
+    /// Checks that there is memory for another request.
+    #[inline]
+    pub(crate) fn check_memory_budget(&mut self) -> Result<(), Failure> {
+        if self.budget.has_room() {
+            return Ok(());
+        }
+        self.stats.over_memory.add(1);
+        Err(Failure::OutOfMemory)
+    }
+
+    /// Checks that there is memory for a request of this length to wait in a long queue.
+    pub(crate) fn check_memory_to_queue(&mut self, request_bytes: usize) -> Result<(), Failure> {
+        if self.budget.has_room_to_queue(request_bytes) {
+            return Ok(());
+        }
+        self.stats.over_memory.add(1);
+        Err(Failure::OutOfMemory)
+    }
+
+    /// Checks that a connection has room for another request.
+    #[inline]
+    fn check_queue(&mut self, upstream: u32, request_bytes: usize) -> Result<(), Failure> {
+        let up = &self.connections[upstream as usize];
+        if up.accounted_bytes <= SHORT_QUEUE_BYTES {
+            return Ok(());
+        }
+        if up.out.len() > UPSTREAM_BYTES_MAX || up.pending_replies.len() >= UPSTREAM_REQUESTS_MAX {
+            return Err(Failure::QueueFull);
+        }
+        self.check_memory_to_queue(request_bytes)
+    }
+
+    /// Checks that the connection from a client to `server` has room for another request.
+    #[inline]
+    pub(crate) fn check_queue_of(&mut self, sender: Sender, server: usize) -> Result<(), Failure> {
+        let pool = self.pool(sender.pool);
+        match pool.connection(server, sender.resp3, sender.id.index) {
+            Some(upstream) => self.check_queue(upstream, sender.request_bytes),
+            None => Ok(()),
+        }
+    }
+
+    /// The Unix time in µs.
+    pub(crate) fn wall_us(&self) -> u64 {
+        self.wall_offset_us.wrapping_add(self.now_us)
+    }
+
+    /// Adds a connection to the list of those that the worker has to open, write to or close.
+    #[inline]
+    pub(crate) fn list_for_flush(&mut self, upstream: u32) {
+        let up = &mut self.connections[upstream as usize];
+        if !up.needs_flush {
+            up.needs_flush = true;
+            self.to_flush.push(upstream);
+        }
+    }
+
+    // === Requests ===
+
+    /// Adds a request to the output of a connection to `server`, and opens the connection if
+    /// necessary. `write` appends the bytes. `expected` is `None` if the server sends no reply.
+    #[inline]
+    pub(crate) fn send(
+        &mut self,
+        sender: Sender,
+        server: usize,
+        expected: Option<ExpectedReply>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<u32, Failure> {
+        let upstream = self.shared_connection(sender, server)?;
+        self.check_queue(upstream, sender.request_bytes)?;
+        self.append(upstream, sender, expected, write);
+        Ok(upstream)
+    }
+
+    /// Like [`Upstreams::send`], after the caller has called [`Upstreams::check_queue_of`].
+    #[inline]
+    pub(crate) fn send_unchecked(
+        &mut self,
+        sender: Sender,
+        server: usize,
+        expected: Option<ExpectedReply>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<u32, Failure> {
+        let upstream = self.shared_connection(sender, server)?;
+        self.append(upstream, sender, expected, write);
+        Ok(upstream)
+    }
+
+    /// The connection that a client uses for a server. Opens it if necessary.
+    #[inline]
+    pub(crate) fn shared_connection(
+        &mut self,
+        sender: Sender,
+        server: usize,
+    ) -> Result<u32, Failure> {
+        let pool = self.pool(sender.pool);
+        match pool.connection(server, sender.resp3, sender.id.index) {
+            Some(upstream) => Ok(upstream),
+            None => self.open_shared(sender, server),
+        }
+    }
+
+    /// Adds a request to the output of a connection.
+    #[inline]
+    pub(crate) fn append(
+        &mut self,
+        upstream: u32,
+        sender: Sender,
+        expected: Option<ExpectedReply>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let now_us = self.now_us;
+        let up = &mut self.connections[upstream as usize];
+        let previous_bytes = up.out.len();
+        write(up.out.tail());
+        let request_bytes = (up.out.len() - previous_bytes) as u64;
+        if up.keeps_requests() {
+            up.kept.add(&up.out.pending()[previous_bytes..]);
+        }
+
+        if let Some(expected) = expected {
+            let deadline_us = up.request_deadline_us(now_us);
+            up.pending_replies.push_back(PendingReply {
+                target: ReplyTarget::Client {
+                    id: sender.id,
+                    seq: expected.seq,
+                    fragment: expected.fragment,
+                },
+                kind: expected.kind,
+                kept_bytes: up.kept.take_new_length(),
+                deadline_us,
+            });
+            self.next_deadline_us = self.next_deadline_us.min(deadline_us);
+        }
+
+        up.unsent_requests += 1;
+        up.stats.requests.add(1);
+        up.stats.request_bytes.add(request_bytes);
+        if !up.needs_flush {
+            up.needs_flush = true;
+            self.to_flush.push(upstream);
+        }
+        account(up, &mut self.budget);
+    }
+
+    /// Sends a request for which the server sends several replies. The client gets only the last one.
+    /// The caller has called [`Upstreams::check_queue_of`].
+    pub(crate) fn send_with_unread_replies(
+        &mut self,
+        sender: Sender,
+        server: usize,
+        unread_replies: usize,
+        expected: ExpectedReply,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<u32, Failure> {
+        let upstream = self.send_unchecked(sender, server, None, write)?;
+
+        let last_reply = ReplyTarget::Client {
+            id: sender.id,
+            seq: expected.seq,
+            fragment: expected.fragment,
+        };
+        let unread = std::iter::repeat_n(ReplyTarget::Unread, unread_replies);
+        self.expect_replies(upstream, unread.chain([last_reply]));
+        Ok(upstream)
+    }
+
+    // === Split requests ===
+
+    /// Finds the servers of all `keys`. Give the plan back with [`Upstreams::recycle_plan`] or
+    /// [`Upstreams::finish_fragments`].
+    pub(crate) fn split<'a>(
+        &mut self,
+        pool: usize,
+        keys: impl Iterator<Item = &'a [u8]>,
+    ) -> SplitPlan {
+        let mut plan = std::mem::take(&mut self.spare_plan);
+        plan.clear();
+        let now_us = self.now_us;
+        plan.place(self.pool(pool), keys, now_us);
+        plan
+    }
+
+    /// Takes a plan back, so that the next split request uses its memory again.
+    pub(crate) fn recycle_plan(&mut self, plan: SplitPlan) {
+        self.spare_plan = plan;
+    }
+
+    /// The output of the connection that has got a fragment, to append the keys of the fragment.
+    /// `None` if sending the fragment has failed.
+    #[inline]
+    pub(crate) fn fragment_tail(
+        &mut self,
+        plan: &SplitPlan,
+        fragment: u16,
+    ) -> Option<&mut Vec<u8>> {
+        let queued = plan.fragments[usize::from(fragment)].queued?;
+        Some(self.connections[queued.upstream as usize].out.tail())
+    }
+
+    /// Counts the fragments of a request when all keys were appended, and takes the plan back.
+    pub(crate) fn finish_fragments(&mut self, pool: usize, plan: SplitPlan) {
+        for queued in plan.fragments.iter().filter_map(|target| target.queued) {
+            let up = &self.connections[queued.upstream as usize];
+            let appended_bytes = up.out.len() - queued.out_bytes;
+            up.stats.request_bytes.add(appended_bytes as u64);
+            self.account_upstream(queued.upstream);
+        }
+        let count = plan.fragments.len() as u64;
+        self.pool(pool).plan.counters.pool.fragments.add(count);
+        self.recycle_plan(plan);
+    }
+
+    // === Opening and closing ===
+
+    /// Adds a new connection to a server, for which the worker will open a socket.
+    pub(crate) fn open(&mut self, sender: Sender, server: usize) -> Result<u32, Failure> {
+        let now_us = self.now_us;
+        let pool = self.pool(sender.pool);
+        if let Err(failure) = pool.may_connect(server, now_us) {
+            // Also during the pause between two attempts to connect, each request that fails counts
+            // as a failure. Otherwise clients would get more errors until the server is ejected.
+            pool.count_failure(server, now_us);
+            return Err(failure);
+        }
+
+        let up = Upstream::new(pool, sender.pool, server, sender.resp3, now_us);
+        self.next_deadline_us = self.next_deadline_us.min(up.connect_deadline_us);
+        let upstream = self.connections.insert(up) as u32;
+        self.list_for_flush(upstream);
+        Ok(upstream)
+    }
+
+    /// Opens a connection that the client of a request shares with other clients.
+    fn open_shared(&mut self, sender: Sender, server: usize) -> Result<u32, Failure> {
+        let upstream = self.open(sender, server)?;
+        let client = sender.id.index;
+        self.pool(sender.pool)
+            .set_connection(server, sender.resp3, client, upstream);
+        Ok(upstream)
+    }
+
+    /// Gets a connection that a large request uses alone.
+    pub(crate) fn open_for_streaming(
+        &mut self,
+        sender: Sender,
+        server: usize,
+    ) -> Result<u32, Failure> {
+        // Spare connections speak RESP2.
+        let spare = if sender.resp3 {
+            None
+        } else {
+            self.pool(sender.pool).take_spare(server)
+        };
+        let upstream = match spare {
+            Some(upstream) => upstream,
+            None => self.open(sender, server)?,
+        };
+        self.connections[upstream as usize].streaming_client = Some(sender.id);
+        Ok(upstream)
+    }
+
+    /// Opens a connection to each server of a pool before the first request (`preconnect`).
+    pub(crate) fn preconnect(&mut self, pool: usize) {
+        // The connections are those that the client with the index 0 will use.
+        let sender = Sender {
+            id: ClientId {
+                index: 0,
+                generation: 0,
+            },
+            pool,
+            resp3: false,
+            request_bytes: 0,
+        };
+        for server in 0..self.pool(pool).server_count() {
+            // If this fails, the first request tries again.
+            let _ = self.open_shared(sender, server);
+        }
+    }
+
+    /// Ends the use of a connection by a single large request, which has got its reply.
+    pub(crate) fn release(&mut self, upstream: u32) {
+        let up = &mut self.connections[upstream as usize];
+        up.streaming_client = None;
+        up.release_when_sent = false;
+
+        let is_reusable = up.is_idle() && !up.resp3;
+        let pool = up.pool;
+        let server = up.server_index.filter(|_| is_reusable);
+        let is_kept = server.is_some_and(|server| self.pool(pool).keep_spare(server, upstream));
+        if !is_kept {
+            self.close_upstream(upstream);
+        }
+    }
+
+    /// Removes a connection from its pool. The worker will close the socket.
+    pub(crate) fn close_upstream(&mut self, upstream: u32) {
+        let up = &mut self.connections[upstream as usize];
+        up.is_closed = true;
+        up.kept = KeptRequests::default();
+        account(up, &mut self.budget);
+        let pool = up.pool;
+        if let Some(server) = up.server_index {
+            self.pool(pool).forget_connection(server, upstream);
+        }
+        self.list_for_flush(upstream);
+    }
+
+    // === Large requests ===
+
+    /// Whether so much of a large request waits for the server that its client is not read.
+    pub(crate) fn streaming_is_full(&self, upstream: u32) -> bool {
+        let waiting_bytes = self.connections[upstream as usize].out.len();
+        waiting_bytes > STREAMING_BYTES_HIGH || (waiting_bytes > 0 && self.budget.is_congested())
+    }
+
+    /// Updates the deadline of a large request that is not complete.
+    ///
+    /// The timeout runs while bytes wait for the server, and begins again when the server takes
+    /// some of them (`progress`). There is no deadline while the proxy waits for the client.
+    pub(crate) fn update_streaming_deadline(&mut self, upstream: u32, progress: bool) {
+        let now_us = self.now_us;
+        let up = &mut self.connections[upstream as usize];
+        let Some(timeout) = up.timeout_us else {
+            return;
+        };
+        if up.timed_out_replies > 0 {
+            return;
+        }
+        let server_is_busy = !up.out.is_empty();
+        let Some(pending) = up.pending_replies.back_mut() else {
+            return;
+        };
+
+        if !server_is_busy {
+            pending.deadline_us = NEVER;
+        } else if progress || pending.deadline_us == NEVER {
+            pending.deadline_us = now_us + timeout;
+            self.next_deadline_us = self.next_deadline_us.min(pending.deadline_us);
+        }
+    }
+
+    // === Deadlines and memory ===
+
+    /// Finds the earliest deadline of all connections again.
+    pub(crate) fn refresh_deadline(&mut self) {
+        let deadlines = self.connections.iter().map(|(_, up)| up.next_deadline_us());
+        self.next_deadline_us = deadlines.min().unwrap_or(NEVER);
+    }
+
+    /// Updates the number of bytes that a client holds in memory, after its stored requests have changed.
+    #[inline]
+    pub(crate) fn account_requests(&mut self, client: &mut Client) {
+        client.request_bytes = client.count_request_bytes();
+        self.account_client(client);
+    }
+
+    /// Updates the number of bytes that a client holds in memory, after its replies have changed.
+    #[inline]
+    pub(crate) fn account_client(&mut self, client: &mut Client) {
+        let footprint = client.footprint();
+        self.budget.update_client(client.accounted_bytes, footprint);
+        client.accounted_bytes = footprint;
+    }
+
+    /// Updates the number of bytes that a connection holds in memory.
+    #[inline]
+    pub(crate) fn account_upstream(&mut self, upstream: u32) {
+        account(&mut self.connections[upstream as usize], &mut self.budget);
+    }
+}
+
+#[inline]
+fn account(up: &mut Upstream, budget: &mut Budget) {
+    let footprint = up.footprint();
+    budget.update_server(up.accounted_bytes, footprint);
+    up.accounted_bytes = footprint;
+}

@@ -1,0 +1,257 @@
+//! The core of the proxy: takes the bytes that clients and servers have sent, and decides which bytes
+//! they get.
+//!
+//! Each worker has a [`Core`] with its clients and its connections to servers. A core does no I/O and
+//! has no clock. Its driver (the worker, or a test) tells it what has arrived and what time it is, and
+//! then writes the output of all connections that the core lists. So a test can replay any order of
+//! bytes, failures and timeouts.
+//!
+//! All of this serves one promise: a client gets exactly one reply for each request, in the order of
+//! its requests, and never a byte of another client's reply.
+
+mod clients;
+mod dedicated;
+mod handshake;
+mod messages;
+mod pause;
+mod redirects;
+mod reload;
+mod server_failures;
+mod servers;
+mod shedding;
+#[cfg(any(test, feature = "simulation"))]
+pub mod simulation;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use slab::Slab;
+
+use crate::client::{Client, Ending};
+use crate::connection::dedicated::disconnect_blocked;
+use crate::connection::upstreams::Upstreams;
+use crate::counters::WorkerStats;
+use crate::limits::{BLOCK_US_MAX, NEVER};
+use crate::memory::budget::Budget;
+use crate::pool::{Pool, PoolPlan};
+use crate::redis::blocking;
+
+/// The clients of a worker, and its connections to servers.
+#[derive(Debug)]
+pub struct Core {
+    clients: Slab<Client>,
+    upstreams: Upstreams,
+    /// Clients that the worker has to write to or disconnect. Each is listed once.
+    clients_to_flush: Vec<u32>,
+    /// Clients that were paused and may send requests again. Each is listed once.
+    clients_to_resume: Vec<u32>,
+    /// The generation of the client that has connected last, see [`ClientId`].
+    generation: u32,
+    /// The present millisecond of the worker's clock.
+    current_ms: u64,
+    /// How many clients have sent something in the present millisecond.
+    active_clients_now: u32,
+    /// How many clients have sent something in the millisecond before the present one.
+    active_clients: u32,
+    /// When to look for clients that delay others by not reading their replies, in µs.
+    slow_client_check_us: u64,
+    /// When the next request that a node of a cluster has refused is sent again, in µs.
+    next_retry_us: u64,
+    /// Whether the proxy is paused, so that the requests of all clients are held.
+    holds_requests: bool,
+    /// No warning about the memory limit is logged before this time, in µs.
+    next_memory_warning_us: u64,
+    stats: Arc<WorkerStats>,
+}
+
+// === impl Core ===
+
+impl Core {
+    /// A core that serves `plans` with the memory of `budget`. `seed` is for the random numbers of the pools.
+    pub fn new(plans: Vec<PoolPlan>, budget: Budget, seed: u64, stats: Arc<WorkerStats>) -> Core {
+        let pools = plans
+            .into_iter()
+            .map(|plan| Some(Pool::new(plan, seed)))
+            .collect();
+        Core {
+            clients: Slab::new(),
+            upstreams: Upstreams {
+                pools,
+                connections: Slab::new(),
+                to_flush: Vec::new(),
+                to_resume: Vec::new(),
+                now_us: 0,
+                wall_offset_us: 0,
+                next_deadline_us: NEVER,
+                budget,
+                stats: Arc::clone(&stats),
+                spare_plan: Default::default(),
+                redirected_clients: Vec::new(),
+            },
+            clients_to_flush: Vec::new(),
+            clients_to_resume: Vec::new(),
+            generation: 0,
+            current_ms: 0,
+            active_clients_now: 0,
+            active_clients: 0,
+            slow_client_check_us: NEVER,
+            next_retry_us: NEVER,
+            holds_requests: false,
+            next_memory_warning_us: 0,
+            stats,
+        }
+    }
+
+    /// Opens the connections of all pools with `preconnect: true`.
+    pub fn preconnect(&mut self) {
+        for index in 0..self.upstreams.pools.len() {
+            let pool = self.upstreams.pools[index].as_ref();
+            if pool.is_some_and(|pool| pool.plan.conf.preconnect) {
+                self.upstreams.preconnect(index);
+            }
+        }
+    }
+
+    // === Time ===
+
+    /// Sets the time, in µs of a clock that never goes back.
+    #[inline]
+    pub fn set_now(&mut self, now_us: u64) {
+        self.upstreams.now_us = now_us;
+        let now_ms = now_us / 1_000;
+        if now_ms != self.current_ms {
+            let is_next_ms = now_ms == self.current_ms + 1;
+            self.active_clients = if is_next_ms {
+                self.active_clients_now
+            } else {
+                0
+            };
+            self.active_clients_now = 0;
+            self.current_ms = now_ms;
+            self.check_ejections();
+        }
+    }
+
+    /// Sets the difference between the Unix time and the time of [`Core::set_now`], in µs.
+    pub fn set_wall_offset(&mut self, offset_us: u64) {
+        self.upstreams.wall_offset_us = offset_us;
+    }
+
+    /// How many clients have sent something in the last full millisecond.
+    #[inline]
+    pub fn active_clients(&self) -> u32 {
+        self.active_clients
+    }
+
+    /// When to call [`Core::expire`], in µs. `u64::MAX` means never.
+    #[inline]
+    pub fn next_deadline_us(&self) -> u64 {
+        self.upstreams
+            .next_deadline_us
+            .min(self.slow_client_check_us)
+            .min(self.next_retry_us)
+    }
+
+    /// Handles all timeouts that are due.
+    pub fn expire(&mut self) {
+        let now_us = self.upstreams.now_us;
+        if now_us >= self.upstreams.next_deadline_us {
+            self.expire_requests();
+        }
+        if now_us >= self.next_retry_us {
+            self.follow_redirects();
+        }
+        if now_us >= self.slow_client_check_us {
+            self.disconnect_slow_clients(now_us);
+        }
+    }
+
+    /// Disconnects clients that delay other clients for too long by not reading their replies.
+    fn disconnect_slow_clients(&mut self, now_us: u64) {
+        self.slow_client_check_us = NEVER;
+        for (index, client) in &mut self.clients {
+            if client.blocked_upstreams.is_empty() || client.ending == Ending::Now {
+                continue;
+            }
+
+            let mut first_limit_us = NEVER;
+            let mut delays_others = false;
+            for &upstream in &client.blocked_upstreams {
+                let up = &self.upstreams.connections[upstream as usize];
+                let limit_us = client.blocking_since_us + up.block_timeout_us();
+                first_limit_us = first_limit_us.min(limit_us);
+                delays_others |= now_us >= limit_us && up.others_wait(client.id);
+            }
+
+            if delays_others {
+                self.stats.slow_clients.add(1);
+                client.end(Ending::Now);
+                list_for_flush(client, &mut self.clients_to_flush);
+                tracing::warn!(
+                    target: "ambassador_proxy::routing",
+                    client = index,
+                    "closed a client that did not read its replies and so delayed other clients"
+                );
+                continue;
+            }
+            let next_check_us = if now_us < first_limit_us {
+                first_limit_us
+            } else {
+                now_us + BLOCK_US_MAX / 8
+            };
+            self.slow_client_check_us = self.slow_client_check_us.min(next_check_us);
+        }
+    }
+
+    /// Disconnects clients that have sent nothing for `idle_us`, and wait for no reply or are blocked. Returns how
+    /// many clients are left. Called while the proxy shuts down.
+    pub fn close_idle(&mut self, idle_us: u64) -> usize {
+        let now_us = self.upstreams.now_us;
+        for (_, client) in &mut self.clients {
+            let wait_us = idle_us.max(blocking::SHUTDOWN_WAIT_US_MIN);
+            if client.blocked.is_some() && now_us >= client.last_input_us + wait_us {
+                disconnect_blocked(client, &mut self.upstreams);
+                self.upstreams.account_requests(client);
+                list_for_flush(client, &mut self.clients_to_flush);
+            }
+
+            let last_progress_us = client.last_input_us.max(client.last_output_us);
+            let has_stalled = !client.out.is_empty() && now_us >= last_progress_us + wait_us;
+            if client.subscriber.is_some() && has_stalled {
+                // The subscriber would never get to the end of its messages.
+                client.end(Ending::Now);
+                list_for_flush(client, &mut self.clients_to_flush);
+            }
+
+            let is_idle = client.in_flight() == 0
+                && !client.is_held
+                && client.remainder.is_empty()
+                && client.streaming.is_none()
+                && now_us >= client.last_input_us + idle_us;
+            if is_idle {
+                client.end(Ending::AfterReplies);
+                list_for_flush(client, &mut self.clients_to_flush);
+            }
+        }
+        self.clients.len()
+    }
+}
+
+/// Adds a client to the list of those that the worker has to write to or disconnect.
+#[inline]
+fn list_for_flush(client: &mut Client, clients_to_flush: &mut Vec<u32>) {
+    if !client.needs_flush {
+        client.needs_flush = true;
+        clients_to_flush.push(client.id.index);
+    }
+}
+
+/// Adds a client to the list of those that may send requests again, if it was paused.
+#[inline]
+fn list_for_resume(client: &mut Client, clients_to_resume: &mut Vec<u32>) {
+    if client.paused && !client.needs_resume {
+        client.needs_resume = true;
+        clients_to_resume.push(client.id.index);
+    }
+}

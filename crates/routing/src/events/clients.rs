@@ -1,0 +1,293 @@
+//! Handles what happens on the connections of clients: they connect, send requests, read replies and
+//! disconnect.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use cache_protocol::Protocol;
+
+use super::{Core, list_for_flush, list_for_resume};
+use crate::client::{Client, Ending};
+use crate::connection::dedicated;
+use crate::connection::dedicated::disconnect_blocked;
+use crate::connection::upstreams::Upstreams;
+use crate::failure::Failure;
+use crate::limits::OUT_BYTES_LOW;
+use crate::requests::{handle_remainder, handle_requests};
+use crate::state::request::ClientId;
+
+impl Core {
+    /// Adds a client that has connected to the pool with the index `pool`.
+    ///
+    /// # Errors
+    /// The pool has as many clients as it may have, or was removed. The bytes are for the client.
+    pub fn accept(&mut self, pool: usize) -> Result<ClientId, &'static [u8]> {
+        let now_us = self.upstreams.now_us;
+        let served = self.upstreams.pools[pool].as_mut().ok_or(&b""[..])?;
+        let clients_max = served.plan.conf.client_connections;
+        let all_clients = &served.plan.health.clients;
+        // Other workers count in the same place, so the client is counted before the check.
+        let previous_clients = all_clients.fetch_add(1, Relaxed);
+        if clients_max > 0 && previous_clients >= clients_max {
+            all_clients.fetch_sub(1, Relaxed);
+            self.stats.refused_clients.add(1);
+            return Err(match served.protocol {
+                Protocol::Redis => b"-ERR max number of clients reached\r\n",
+                Protocol::Memcache => b"SERVER_ERROR max number of clients reached\r\n",
+            });
+        }
+
+        self.generation = self.generation.wrapping_add(1);
+        let entry = self.clients.vacant_entry();
+        let id = ClientId {
+            index: entry.key() as u32,
+            generation: self.generation,
+        };
+        let mut client = Client::new(id, pool, served.protocol, now_us);
+        client.session.authenticated = served.plan.conf.redis_auth.is_none();
+        if self.holds_requests {
+            client.in_flight_max = 0;
+        }
+        entry.insert(client);
+        served.clients += 1;
+        served.plan.counters.pool.client_connections.add(1);
+        self.stats.accepted.add(1);
+        Ok(id)
+    }
+
+    /// Whether the worker may read from this client now. If not, the core lists the client in
+    /// [`Core::take_clients_to_resume`] when the worker may read again.
+    #[inline]
+    pub fn client_wants_read(&mut self, index: u32) -> bool {
+        let client = &mut self.clients[index as usize];
+        let has_room = match &client.streaming {
+            Some(streaming) => streaming
+                .upstream
+                .is_none_or(|up| !self.upstreams.streaming_is_full(up)),
+            None => client.takes_requests(),
+        };
+        client.paused = !has_room;
+        // Only reading shows that a blocked client has disconnected.
+        (has_room || client.blocked.is_some()) && client.accepts_input() && !client.eof
+    }
+
+    /// Handles bytes that a client has sent.
+    #[inline]
+    pub fn client_input(&mut self, index: u32, bytes: &[u8]) {
+        let client = &mut self.clients[index as usize];
+        if client.last_input_us / 1_000 != self.current_ms {
+            self.active_clients_now += 1;
+        }
+        client.last_input_us = self.upstreams.now_us;
+        let first_new_seq = client.next_seq();
+        if client.remainder.is_empty() {
+            let used = handle_requests(client, &mut self.upstreams, bytes);
+            if client.accepts_input() {
+                client.remainder.extend_from_slice(&bytes[used..]);
+            }
+        } else {
+            client.remainder.extend_from_slice(bytes);
+            handle_remainder(client, &mut self.upstreams);
+        }
+        self.after_client_input(index, first_new_seq);
+    }
+
+    /// Handles the kept requests of a client that was paused.
+    pub fn client_resume(&mut self, index: u32) {
+        let client = &mut self.clients[index as usize];
+        client.needs_resume = false;
+        client.paused = false;
+        let first_new_seq = client.next_seq();
+        handle_remainder(client, &mut self.upstreams);
+        self.after_client_input(index, first_new_seq);
+    }
+
+    /// Counts the memory of a client after its requests were handled, keeps the limits for memory, and lists the
+    /// client if it has output. Also starts to time a sample of the new requests.
+    #[inline]
+    fn after_client_input(&mut self, index: u32, first_new_seq: u64) {
+        let client = &mut self.clients[index as usize];
+        // A blocking command is always the last request. It waits on purpose, so it is not timed.
+        let end_seq = client
+            .next_seq()
+            .saturating_sub(u64::from(client.blocked.is_some()));
+        let sampler = &mut self.upstreams.pool(client.pool).sampler;
+        client
+            .timed
+            .start(sampler, first_new_seq..end_seq, client.last_input_us);
+
+        self.upstreams.account_requests(client);
+        // A pipeline that arrives faster than the servers work waits in the buffers of the kernel.
+        client.barrier |= self.upstreams.budget.is_congested();
+        if client.is_over_limit() {
+            self.stats.over_memory.add(1);
+            client.end(Ending::Now);
+        }
+        if !client.out.is_empty() || client.is_finished() {
+            list_for_flush(client, &mut self.clients_to_flush);
+        }
+        self.keep_memory_limit();
+    }
+
+    /// Handles the end of the stream: the client will send nothing more, but may still read replies.
+    pub fn client_eof(&mut self, index: u32) {
+        let client = &mut self.clients[index as usize];
+        let pool = self.upstreams.pool(client.pool);
+        if !client.eof && client.ending == Ending::Open {
+            pool.plan.counters.pool.client_eof.add(1);
+        }
+        client.eof = true;
+        if client.blocked.is_some() {
+            disconnect_blocked(client, &mut self.upstreams);
+            self.upstreams.account_requests(client);
+        }
+        let streaming = client.streaming.as_ref();
+        if streaming.is_some_and(|streaming| streaming.upstream.is_some()) {
+            // The server has received half a request, and must not take it for a complete one.
+            client.end(Ending::Now);
+        }
+        list_for_flush(client, &mut self.clients_to_flush);
+    }
+
+    /// Handles a failure of the connection of a client.
+    pub fn client_failed(&mut self, index: u32) {
+        let client = &mut self.clients[index as usize];
+        if client.ending != Ending::Now {
+            let pool = self.upstreams.pool(client.pool);
+            pool.plan.counters.pool.client_err.add(1);
+        }
+        client.end(Ending::Now);
+        list_for_flush(client, &mut self.clients_to_flush);
+    }
+
+    /// The bytes to write to a client.
+    #[inline]
+    pub fn client_output(&self, index: u32) -> &[u8] {
+        self.clients[index as usize].out.pending()
+    }
+
+    /// Removes the first `bytes` bytes of a client's output, which were written.
+    #[inline]
+    pub fn client_sent(&mut self, index: u32, bytes: usize) {
+        let is_crowded = self.upstreams.budget.is_crowded(self.clients.len());
+        let client = &mut self.clients[index as usize];
+        client.out.consume(bytes);
+        if is_crowded {
+            client.free_spare_room();
+        }
+        client.last_output_us = self.upstreams.now_us;
+        record_latency(client, client.first_seq(), &mut self.upstreams);
+        self.upstreams.account_client(client);
+        if !client.blocked_upstreams.is_empty() && client.out.len() < OUT_BYTES_LOW {
+            unblock_upstreams(client, &mut self.upstreams);
+        }
+        if client.paused && client.takes_requests() {
+            list_for_resume(client, &mut self.clients_to_resume);
+        }
+    }
+
+    /// Moves the clients that the worker has to write to or disconnect into the empty `list`.
+    #[inline]
+    pub fn take_clients_to_flush(&mut self, list: &mut Vec<u32>) {
+        debug_assert!(list.is_empty());
+        self.upstreams.budget.settle();
+        std::mem::swap(list, &mut self.clients_to_flush);
+        for &index in list.iter() {
+            self.clients[index as usize].needs_flush = false;
+        }
+    }
+
+    /// Moves the clients that were paused, and may send requests again, into `list`. The worker calls
+    /// [`Core::client_resume`] for each, and reads from it again.
+    pub fn take_clients_to_resume(&mut self, list: &mut Vec<u32>) {
+        list.append(&mut self.clients_to_resume);
+    }
+
+    /// Whether the worker has to close the connection of a client now.
+    #[inline]
+    pub fn client_is_finished(&self, index: u32) -> bool {
+        self.clients[index as usize].is_finished()
+    }
+
+    /// Whether the connection of a client is closed as soon as its present output was written.
+    #[inline]
+    pub fn client_ends_with_output(&self, index: u32) -> bool {
+        self.clients[index as usize].ends_with_output()
+    }
+
+    /// Whether a client that is to be disconnected may still send requests, because it does not know
+    /// that the proxy closes the connection.
+    pub fn client_lingers(&self, index: u32) -> bool {
+        let client = &self.clients[index as usize];
+        client.ending == Ending::AfterReplies && !client.eof
+    }
+
+    /// Whether a pool has `tcpkeepalive: true`.
+    pub fn keeps_alive(&self, pool: usize) -> bool {
+        self.upstreams.pools[pool]
+            .as_ref()
+            .is_some_and(|pool| pool.plan.conf.tcpkeepalive)
+    }
+
+    /// Whether there is a client with this index.
+    pub fn has_client(&self, index: u32) -> bool {
+        self.clients.contains(index as usize)
+    }
+
+    /// Removes a client whose connection the worker has closed. Later replies to it are discarded.
+    pub fn remove_client(&mut self, index: u32) {
+        let mut client = self.clients.remove(index as usize);
+        // Requests that their client gave up on are the slowest ones, and must not vanish from the histogram.
+        record_latency(&mut client, u64::MAX, &mut self.upstreams);
+        unblock_upstreams(&mut client, &mut self.upstreams);
+        dedicated::close_all(&mut client, &mut self.upstreams);
+        self.upstreams
+            .budget
+            .update_client(client.accounted_bytes, 0);
+        let streaming = client.streaming.as_ref();
+        if let Some(upstream) = streaming.and_then(|streaming| streaming.upstream) {
+            // The server has received half a request. Only closing the connection ends that request.
+            self.fail_half_request(upstream, Failure::Closed);
+        }
+
+        let pool = self.upstreams.pool(client.pool);
+        pool.clients -= 1;
+        pool.plan.health.clients.fetch_sub(1, Relaxed);
+        pool.plan.counters.pool.client_connections.sub(1);
+
+        self.clients_to_resume.retain(|&listed| listed != index);
+        if client.needs_flush {
+            self.clients_to_flush.retain(|&listed| listed != index);
+        }
+        self.drop_pool_if_unused(client.pool);
+    }
+}
+
+/// Records the latency of a client's timed requests whose numbers are below `end_seq`.
+#[inline]
+fn record_latency(client: &mut Client, end_seq: u64, upstreams: &mut Upstreams) {
+    if client.timed.is_empty() {
+        return;
+    }
+    let now_us = upstreams.now_us;
+    let histogram = upstreams.pool(client.pool).plan.latency.as_ref();
+    client.timed.finish(end_seq, now_us, histogram);
+}
+
+/// Lets the worker read again from the servers that had to wait for this client.
+fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) {
+    for upstream in client.blocked_upstreams.drain(..) {
+        let Some(up) = upstreams.connections.get_mut(upstream as usize) else {
+            continue;
+        };
+        up.blocking_clients = up.blocking_clients.saturating_sub(1);
+        if up.blocking_clients > 0 {
+            continue;
+        }
+        let deadline_us = up.restart_timeouts(upstreams.now_us);
+        upstreams.next_deadline_us = upstreams.next_deadline_us.min(deadline_us);
+        if !up.needs_resume {
+            up.needs_resume = true;
+            upstreams.to_resume.push(upstream);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Handles the replies on dedicated connections, and ends those that have lost their server or their keys.
+
+use super::{Core, list_for_flush, list_for_resume};
+use crate::client::Client;
+use crate::client::session::WatchFailure;
+use crate::connection::upstream::Upstream;
+use crate::connection::upstreams::Upstreams;
+use crate::failure::Failure;
+use crate::pool::Pool;
+use crate::redis::subscriptions;
+use crate::state::ownership::{Owner, Purpose};
+use crate::state::request::ClientId;
+
+// === impl Core ===
+
+impl Core {
+    /// Changes a client if it is still connected, and then lets it continue.
+    pub(super) fn update_client(
+        &mut self,
+        id: ClientId,
+        change: impl FnOnce(&mut Client, &mut Upstreams),
+    ) {
+        let client = self.clients.get_mut(id.index as usize);
+        let Some(client) = client.filter(|client| client.id == id) else {
+            return;
+        };
+        change(client, &mut self.upstreams);
+
+        self.upstreams.account_requests(client);
+        list_for_flush(client, &mut self.clients_to_flush);
+        if client.takes_requests() {
+            list_for_resume(client, &mut self.clients_to_resume);
+        }
+    }
+
+    /// Continues after a complete reply on a connection for a blocking command or for `WATCH`.
+    pub(super) fn after_own_reply(&mut self, upstream: u32, is_error: bool) {
+        let up = &self.upstreams.connections[upstream as usize];
+        let Some(owner) = up.owner.as_ref().filter(|_| up.pending_replies.is_empty()) else {
+            return;
+        };
+        let id = owner.client;
+        match owner.purpose {
+            Purpose::Blocking => {
+                self.update_client(id, |client, _| client.blocked = None);
+                self.upstreams.release_own(upstream);
+            }
+            Purpose::Watching if is_error => {
+                self.update_client(id, |client, _| {
+                    client.watch = None;
+                    client.session.watch_failure = Some(WatchFailure::Refused);
+                });
+                self.upstreams.close_own(upstream);
+            }
+            Purpose::Finishing if is_error => self.upstreams.close_own(upstream),
+            Purpose::Finishing => self.upstreams.release_own(upstream),
+            Purpose::Watching | Purpose::Subscribing => {}
+        }
+    }
+
+    /// Tells a client that its own connection is closed. Requests on that connection have got their errors.
+    pub(super) fn own_connection_lost(&mut self, upstream: u32, owner: &Owner, failure: Failure) {
+        self.update_client(owner.client, |client, upstreams| match owner.purpose {
+            Purpose::Blocking => client.blocked = None,
+            Purpose::Watching => {
+                client.watch = None;
+                client.session.lose_watch();
+            }
+            Purpose::Subscribing => {
+                subscriptions::connection_lost(client, upstreams, upstream, failure);
+            }
+            Purpose::Finishing => {}
+        });
+    }
+
+    /// Ends all own connections that `is_obsolete` chooses, except those that only wait for their last reply.
+    pub(super) fn end_own_connections(&mut self, is_obsolete: impl Fn(&Upstream) -> bool) {
+        let connections = self.upstreams.connections.iter();
+        let obsolete: Vec<usize> = connections
+            .filter_map(|(index, up)| is_obsolete(up).then_some(index))
+            .collect();
+        for upstream in obsolete {
+            self.end_own_connection(upstream as u32);
+        }
+    }
+
+    fn end_own_connection(&mut self, upstream: u32) {
+        let owner = &mut self.upstreams.connections[upstream as usize].owner;
+        if let Some(owner) = owner.take_if(|owner| owner.purpose != Purpose::Finishing) {
+            self.fail_half_request(upstream, Failure::Moved);
+            self.own_connection_lost(upstream, &owner, Failure::Moved);
+        }
+    }
+
+    /// Checks the own connections of each pool in which a server was ejected or taken back, by any worker.
+    pub(super) fn check_ejections(&mut self) {
+        for index in 0..self.upstreams.pools.len() {
+            let pool = self.upstreams.pools[index].as_mut();
+            if pool.is_some_and(Pool::take_change_of_servers) {
+                self.check_own_connections(index);
+            }
+        }
+    }
+
+    /// Ends the own connections of a pool whose keys or channels have moved to other servers. Their clients would wait
+    /// for elements and messages that never come, or watch keys that no other client writes.
+    pub(super) fn check_own_connections(&mut self, pool: usize) {
+        let mut obsolete = Vec::new();
+        for (_, client) in &self.clients {
+            if client.pool != pool {
+                continue;
+            }
+            for claim in [&client.blocked, &client.watch].into_iter().flatten() {
+                if !claim.is_valid(&mut self.upstreams) {
+                    obsolete.push(claim.upstream);
+                }
+            }
+            obsolete.extend(subscriptions::obsolete_connections(
+                client,
+                &mut self.upstreams,
+            ));
+        }
+        for upstream in obsolete {
+            self.end_own_connection(upstream);
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Reads the connections of subscribers: passes published messages on, and hands other replies to `subscriptions`.
+//!
+//! A large message is passed on while it arrives. Like a large reply, it takes a place in the order of the client's
+//! replies, so that messages of other servers do not come between its pieces.
+
+use cache_protocol::Scan;
+use cache_protocol::memcache::ReplyKind;
+
+use super::Core;
+use crate::client::{Client, Ending};
+use crate::connection::upstream::ReplyTarget;
+use crate::failure::Failure;
+use crate::limits::REPLY_PIECE_BYTES;
+use crate::redis::subscriptions;
+use crate::state::request::ClientId;
+
+/// How messages begin in RESP2.
+const MESSAGE_PREFIXES: [&[u8]; 3] = [
+    b"*3\r\n$7\r\nmessage\r\n",
+    b"*4\r\n$8\r\npmessage\r\n",
+    b"*3\r\n$8\r\nsmessage\r\n",
+];
+
+impl Core {
+    /// Takes the first message or reply in `bytes`, which have arrived on a connection of the subscriber `id`. Returns
+    /// how many bytes were used, which is 0 if more have to arrive first.
+    pub(super) fn take_subscriber_input(
+        &mut self,
+        upstream: u32,
+        id: ClientId,
+        bytes: &[u8],
+    ) -> Result<usize, Failure> {
+        let now_us = self.upstreams.now_us;
+        let up = &mut self.upstreams.connections[upstream as usize];
+        let is_message =
+            up.streams_reply || (MESSAGE_PREFIXES.iter()).any(|prefix| bytes.starts_with(prefix));
+        let scanned = up.scanner.scan(bytes, ReplyKind::Line);
+        let (length, is_last) = match scanned.map_err(|_| Failure::Invalid)? {
+            Scan::Done(length) => {
+                up.scanner.reset();
+                up.stats.responses.add(1);
+                (length, true)
+            }
+            Scan::More { need } if up.streams_reply || (is_message && need > REPLY_PIECE_BYTES) => {
+                let length = up.scanner.passable(bytes.len());
+                up.scanner.took(length);
+                (length, false)
+            }
+            Scan::More { .. } => return Ok(0),
+        };
+        up.streams_reply = !is_last;
+        up.stats.response_bytes.add(length as u64);
+        up.server.answered();
+        let piece = &bytes[..length];
+
+        if is_message {
+            // A reply that waits behind many messages is not late.
+            let deadline_us = up.request_deadline_us(now_us);
+            if let Some(pending) = up.pending_replies.front_mut() {
+                pending.deadline_us = deadline_us;
+            }
+            pass_message(
+                &mut self.clients[id.index as usize],
+                upstream,
+                piece,
+                is_last,
+            );
+            self.after_reply(upstream, id.index);
+            return Ok(length);
+        }
+
+        let answered = up.pending_replies.pop_front();
+        let Some(answered) = answered.filter(|pending| pending.target == ReplyTarget::Unread)
+        else {
+            // For example, the server has ended a subscription by itself.
+            self.stats.stray_replies.add(1);
+            return Err(Failure::Invalid);
+        };
+        if let Some(next) = up.pending_replies.front_mut() {
+            next.deadline_us = next.deadline_us.max(answered.deadline_us);
+        }
+        self.update_client(id, |client, upstreams| {
+            subscriptions::take_reply(client, upstreams, piece);
+        });
+        Ok(length)
+    }
+}
+
+/// Gives a subscriber a message, or the next piece of a large one.
+fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool) {
+    let Some(started_seq) = message_seq(client, upstream).map(|seq| *seq) else {
+        return;
+    };
+    // A message in RESP3 differs from one in RESP2 only in its first byte.
+    let first_byte = if client.session.resp3 { b">" } else { b"*" };
+
+    let seq = match started_seq {
+        Some(seq) => {
+            client.reply_piece(seq, piece, is_last);
+            seq
+        }
+        // Further messages would keep the connection from being closed.
+        None if client.ending != Ending::Open => return,
+        None if is_last && client.takes_messages_at_once() => {
+            client.out.extend(first_byte);
+            return client.out.extend(&piece[1..]);
+        }
+        None => {
+            let seq = client.expect_reply();
+            client.reply_piece(seq, first_byte, false);
+            client.reply_piece(seq, &piece[1..], is_last);
+            seq
+        }
+    };
+    if let Some(message_seq) = message_seq(client, upstream) {
+        *message_seq = (!is_last).then_some(seq);
+    }
+}
+
+/// Where a subscriber notes the large message that arrives on this connection.
+fn message_seq(client: &mut Client, upstream: u32) -> Option<&mut Option<u64>> {
+    let mut links = client.subscriber.as_mut()?.links.iter_mut();
+    let link = links.find(|link| link.upstream == upstream)?;
+    Some(&mut link.message_seq)
+}

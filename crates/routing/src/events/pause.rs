@@ -1,0 +1,31 @@
+//! Holds the requests of all clients while the proxy is paused.
+//!
+//! A pause sets each client's limit for requests without a reply to 0. That limit is checked for every request
+//! anyway, so the code that handles requests needs no check for a pause. Held requests wait in the buffers of the
+//! kernel, and their timeout begins when they are sent to a server. A large request that is being passed on is
+//! read to its end.
+
+use super::{Core, list_for_resume};
+use crate::limits::IN_FLIGHT_MAX;
+
+impl Core {
+    /// Handles no further request until [`Core::release_requests`]. Replies are still delivered.
+    pub fn hold_requests(&mut self) {
+        self.holds_requests = true;
+        for (_, client) in &mut self.clients {
+            client.in_flight_max = 0;
+        }
+    }
+
+    /// Ends [`Core::hold_requests`], and lists the clients that wait in [`Core::take_clients_to_resume`].
+    pub fn release_requests(&mut self) {
+        if !self.holds_requests {
+            return;
+        }
+        self.holds_requests = false;
+        for (_, client) in &mut self.clients {
+            client.in_flight_max = IN_FLIGHT_MAX;
+            list_for_resume(client, &mut self.clients_to_resume);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Takes the redirects of a Redis Cluster out of the replies, and starts the retries.
+
+use std::collections::HashSet;
+
+use super::{Core, list_for_flush, list_for_resume};
+use crate::connection::upstream::{PendingReply, ReplyTarget};
+use crate::failure::Failure;
+use crate::limits::NEVER;
+use crate::redis::redirects::{keep, read};
+use crate::redis::resend::follow;
+use crate::redis::watch;
+use crate::state::ownership::Purpose;
+use crate::state::redirects::Refused;
+use crate::state::replay_buffer::KeptRequest;
+use crate::state::request::{ClientId, ExpectedReply};
+
+// === impl Core ===
+
+impl Core {
+    /// Looks at the complete reply of a node to a request that was kept. Returns whether the reply is a redirect, which
+    /// the client must not get.
+    #[inline]
+    pub(super) fn take_redirect(
+        &mut self,
+        upstream: u32,
+        pending: PendingReply,
+        reply: &[u8],
+    ) -> bool {
+        let is_error = reply.first() == Some(&b'-');
+        if !is_error && self.upstreams.redirected_clients.is_empty() {
+            let up = &mut self.upstreams.connections[upstream as usize];
+            up.kept.discard(pending.kept_bytes);
+            return false;
+        }
+        self.take_possible_redirect(upstream, pending, reply)
+    }
+
+    #[cold]
+    fn take_possible_redirect(
+        &mut self,
+        upstream: u32,
+        pending: PendingReply,
+        reply: &[u8],
+    ) -> bool {
+        let up = &mut self.upstreams.connections[upstream as usize];
+        let request = up.kept.take(pending.kept_bytes);
+        let ReplyTarget::Client { id, seq, fragment } = pending.target else {
+            return false;
+        };
+        // A node refuses the commands of a transaction one by one, and then `EXEC` with another error.
+        let earlier_error = up.unread_error.clone().filter(|_| reply.starts_with(b"-"));
+        let purpose = up.owner.as_ref().map(|owner| owner.purpose);
+        let error = earlier_error.as_deref().unwrap_or(reply);
+        let Some(redirect) = read(&self.upstreams, upstream, error) else {
+            self.fail_overtaken_requests(id, seq, &request);
+            return false;
+        };
+
+        let up = &mut self.upstreams.connections[upstream as usize];
+        up.unread_error = None;
+        up.server.answered();
+        if purpose.is_some() {
+            self.upstreams.close_own(upstream);
+        }
+        let refused = Refused {
+            expected: ExpectedReply {
+                seq,
+                fragment,
+                kind: pending.kind,
+            },
+            request,
+            purpose,
+            redirect,
+        };
+        self.update_client(id, |client, upstreams| match purpose {
+            Some(Purpose::Finishing) => client.reply(seq, watch::conflict(client)),
+            Some(Purpose::Watching) => watch::redirected(client, upstreams, refused),
+            _ => {
+                client.blocked = None;
+                let parts = refused.split_by_key(client);
+                for part in parts.unwrap_or_else(|| vec![refused]) {
+                    keep(client, upstreams, part);
+                }
+            }
+        });
+        true
+    }
+
+    /// Gives up refused requests if a later request for one of their keys was executed. This needs a node that gets a
+    /// slot between two requests of a pipeline.
+    fn fail_overtaken_requests(&mut self, id: ClientId, seq: u64, executed: &KeptRequest) {
+        self.update_client(id, |client, upstreams| {
+            let Some(redirects) = &mut client.redirects else {
+                return;
+            };
+            let keys: HashSet<&[u8]> = executed.keys().collect();
+            let is_overtaken = |each: &mut Refused| {
+                each.expected.seq < seq && each.request.keys().any(|key| keys.contains(key))
+            };
+            let overtaken: Vec<Refused> = redirects.refused.extract_if(.., is_overtaken).collect();
+            for refused in overtaken {
+                refused.fail(client, upstreams, Failure::SlotIsMoving);
+            }
+        });
+    }
+
+    /// Sends the refused requests of all clients that are ready for another attempt.
+    #[cold]
+    pub(super) fn follow_redirects(&mut self) {
+        self.next_retry_us = NEVER;
+        for id in std::mem::take(&mut self.upstreams.redirected_clients) {
+            let client = self.clients.get_mut(id.index as usize);
+            let Some(client) = client.filter(|client| client.id == id) else {
+                continue;
+            };
+            let has_changed = follow(client, &mut self.upstreams);
+            if let Some(redirects) = &client.redirects
+                && !redirects.refused.is_empty()
+            {
+                self.upstreams.redirected_clients.push(id);
+                let retry_at_us = redirects.retry_at_us.unwrap_or(NEVER);
+                self.next_retry_us = self.next_retry_us.min(retry_at_us);
+            }
+            if has_changed {
+                self.upstreams.account_requests(client);
+                list_for_flush(client, &mut self.clients_to_flush);
+                list_for_resume(client, &mut self.clients_to_resume);
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Replaces the pools of a running core.
+//!
+//! Clients stay connected if their pool stays. A connection to a server stays if the server has the same
+//! name and address as before, and the login is the same. Other connections finish the requests that
+//! were sent, and close. A connection that a client has for itself stays until its keys move to another server.
+
+use std::sync::Arc;
+
+use super::{Core, list_for_flush};
+use crate::client::Ending;
+use crate::connection::upstream::ConnectionState;
+use crate::counters::ServerStats;
+use crate::ejection::Server;
+use crate::pool::{Pool, PoolPlan};
+
+impl Core {
+    /// Serves the pools in `plans`, and no others. Returns the index that each pool has in the core, in
+    /// the order of `plans`.
+    pub fn reload(&mut self, plans: Vec<PoolPlan>, seed: u64) -> Vec<usize> {
+        let mut indices = Vec::with_capacity(plans.len());
+        for plan in plans {
+            let index = match self.find_pool(&plan) {
+                Some(index) => {
+                    self.replace_pool(index, plan, seed);
+                    index
+                }
+                None => self.add_pool(plan, seed),
+            };
+            indices.push(index);
+        }
+        for index in 0..self.upstreams.pools.len() {
+            if !indices.contains(&index) && self.upstreams.pools[index].is_some() {
+                self.remove_pool(index);
+            }
+        }
+        indices
+    }
+
+    /// Finds the pool whose clients can stay connected when it gets this plan.
+    fn find_pool(&self, plan: &PoolPlan) -> Option<usize> {
+        self.upstreams.pools.iter().position(|pool| {
+            pool.as_ref().is_some_and(|pool| {
+                !pool.is_removed
+                    && pool.plan.conf.name == plan.conf.name
+                    && pool.plan.conf.protocol == plan.conf.protocol
+                    && pool.plan.conf.listen == plan.conf.listen
+            })
+        })
+    }
+
+    fn add_pool(&mut self, plan: PoolPlan, seed: u64) -> usize {
+        let pool = Some(Pool::new(plan, seed));
+        match self.upstreams.pools.iter().position(Option::is_none) {
+            Some(index) => {
+                self.upstreams.pools[index] = pool;
+                index
+            }
+            None => {
+                self.upstreams.pools.push(pool);
+                self.upstreams.pools.len() - 1
+            }
+        }
+    }
+
+    /// Gives a pool a new plan, and keeps the connections that fit the plan.
+    fn replace_pool(&mut self, index: usize, plan: PoolPlan, seed: u64) {
+        let old_pool = self.upstreams.pool(index);
+        let keeps_connections = has_same_login(&old_pool.plan, &plan);
+        let keeps_database = old_pool.plan.conf.redis_db == plan.conf.redis_db;
+        let old_servers = old_pool.plan.health.servers.clone();
+        let old_connections: Vec<_> = (0..old_servers.len())
+            .map(|server| old_pool.take_connections(server))
+            .collect();
+        let mut pool = Pool::new(plan, seed);
+        pool.clients = old_pool.clients;
+        let timeout_us = pool.timeout_us;
+
+        let mut abandoned = Vec::new();
+        for (connections, server) in old_connections.into_iter().zip(&old_servers) {
+            let new_index = position_of(&pool.plan.health.servers, server);
+            let Some(new_index) = new_index.filter(|_| keeps_connections) else {
+                abandoned.extend(connections.all());
+                continue;
+            };
+            for upstream in connections.all() {
+                let up = &mut self.upstreams.connections[upstream as usize];
+                up.server_index = Some(new_index);
+                up.timeout_us = timeout_us;
+                let stats = Arc::clone(&pool.plan.counters.servers[new_index]);
+                if up.state == ConnectionState::Up {
+                    move_open_connection(&up.stats, &stats);
+                }
+                up.stats = stats;
+            }
+            pool.connections[new_index] = connections;
+        }
+
+        let clients = u64::from(pool.clients);
+        pool.plan.counters.pool.client_connections.set(clients);
+        self.upstreams.pools[index] = Some(pool);
+        self.wait_for_earlier_replies(index);
+        self.abandon_connections(index, &abandoned, keeps_connections);
+        if keeps_database {
+            self.check_own_connections(index);
+        } else {
+            self.end_own_connections(|up| up.pool == index);
+        }
+    }
+
+    /// Moves the requests for a server whose address has changed to new connections. The old ones finish
+    /// the requests that were sent, and close.
+    pub fn leave_address(&mut self, server: &Arc<Server>) {
+        let mut abandoned = Vec::new();
+        for (upstream, up) in &self.upstreams.connections {
+            if Arc::ptr_eq(&up.server, server) {
+                abandoned.push(upstream as u32);
+            }
+        }
+        for index in 0..self.upstreams.pools.len() {
+            let Some(pool) = &mut self.upstreams.pools[index] else {
+                continue;
+            };
+            let Some(server_index) = position_of(&pool.plan.health.servers, server) else {
+                continue;
+            };
+            pool.take_connections(server_index);
+            self.wait_for_earlier_replies(index);
+            self.abandon_connections(index, &abandoned, true);
+        }
+        self.end_own_connections(|up| Arc::ptr_eq(&up.server, server));
+    }
+
+    /// Lets each client of a pool wait for the replies to its earlier requests before the next request is
+    /// sent. The next request may take another connection and would overtake them.
+    fn wait_for_earlier_replies(&mut self, pool: usize) {
+        for (_, client) in &mut self.clients {
+            if client.pool == pool {
+                client.barrier = true;
+            }
+        }
+    }
+
+    /// Takes connections away from the servers of a pool: those in `abandoned`, those whose server is no
+    /// longer in the pool, and all of them without `keeps_others`. They close when they are idle.
+    fn abandon_connections(&mut self, pool_index: usize, abandoned: &[u32], keeps_others: bool) {
+        let pool = self.upstreams.pools[pool_index].as_ref();
+        let servers = pool.map_or(&[][..], |pool| &pool.plan.health.servers[..]);
+        let mut idle = Vec::new();
+        for (upstream, up) in &mut self.upstreams.connections {
+            if up.pool != pool_index || up.is_closed {
+                continue;
+            }
+            let is_kept = keeps_others
+                && up.server_index.is_some()
+                && !abandoned.contains(&(upstream as u32));
+            // The index may have changed. `replace_pool` has not updated the connections that large
+            // requests use alone, because the pool has no list of them.
+            up.server_index = position_of(servers, &up.server).filter(|_| is_kept);
+            if up.server_index.is_none() && up.is_idle() {
+                idle.push(upstream as u32);
+            }
+        }
+        for upstream in idle {
+            self.upstreams.close_upstream(upstream);
+        }
+    }
+
+    /// Removes a pool that is not in the configuration any more. Its clients get the replies to the
+    /// requests that they have sent, and are disconnected.
+    fn remove_pool(&mut self, index: usize) {
+        for (_, client) in &mut self.clients {
+            if client.pool == index {
+                client.end(Ending::AfterReplies);
+                list_for_flush(client, &mut self.clients_to_flush);
+            }
+        }
+
+        let pool = self.upstreams.pool(index);
+        pool.is_removed = true;
+        for server in 0..pool.server_count() {
+            pool.take_connections(server);
+        }
+        self.abandon_connections(index, &[], false);
+        self.end_own_connections(|up| up.pool == index);
+        self.drop_pool_if_unused(index);
+    }
+
+    /// Frees the place of a removed pool when it has no clients and no connections left.
+    pub(super) fn drop_pool_if_unused(&mut self, index: usize) {
+        let pool = self.upstreams.pools[index].as_ref();
+        if !pool.is_some_and(|pool| pool.is_removed) {
+            return;
+        }
+        let mut connections = self.upstreams.connections.iter();
+        let mut clients = self.clients.iter();
+        let is_used = connections.any(|(_, up)| up.pool == index)
+            || clients.any(|(_, client)| client.pool == index);
+        if !is_used {
+            self.upstreams.pools[index] = None;
+        }
+    }
+}
+
+/// Whether connections to the servers begin with the same commands under both plans, and each server has
+/// the same number of them.
+fn has_same_login(old: &PoolPlan, new: &PoolPlan) -> bool {
+    old.conf.redis_db == new.conf.redis_db
+        && old.conf.redis_auth == new.conf.redis_auth
+        && old.conf.redis_user == new.conf.redis_user
+        && old.conf.server_user == new.conf.server_user
+        && old.conf.server_password_file.is_some() == new.conf.server_password_file.is_some()
+        && old.conf.tls == new.conf.tls
+        && old.conf.cluster == new.conf.cluster
+        && old.conf.resp3 == new.conf.resp3
+        && old.connections_per_server == new.connections_per_server
+}
+
+/// Finds the index of a server. A server that stays in the configuration keeps its `Arc`.
+fn position_of(servers: &[Arc<Server>], server: &Arc<Server>) -> Option<usize> {
+    servers.iter().position(|other| Arc::ptr_eq(other, server))
+}
+
+/// Counts an open connection in other statistics than before.
+fn move_open_connection(from: &ServerStats, to: &ServerStats) {
+    if !std::ptr::eq(from, to) {
+        from.server_connections.sub(1);
+        to.server_connections.add(1);
+    }
+}

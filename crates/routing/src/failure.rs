@@ -1,0 +1,126 @@
+//! The reasons for which a request fails, and the errors that clients get.
+
+use cache_protocol::Protocol;
+
+/// Errors of Redis servers that cannot serve any request at present.
+const OVERLOAD_ERRORS: [&[u8]; 3] = [b"-OOM", b"-BUSY ", b"-LOADING"];
+
+/// Why a request has failed. Where nutcracker has an error, the text is the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+pub enum Failure {
+    /// The server refuses connections, or every server is ejected.
+    #[error("Connection refused")]
+    Refused,
+    /// The server did not reply within the timeout of the pool.
+    #[error("Connection timed out")]
+    TimedOut,
+    /// The server reset the connection.
+    #[error("Connection reset by peer")]
+    Reset,
+    /// The server closed the connection while the proxy was writing.
+    #[error("Broken pipe")]
+    BrokenPipe,
+    /// The reply of the server is not valid in the protocol, or no request was waiting for it.
+    #[error("Invalid argument")]
+    Invalid,
+    /// The host name of the server has no address, or the server is ejected in a pool with
+    /// `eject_mode: fail_fast`.
+    #[error("Host is down")]
+    HostDown,
+    /// There is no route to the server.
+    #[error("No route to host")]
+    Unreachable,
+    /// The server closed the connection.
+    #[error("unknown")]
+    Closed,
+    /// Too many requests, or too many bytes, wait for the server.
+    #[error("too many requests are waiting for this server; try again later")]
+    QueueFull,
+    /// The connections of the worker hold more memory than `--memory-max` allows.
+    #[error("the proxy has reached its memory limit; try again later")]
+    OutOfMemory,
+    /// The clients of the pool have as many connections for themselves as `own_connections` allows.
+    #[error(
+        "too many clients block, watch or subscribe; try again later, or raise the pool's own_connections"
+    )]
+    NoOwnConnection,
+    /// A reload or an ejection has given the keys of a waiting command to another server.
+    #[error(
+        "the key has moved to another server while the command was waiting; send the command again"
+    )]
+    Moved,
+    /// The nodes of a cluster have refused the request with redirects until its timeout.
+    #[error(
+        "the request was not executed, because its slot is moving in the cluster; send it again"
+    )]
+    SlotIsMoving,
+    /// The memcached server has no meta commands, or has those of an early version: it would read the value
+    /// of `ms` as commands, or reply more than once.
+    #[error("the memcached server of this key is too old for meta commands")]
+    TooOld,
+    /// The server refused the password, user, database or protocol version when the proxy connected.
+    #[error("the server refused the password, user or database of its pool")]
+    Handshake,
+    /// No Sentinel has named the primary yet.
+    #[error("no Sentinel has named the primary of this pool; the log of the proxy has the reason")]
+    NoPrimary,
+    /// The proxy has closed the connection, because Sentinel or the cluster names another primary.
+    #[error("the server of this request was replaced by another primary before it replied")]
+    Replaced,
+    /// No trusted authority has signed the certificate of the server.
+    #[error("TLS failed: the certificate of the server is not trusted; check tls.ca")]
+    TlsUntrusted,
+    /// The certificate of the server is made out to another host.
+    #[error("TLS failed: the certificate of the server is for another name; check tls.server_name")]
+    TlsWrongName,
+    /// The present time is outside the dates of the server's certificate.
+    #[error("TLS failed: the certificate of the server has expired or is not valid yet")]
+    TlsExpired,
+    /// The server refuses the certificate of the proxy, or the lack of one.
+    #[error("TLS failed: the server wants a valid client certificate; check tls.cert and tls.key")]
+    TlsClientCertificate,
+    /// The server has not answered the TLS handshake with TLS.
+    #[error("TLS failed: the server does not answer the handshake; check that its port has TLS")]
+    TlsMissing,
+    /// TLS has failed for any other reason.
+    #[error("TLS failed; the log of the proxy has the reason")]
+    Tls,
+    /// The server speaks TLS, and the pool does not.
+    #[error("the server expects TLS; set the key tls in its pool")]
+    TlsExpected,
+}
+
+impl From<&std::io::Error> for Failure {
+    fn from(error: &std::io::Error) -> Self {
+        use std::io::ErrorKind as Kind;
+        match error.kind() {
+            Kind::ConnectionReset => Failure::Reset,
+            Kind::BrokenPipe => Failure::BrokenPipe,
+            Kind::TimedOut => Failure::TimedOut,
+            Kind::HostUnreachable | Kind::NetworkUnreachable => Failure::Unreachable,
+            Kind::InvalidInput => Failure::Invalid,
+            _ => Failure::Refused,
+        }
+    }
+}
+
+impl Failure {
+    /// The error reply for a client.
+    pub(crate) fn reply(self, protocol: Protocol) -> String {
+        match protocol {
+            Protocol::Redis => format!("-ERR {self}\r\n"),
+            Protocol::Memcache => format!("SERVER_ERROR {self}\r\n"),
+        }
+    }
+}
+
+/// Whether a server says with this reply that it cannot serve any request at present.
+#[inline]
+pub(crate) fn is_overload_error(reply: &[u8]) -> bool {
+    reply.first() == Some(&b'-') && OVERLOAD_ERRORS.iter().any(|error| reply.starts_with(error))
+}
+
+/// Whether a reply is an error after which another server may be the primary.
+pub(crate) fn is_error_of_former_primary(reply: &[u8]) -> bool {
+    reply.starts_with(b"-READONLY ") || reply.starts_with(b"-CLUSTERDOWN ")
+}

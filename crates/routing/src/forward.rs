@@ -1,0 +1,196 @@
+//! Sends requests to servers, for both protocols, and replies with an error when that fails.
+
+use cache_protocol::Protocol;
+use cache_protocol::memcache::ReplyKind;
+
+use crate::client::{Client, Ending};
+use crate::connection::upstreams::Upstreams;
+use crate::failure::Failure;
+use crate::state::fragments::{Merge, MergedReply};
+use crate::state::request::{ExpectedReply, Sender};
+use crate::state::split::{QueuedFragment, SplitPlan, Target};
+
+/// Describes the client of a request to [`Upstreams::send`].
+#[inline]
+pub(crate) fn sender(client: &Client, request_bytes: usize) -> Sender {
+    Sender {
+        id: client.id,
+        pool: client.pool,
+        resp3: client.session.resp3,
+        request_bytes,
+    }
+}
+
+/// Sends a request to `server` as the client has written it. The client gets an error if `server` is
+/// one, or if sending fails.
+#[inline]
+pub(crate) fn forward_to(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    server: Result<usize, Failure>,
+    frame: &[u8],
+    kind: ReplyKind,
+) {
+    let seq = client.expect_reply();
+    let sent = upstreams
+        .check_memory_budget()
+        .and(server)
+        .and_then(|server| {
+            let expected = ExpectedReply::whole(seq, kind);
+            upstreams.send(sender(client, frame.len()), server, Some(expected), |out| {
+                out.extend_from_slice(frame)
+            })
+        });
+    if let Err(failure) = sent {
+        fail(client, upstreams, seq, failure);
+    }
+}
+
+/// Replies with an error to request `seq`, which could not be sent to a server.
+#[cold]
+pub(crate) fn fail(client: &mut Client, upstreams: &mut Upstreams, seq: u64, failure: Failure) {
+    let counters = &upstreams.pool(client.pool).plan.counters;
+    counters.pool.forward_error.add(1);
+    client.fail(seq, failure.reply(client.protocol).as_bytes());
+}
+
+/// Takes an error as the reply to a fragment of a request, which could not be sent to its server.
+#[cold]
+pub(crate) fn fail_fragment(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    expected: ExpectedReply,
+    failure: Failure,
+) {
+    let counters = &upstreams.pool(client.pool).plan.counters;
+    counters.pool.forward_error.add(1);
+    let error = failure.reply(client.protocol);
+    client.fragment_failed(expected.seq, expected.fragment, error.as_bytes());
+}
+
+/// Sends a request to all these servers. The client gets one reply, or none with `noreply`.
+pub(crate) fn send_to_all(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    servers: &[usize],
+    frame: &[u8],
+    noreply: bool,
+) {
+    let strict = upstreams.pool(client.pool).strict;
+    let seq = if noreply {
+        client.sends_noreply = true;
+        None
+    } else {
+        let merged = MergedReply::new(Merge::Least, strict, servers.len() as u16, Vec::new());
+        Some(client.expect_merged(merged))
+    };
+    send_merged(client, upstreams, servers, frame, seq);
+}
+
+/// Sends a request to all these servers. Their replies are the fragments of reply `seq`, if there is one.
+pub(crate) fn send_merged(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    servers: &[usize],
+    frame: &[u8],
+    seq: Option<u64>,
+) {
+    let has_memory = upstreams.check_memory_budget();
+    for (fragment, &server) in servers.iter().enumerate() {
+        let expected = seq.map(|seq| ExpectedReply {
+            seq,
+            fragment: fragment as u16,
+            kind: ReplyKind::Line,
+        });
+        let sent = has_memory.and_then(|()| {
+            upstreams.send(sender(client, frame.len()), server, expected, |out| {
+                out.extend_from_slice(frame)
+            })
+        });
+        if let (Err(failure), Some(expected)) = (sent, expected) {
+            fail_fragment(client, upstreams, expected, failure);
+        }
+    }
+}
+
+/// Sends the beginning of each fragment of request `seq`, which `begin` writes. The caller appends the
+/// keys next. Fragments that cannot be sent make the request fail.
+pub(crate) fn send_fragments(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    mut plan: SplitPlan,
+    request_bytes: usize,
+    seq: u64,
+    kind: ReplyKind,
+    begin: impl Fn(&mut Vec<u8>, &Target),
+) -> SplitPlan {
+    let sender = sender(client, request_bytes);
+    // A request that is refused for lack of memory must not be executed in part.
+    let mut servers = plan
+        .fragments
+        .iter()
+        .filter_map(|target| target.server.ok());
+    let has_memory = upstreams
+        .check_memory_budget()
+        .and_then(|()| servers.try_for_each(|server| upstreams.check_queue_of(sender, server)));
+
+    for (fragment, target) in plan.fragments.iter_mut().enumerate() {
+        let expected = ExpectedReply {
+            seq,
+            fragment: fragment as u16,
+            kind,
+        };
+        let sent = has_memory.and(target.server).and_then(|server| {
+            upstreams.send_unchecked(sender, server, Some(expected), |out| begin(out, target))
+        });
+        match sent {
+            Ok(upstream) => {
+                target.queued = Some(QueuedFragment {
+                    upstream,
+                    out_bytes: upstreams.connections[upstream as usize].out.len(),
+                });
+            }
+            Err(failure) => fail_fragment(client, upstreams, expected, failure),
+        }
+    }
+    plan
+}
+
+/// The result of handling a complete request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum Handled {
+    /// The request was sent to its servers, or answered.
+    Done,
+    /// The request stays unread until the client has the replies to its earlier requests, and is not held.
+    Later,
+}
+
+/// Closes the connection of a client after an error reply that the client does not expect. Otherwise it
+/// could take later replies for those to other requests, or its next requests could have another effect.
+#[cold]
+pub(crate) fn close_after_error(client: &mut Client, upstreams: &mut Upstreams) {
+    let pool = upstreams.pool(client.pool);
+    pool.plan.counters.pool.client_err.add(1);
+    client.end(Ending::AfterReplies);
+}
+
+/// Replies with an error to bytes that are not valid in the protocol, and closes the connection,
+/// because the proxy cannot find the beginning of the next request.
+///
+/// A strict pool closes at once, as nutcracker does. Replies that were not sent are lost.
+pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reason: &str) {
+    upstreams.stats.protocol_errors.add(1);
+    let pool = upstreams.pool(client.pool);
+    pool.plan.counters.pool.client_err.add(1);
+    if pool.strict {
+        client.end(Ending::Now);
+        return;
+    }
+    let reply = match client.protocol {
+        Protocol::Redis => format!("-ERR Protocol error: {reason}\r\n"),
+        Protocol::Memcache => format!("CLIENT_ERROR {reason}\r\n"),
+    };
+    client.answer(reply.as_bytes());
+    client.end(Ending::AfterReplies);
+}

@@ -1,0 +1,257 @@
+//! Handles the requests of memcached clients: sends each to its servers, or replies with an error.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cache_protocol::Span;
+use cache_protocol::memcache::{Line, ReplyKind, Verb};
+
+use crate::client::{Client, Ending};
+use crate::connection::upstreams::Upstreams;
+use crate::forward::{fail, forward_to, refuse_bytes, send_fragments, send_to_all, sender};
+use crate::pool::PoolPlan;
+use crate::refusal::NOT_HTTP;
+use crate::state::fragments::{Merge, MergedReply};
+use crate::state::request::ExpectedReply;
+use crate::state::scanner::Scanner;
+
+/// The command `version` goes to the server of this key, as in nutcracker.
+const PLACEHOLDER: &[u8] = b"placeholder";
+/// The command `mn`, which is sent after each quiet meta command. A server may not reply to a quiet command, but it
+/// always replies to `mn`, so the proxy knows when the reply is complete.
+const END_MARK: &[u8] = b"mn\r\n";
+
+/// Handles one complete request.
+#[inline]
+pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8]) {
+    let Scanner::Memcache(scanner) = &mut client.scanner else {
+        return;
+    };
+    let Some(line) = scanner.line() else { return };
+    if upstreams.pool(client.pool).strict && line.strict_closes {
+        let counters = &upstreams.pool(client.pool).plan.counters;
+        counters.pool.client_err.add(1);
+        return client.end(Ending::Now);
+    }
+    let keys = std::mem::take(&mut scanner.keys);
+    handle_line(client, upstreams, frame, line, &keys);
+    if let Scanner::Memcache(scanner) = &mut client.scanner {
+        scanner.keys = keys;
+    }
+}
+
+/// Handles a request whose command line was parsed. `keys` has the places of its keys in `frame`.
+#[inline]
+fn handle_line(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    frame: &[u8],
+    line: Line,
+    keys: &[Span],
+) {
+    let kind = reply_kind(line.verb);
+    // Since version 1.6.40, memcached does not accept spaces before a command.
+    let request = frame.trim_ascii_start();
+    match line.verb {
+        Verb::Get | Verb::GetAndTouch if keys.len() > 1 => {
+            split(client, upstreams, frame, request, keys);
+        }
+        Verb::Meta { .. } if line.base64_key => {
+            let key = decode_key(keys[0].of(frame));
+            forward(client, upstreams, &key, request, kind, false);
+        }
+        Verb::Get | Verb::GetAndTouch | Verb::Store | Verb::Single | Verb::Meta { .. } => {
+            forward(
+                client,
+                upstreams,
+                keys[0].of(frame),
+                request,
+                kind,
+                line.noreply,
+            );
+        }
+        Verb::DeleteNoreply => {
+            // The client wants to delete the key `noreply`. Since version 1.6.40, memcached does not reply if
+            // `noreply` is the last word. It accepts and ignores a 0 after the key, so the proxy adds one.
+            forward(
+                client,
+                upstreams,
+                b"noreply",
+                b"delete noreply 0\r\n",
+                kind,
+                false,
+            );
+        }
+        Verb::Version => forward(client, upstreams, PLACEHOLDER, request, kind, false),
+        Verb::MetaNop => client.answer(b"MN\r\n"),
+        Verb::FlushAll if upstreams.pool(client.pool).plan.conf.flush_all => {
+            let servers: Vec<usize> = (0..upstreams.pool(client.pool).server_count()).collect();
+            send_to_all(client, upstreams, &servers, request, line.noreply);
+        }
+        Verb::FlushAll => {
+            log_flush_all(&upstreams.pool(client.pool).plan);
+            answer(
+                client,
+                line.noreply,
+                b"CLIENT_ERROR flush_all is turned off; the pool needs the setting flush_all: true\r\n",
+            );
+        }
+        Verb::Verbosity => answer(client, line.noreply, b"OK\r\n"),
+        Verb::Stats => {
+            let stats = stats(upstreams, client.pool);
+            client.answer(stats.as_bytes());
+        }
+        Verb::Quit => client.end(Ending::AfterReplies),
+        Verb::Http => refuse_bytes(client, upstreams, NOT_HTTP),
+        Verb::Bad(error) => {
+            upstreams.stats.protocol_errors.add(1);
+            answer(client, line.noreply, format!("{error}\r\n").as_bytes());
+        }
+    }
+}
+
+/// Logs once for each pool that `flush_all` is turned off. Many clients send it with `noreply`, so they get no error.
+fn log_flush_all(plan: &PoolPlan) {
+    if !plan.health.has_logged_flush_all.swap(true, Relaxed) {
+        let pool = &plan.conf.name;
+        tracing::warn!(
+            target: "ambassador_proxy::routing::memcache",
+            pool,
+            "a client has sent flush_all, which is turned off; the pool needs the setting flush_all: true"
+        );
+    }
+}
+
+/// How the reply to a request ends, which depends on the command.
+#[inline]
+pub(crate) fn reply_kind(verb: Verb) -> ReplyKind {
+    match verb {
+        Verb::Get | Verb::GetAndTouch => ReplyKind::Values,
+        Verb::Meta { quiet: true } => ReplyKind::MetaQuiet,
+        Verb::Meta { quiet: false } => ReplyKind::Meta,
+        _ => ReplyKind::Line,
+    }
+}
+
+/// Decodes the key of a meta command from base64, so that `mg Zm9v b` asks the same server as `get foo`. If the key
+/// is not valid base64, any server can reply, because all of them refuse it.
+fn decode_key(key: &[u8]) -> Vec<u8> {
+    STANDARD.decode(key).unwrap_or_else(|_| key.to_vec())
+}
+
+/// Replies to a request without asking a server, unless the client has sent `noreply`.
+fn answer(client: &mut Client, noreply: bool, text: &[u8]) {
+    if !noreply {
+        client.answer(text);
+    }
+}
+
+/// Sends a request to the server of `key`, as the client has written it.
+#[inline]
+fn forward(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    key: &[u8],
+    frame: &[u8],
+    kind: ReplyKind,
+    noreply: bool,
+) {
+    let seq = (!noreply).then(|| client.expect_reply());
+    client.sends_noreply |= noreply;
+    let now_us = upstreams.now_us;
+    let server = upstreams
+        .check_memory_budget()
+        .and_then(|()| upstreams.pool(client.pool).locate(key, now_us));
+    let sent = server.and_then(|server| {
+        if matches!(kind, ReplyKind::Meta | ReplyKind::MetaQuiet) {
+            let is_set = frame.starts_with(b"ms");
+            upstreams.pool(client.pool).check_meta(server, is_set)?;
+        }
+        let expected = seq.map(|seq| ExpectedReply::whole(seq, kind));
+        upstreams.send(sender(client, frame.len()), server, expected, |out| {
+            out.extend_from_slice(frame);
+            if kind == ReplyKind::MetaQuiet {
+                out.extend_from_slice(END_MARK);
+            }
+        })
+    });
+    if let (Err(failure), Some(seq)) = (sent, seq) {
+        fail(client, upstreams, seq, failure);
+    }
+}
+
+/// Sends a `get` with several keys to the servers of its keys. `request` is `frame` without the spaces before the
+/// command.
+fn split(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    frame: &[u8],
+    request: &[u8],
+    keys: &[Span],
+) {
+    let plan = upstreams.split(client.pool, keys.iter().map(|key| key.of(frame)));
+    let strict = upstreams.pool(client.pool).strict;
+    if let Some(only) = plan.only(strict) {
+        let server = only.server;
+        upstreams.recycle_plan(plan);
+        return forward_to(client, upstreams, server, request, ReplyKind::Values);
+    }
+    let merged = MergedReply::new(
+        Merge::Values,
+        strict,
+        plan.fragments.len() as u16,
+        plan.order.clone(),
+    )
+    .with_keys(keys.iter().map(|key| key.of(frame)));
+    let seq = client.expect_merged(merged);
+    // All that is before the first key: the command, and the expiry time of `gat`.
+    let command = frame[..keys[0].start as usize].trim_ascii();
+    let plan = send_fragments(
+        client,
+        upstreams,
+        plan,
+        frame.len(),
+        seq,
+        ReplyKind::Values,
+        |out, _| {
+            out.extend_from_slice(command);
+        },
+    );
+    for (key, &fragment) in keys.iter().zip(&plan.order) {
+        if let Some(out) = upstreams.fragment_tail(&plan, fragment) {
+            out.push(b' ');
+            out.extend_from_slice(key.of(frame));
+        }
+    }
+    for fragment in 0..plan.fragments.len() {
+        if let Some(out) = upstreams.fragment_tail(&plan, fragment as u16) {
+            out.extend_from_slice(b"\r\n");
+        }
+    }
+    upstreams.finish_fragments(client.pool, plan);
+}
+
+/// The statistics of a pool, as a reply to memcached's command `stats`.
+fn stats(upstreams: &mut Upstreams, pool: usize) -> String {
+    let pool = upstreams.pool(pool);
+    let mut out = format!(
+        "STAT pid {}\r\nSTAT version {}\r\nSTAT pool {}\r\nSTAT curr_connections {}\r\n",
+        std::process::id(),
+        env!("CARGO_PKG_VERSION"),
+        pool.plan.conf.name,
+        pool.clients,
+    );
+    for (server, stats) in pool
+        .plan
+        .conf
+        .servers
+        .iter()
+        .zip(&pool.plan.counters.servers)
+    {
+        let label = &server.label;
+        out += &format!("STAT {label}:requests {}\r\n", stats.requests.get());
+        out += &format!("STAT {label}:responses {}\r\n", stats.responses.get());
+    }
+    out + "END\r\n"
+}

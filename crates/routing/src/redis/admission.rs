@@ -1,0 +1,122 @@
+//! Decides whether a client may send a Redis command in its present state.
+
+use cache_protocol::commands::{Command, Local, Route, lookup};
+
+use crate::client::{Client, Ending};
+use crate::connection::upstreams::Upstreams;
+use crate::limits::COMMAND_NAME_BYTES_MAX;
+use crate::refusal::{NEEDS_KEY, unknown_command};
+
+/// Checks that the command is known, has the right number of arguments, and is allowed for this client. `args` is
+/// the number of arguments, the name included.
+///
+/// # Errors
+/// The reply for the client.
+#[inline]
+pub(crate) fn admit(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    name: &[u8],
+    args: usize,
+) -> Result<&'static Command, String> {
+    let strict = upstreams.pool(client.pool).strict;
+    let Some(command) = lookup(name).filter(|command| command.in_nutcracker || !strict) else {
+        return Err(unknown_command(name));
+    };
+    let has_valid_args = if strict {
+        command.takes_strict(args)
+    } else {
+        command.takes(args)
+    };
+    if !has_valid_args {
+        let name = command.name;
+        return Err(format!(
+            "-ERR wrong number of arguments for '{name}' command\r\n"
+        ));
+    }
+    let needs_no_login = matches!(
+        command.route,
+        Route::Local(Local::Auth | Local::Hello | Local::Quit | Local::Reset)
+    );
+    if !client.session.authenticated && !needs_no_login {
+        return Err("-NOAUTH Authentication required\r\n".to_owned());
+    }
+    if client.session.is_in_other_database {
+        return admit_in_other_database(command);
+    }
+    if client.subscriber.is_some() && !client.session.resp3 {
+        return admit_for_subscriber(command);
+    }
+    Ok(command)
+}
+
+/// Whether a server is asked about a command that [`admit`] has refused.
+#[cold]
+pub(crate) fn can_be_learnt(client: &Client, upstreams: &mut Upstreams, name: &[u8]) -> bool {
+    let session = &client.session;
+    let may_send_commands = session.authenticated
+        && !session.is_in_other_database
+        && (client.subscriber.is_none() || session.resp3);
+    may_send_commands
+        && !upstreams.pool(client.pool).strict
+        && name.len() <= COMMAND_NAME_BYTES_MAX
+        && lookup(name).is_none()
+}
+
+/// Refuses a command whose reply a subscriber could not tell from a message in RESP2. The text is that of Redis.
+#[cold]
+fn admit_for_subscriber(command: &'static Command) -> Result<&'static Command, String> {
+    match command.route {
+        Route::Subscribe(_)
+        | Route::Unsubscribe(_)
+        | Route::Local(Local::Ping | Local::Quit | Local::Reset) => Ok(command),
+        _ => Err(format!(
+            "-ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are \
+             allowed in this context\r\n",
+            command.name
+        )),
+    }
+}
+
+/// Whether the client could leave an error reply to this command unread, as the PHP library phpredis does. It would
+/// then take the error for the reply to its next request, and each later reply for that to another request.
+#[cold]
+pub(crate) fn leaves_error_unread(client: &Client, name: &[u8]) -> bool {
+    // phpredis sends none of these commands in a transaction.
+    let in_transaction = client.session.transaction.is_some();
+    let scans = [&b"scan"[..], b"hscan", b"sscan", b"zscan"];
+    !in_transaction && scans.iter().any(|scan| name.eq_ignore_ascii_case(scan))
+}
+
+/// Refuses a command because a `SELECT` before it was refused, unless this command can end that state.
+#[cold]
+fn admit_in_other_database(command: &'static Command) -> Result<&'static Command, String> {
+    let name = command.name;
+    if matches!(name, "select" | "reset" | "quit") {
+        return Ok(command);
+    }
+    Err(format!(
+        "-ERR '{name}' was not executed: the SELECT before it was refused; SELECT 0 goes back to the \
+         pool's database\r\n"
+    ))
+}
+
+/// Replies with an error. A strict pool closes the connection instead where nutcracker does.
+#[cold]
+pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &str) {
+    if closes(client, upstreams, refusal) {
+        let pool = upstreams.pool(client.pool);
+        pool.plan.counters.pool.client_err.add(1);
+        client.end(Ending::Now);
+        return;
+    }
+    client.answer(refusal.as_bytes());
+}
+
+/// Whether the connection is closed instead of replying with this error.
+pub(crate) fn closes(client: &Client, upstreams: &mut Upstreams, refusal: &str) -> bool {
+    let nutcracker_closes = refusal == NEEDS_KEY
+        || refusal.starts_with("-ERR unknown command")
+        || refusal.starts_with("-ERR wrong number of arguments");
+    upstreams.pool(client.pool).strict && nutcracker_closes
+}

@@ -1,0 +1,320 @@
+//! Replies to Redis commands that no single server can answer for the whole pool.
+
+use cache_protocol::commands::Local;
+use cache_protocol::keys::Arguments;
+use cache_protocol::resp::{push_bulk, push_header};
+use cache_protocol::{Span, decimal};
+
+use super::subscriptions;
+use super::watch::unwatch;
+use crate::client::{Client, Ending};
+use crate::connection::dedicated::close_subscriptions;
+use crate::connection::upstreams::Upstreams;
+use crate::ejection::Version;
+use crate::forward::{Handled, close_after_error};
+use crate::pool::PoolPlan;
+
+/// Longest name of a client, in bytes. The rest of a longer one is cut off.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Handles a command to which the proxy replies itself.
+pub(super) fn handle(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    local: Local,
+    args: Arguments<'_>,
+) -> Handled {
+    if client.subscriber.is_some() {
+        match local {
+            Local::Ping => return subscriptions::ping(client, upstreams, args.words(1).next()),
+            // A large message has to be complete before its connection is closed.
+            Local::Reset if client.in_flight() > 0 => return Handled::Later,
+            _ => {}
+        }
+    }
+    answer(client, upstreams, local, args.frame, args.spans);
+    Handled::Done
+}
+
+/// Replies to a command without asking a server.
+fn answer(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    local: Local,
+    frame: &[u8],
+    args: &[Span],
+) {
+    let arg = |at: usize| args.get(at).map(|span| span.of(frame));
+    let strict = upstreams.pool(client.pool).strict;
+    let mut out = Vec::new();
+    match local {
+        Local::Ping => match arg(1) {
+            None => out.extend_from_slice(b"+PONG\r\n"),
+            Some(text) => push_bulk(&mut out, text),
+        },
+        Local::Echo => push_bulk(&mut out, arg(1).unwrap_or_default()),
+        Local::Quit => {
+            if !strict {
+                client.answer(b"+OK\r\n");
+            }
+            return client.end(Ending::AfterReplies);
+        }
+        Local::Auth => {
+            let (user, password) = match arg(2) {
+                Some(password) => (arg(1), password),
+                None => (None, arg(1).unwrap_or_default()),
+            };
+            let reply = match authenticate(client, upstreams, user, password) {
+                Ok(()) => "+OK\r\n",
+                Err(error) => error,
+            };
+            out.extend_from_slice(reply.as_bytes());
+        }
+        Local::Hello => {
+            let words: Vec<&[u8]> = args[1..].iter().map(|span| span.of(frame)).collect();
+            let previous_resp3 = client.session.resp3;
+            let result = hello(client, upstreams, &words);
+            // Requests in the other protocol take another connection. They must not overtake earlier ones.
+            client.barrier |= client.session.resp3 != previous_resp3;
+            match result {
+                Ok(()) => {
+                    let version = upstreams.pool(client.pool).plan.health.version();
+                    push_hello(&mut out, client, version);
+                }
+                Err(error) => out.extend_from_slice(error.as_bytes()),
+            }
+        }
+        Local::Client => {
+            client_command(client, arg(1).unwrap_or_default(), arg(2), &mut out);
+            if turns_replies_off(arg(1), arg(2)) {
+                // The client does not expect replies to its next requests, but would get them.
+                client.answer(&out);
+                return close_after_error(client, upstreams);
+            }
+        }
+        Local::Select => {
+            let database = upstreams.pool(client.pool).plan.conf.redis_db;
+            let requested = arg(1).and_then(decimal);
+            // Clients use the only database of a pool as number 0.
+            let is_served = requested == Some(0) || requested == Some(u64::from(database));
+            // The next commands are meant for the other database, so they are refused too. To close the connection
+            // would not be enough: some libraries connect again and continue in database 0.
+            client.session.is_in_other_database = !is_served;
+            let reply = if is_served {
+                "+OK\r\n"
+            } else {
+                "-ERR DB index is out of range\r\n"
+            };
+            out.extend_from_slice(reply.as_bytes());
+        }
+        Local::Info => push_bulk(&mut out, info(upstreams, client.pool).as_bytes()),
+        Local::Time => {
+            let micros = upstreams.wall_us();
+            push_header(&mut out, b'*', 2);
+            push_bulk(&mut out, (micros / 1_000_000).to_string().as_bytes());
+            push_bulk(&mut out, (micros % 1_000_000).to_string().as_bytes());
+        }
+        Local::Reset => {
+            client.barrier |= client.session.resp3;
+            unwatch(client, upstreams);
+            close_subscriptions(client, upstreams);
+            client.session = Default::default();
+            client.session.authenticated =
+                upstreams.pool(client.pool).plan.conf.redis_auth.is_none();
+            out.extend_from_slice(b"+RESET\r\n");
+        }
+        Local::Unwatch => {
+            unwatch(client, upstreams);
+            out.extend_from_slice(b"+OK\r\n");
+        }
+    }
+    client.answer(&out);
+}
+
+/// Checks the password of a client, and the user if one is given.
+///
+/// # Errors
+/// The reply for the client. Where nutcracker has an error, the text is the same.
+fn authenticate(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    user: Option<&[u8]>,
+    password: &[u8],
+) -> Result<(), &'static str> {
+    let conf = &upstreams.pool(client.pool).plan.conf;
+    let Some(expected) = &conf.redis_auth else {
+        if conf.server_password_file.is_some() {
+            // The application may still have the password that it needed without the proxy.
+            return Ok(());
+        }
+        return Err("-ERR Client sent AUTH, but no password is set\r\n");
+    };
+    let known_user = match user {
+        None => true,
+        Some(user) => user == conf.redis_user.as_deref().unwrap_or("default").as_bytes(),
+    };
+    // All bytes are compared, so that the duration does not tell how many of them were right.
+    let expected = expected.expose().as_bytes();
+    let differences = expected
+        .iter()
+        .zip(password)
+        .fold(0, |sum, (a, b)| sum | (a ^ b));
+    let is_right = known_user && expected.len() == password.len() && differences == 0;
+    client.session.authenticated = is_right;
+    if is_right {
+        Ok(())
+    } else if user.is_none() {
+        Err("-ERR invalid password\r\n")
+    } else {
+        Err("-WRONGPASS invalid username-password pair or user is disabled.\r\n")
+    }
+}
+
+/// Handles `HELLO [2|3 [AUTH user password] [SETNAME name]]`. `words` are the arguments after `HELLO`.
+///
+/// # Errors
+/// The reply for the client.
+fn hello(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    words: &[&[u8]],
+) -> Result<(), &'static str> {
+    let resp3 = match words.first() {
+        None => client.session.resp3,
+        Some(&b"2") => false,
+        Some(&b"3") if grants_resp3(&upstreams.pool(client.pool).plan) => true,
+        Some(version) if decimal(version).is_some() => {
+            return Err("-NOPROTO unsupported protocol version\r\n");
+        }
+        Some(_) => return Err("-ERR Protocol version is not an integer or out of range\r\n"),
+    };
+    let mut rest = words.get(1..).unwrap_or_default();
+    let mut name = None;
+    while !rest.is_empty() {
+        rest = match rest {
+            [word, user, password, rest @ ..] if word.eq_ignore_ascii_case(b"auth") => {
+                authenticate(client, upstreams, Some(user), password)?;
+                rest
+            }
+            [word, given, rest @ ..] if word.eq_ignore_ascii_case(b"setname") => {
+                name = Some(given[..given.len().min(NAME_BYTES_MAX)].to_vec());
+                rest
+            }
+            _ => return Err("-ERR syntax error in HELLO\r\n"),
+        };
+    }
+    if !client.session.authenticated {
+        return Err(
+            "-NOAUTH HELLO must be called with the client already authenticated, otherwise the \
+             HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
+             select the RESP protocol version at the same time\r\n",
+        );
+    }
+    client.session.resp3 = resp3;
+    if let Some(name) = name {
+        client.session.name = name;
+    }
+    Ok(())
+}
+
+/// Whether clients of a pool may use RESP3. Servers before Redis 6 only have RESP2.
+fn grants_resp3(plan: &PoolPlan) -> bool {
+    plan.conf.resp3 && plan.health.version() >= Version::new(6, 0, 0)
+}
+
+/// Appends the reply to `HELLO`: seven pairs of names and values.
+fn push_hello(out: &mut Vec<u8>, client: &Client, version: Version) {
+    let resp3 = client.session.resp3;
+    if resp3 {
+        push_header(out, b'%', 7)
+    } else {
+        push_header(out, b'*', 14)
+    }
+    let mut text = |key: &str, value: &str| {
+        push_bulk(out, key.as_bytes());
+        push_bulk(out, value.as_bytes());
+    };
+    text("server", "redis");
+    text("version", &version.to_string());
+    push_bulk(out, b"proto");
+    push_header(out, b':', if resp3 { 3 } else { 2 });
+    push_bulk(out, b"id");
+    push_header(out, b':', u64::from(client.id.generation));
+    let mut text = |key: &str, value: &str| {
+        push_bulk(out, key.as_bytes());
+        push_bulk(out, value.as_bytes());
+    };
+    text("mode", "standalone");
+    text("role", "master");
+    push_bulk(out, b"modules");
+    push_header(out, b'*', 0);
+}
+
+/// Whether the command is `CLIENT REPLY OFF` or `CLIENT REPLY SKIP`.
+fn turns_replies_off(subcommand: Option<&[u8]>, argument: Option<&[u8]>) -> bool {
+    is_word(subcommand, b"reply") && (is_word(argument, b"off") || is_word(argument, b"skip"))
+}
+
+/// Whether an argument is this word, in upper or lower case.
+fn is_word(argument: Option<&[u8]>, word: &[u8]) -> bool {
+    argument.is_some_and(|argument| argument.eq_ignore_ascii_case(word))
+}
+
+/// Handles `CLIENT` with the subcommands that libraries send when they connect. Servers get none of them.
+fn client_command(
+    client: &mut Client,
+    subcommand: &[u8],
+    argument: Option<&[u8]>,
+    out: &mut Vec<u8>,
+) {
+    let subcommand = subcommand.to_ascii_lowercase();
+    match (subcommand.as_slice(), argument) {
+        (b"setname", Some(name)) => {
+            client.session.name = name[..name.len().min(NAME_BYTES_MAX)].to_vec();
+            out.extend_from_slice(b"+OK\r\n");
+        }
+        (b"getname", None) if client.session.name.is_empty() => {
+            out.extend_from_slice(if client.session.resp3 {
+                b"_\r\n"
+            } else {
+                b"$-1\r\n"
+            });
+        }
+        (b"getname", None) => push_bulk(out, &client.session.name),
+        (b"id", None) => push_header(out, b':', u64::from(client.id.generation)),
+        (b"info", None) => {
+            let id = client.id.generation;
+            let resp = if client.session.resp3 { 3 } else { 2 };
+            let name = client.session.name.escape_ascii();
+            push_bulk(
+                out,
+                format!("id={id} name={name} db=0 resp={resp}\n").as_bytes(),
+            );
+        }
+        (b"setinfo", Some(_)) | (b"no-evict" | b"no-touch", Some(_)) => {
+            out.extend_from_slice(b"+OK\r\n");
+        }
+        _ => {
+            out.extend_from_slice(b"-ERR this CLIENT subcommand is not supported by the proxy\r\n")
+        }
+    }
+}
+
+/// The reply to `INFO`.
+fn info(upstreams: &mut Upstreams, pool: usize) -> String {
+    let pool = upstreams.pool(pool);
+    let conf = &pool.plan.conf;
+    let live = pool.plan.health.live().iter().filter(|&&live| live).count();
+    format!(
+        "# Server\r\nredis_version:{}\r\nredis_mode:standalone\r\n\
+         proxy:ambassador-proxy\r\nproxy_version:{}\r\nproxy_pool:{}\r\n\r\n\
+         # Clients\r\nconnected_clients:{}\r\n\r\n\
+         # Replication\r\nrole:master\r\n\r\n\
+         # Proxy\r\nservers:{}\r\nservers_live:{live}\r\n",
+        pool.plan.health.version(),
+        env!("CARGO_PKG_VERSION"),
+        conf.name,
+        pool.clients,
+        conf.servers.len(),
+    )
+}

@@ -1,0 +1,124 @@
+//! Redis commands that wait at the server, such as `BLPOP` and `WAIT`. Each gets a connection for itself.
+//!
+//! The timeout of the pool does not apply to their replies. The proxy keeps reading from a blocked client, to notice
+//! at once when it disconnects: the server must not take an element from a list for a client that is gone.
+
+use cache_protocol::keys::Key;
+use cache_protocol::resp::push_request;
+
+use super::multi_key::Server;
+use crate::client::Client;
+use crate::connection::dedicated;
+use crate::connection::dedicated::disconnect_blocked;
+use crate::connection::upstream::ReplyTarget;
+use crate::connection::upstreams::Upstreams;
+use crate::ejection::Version;
+use crate::failure::Failure;
+use crate::forward::{Handled, fail, sender};
+use crate::limits::NEVER;
+use crate::state::ownership::{Claim, Purpose};
+use crate::state::redirects::{Attempt, Refused};
+
+/// During a shutdown, a blocking command has at least this time for its reply, in µs. A command that finds an element
+/// replies at once, and the element would be lost if its client were disconnected then.
+pub(crate) const SHUTDOWN_WAIT_US_MIN: u64 = 500_000;
+
+/// Sends a blocking command to the `server` of its `keys`, which are parts of `frame`.
+pub(super) fn send(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    server: Server,
+    frame: &[u8],
+    keys: &[Key],
+) -> Handled {
+    send_after(client, upstreams, server, None, frame, keys)
+}
+
+/// Sends `WAIT` or `WAITAOF` to the only server of a pool.
+///
+/// These commands wait for the earlier writes of their connection, but the client's writes took other connections.
+/// So a command that replicas get too is sent first. A replica that has this command has all writes before it.
+pub(super) fn send_wait(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    server: Server,
+    frame: &[u8],
+) -> Handled {
+    // No pattern matches a sharded channel, so no subscriber sees this message. Before Redis 7, any command will do.
+    let version = upstreams.pool(client.pool).plan.health.version();
+    let marker: &[&[u8]] = if version >= Version::new(7, 0, 0) {
+        &[b"SPUBLISH", b"ambassador-proxy:wait", b""]
+    } else {
+        &[b"PING"]
+    };
+    send_after(client, upstreams, server, Some(marker), frame, &[])
+}
+
+/// Sends a blocking command, after the command `marker` if there is one.
+fn send_after(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    server: Server,
+    marker: Option<&[&[u8]]>,
+    frame: &[u8],
+    keys: &[Key],
+) -> Handled {
+    if client.in_flight() > 0 {
+        return Handled::Later;
+    }
+    if client.eof {
+        disconnect_blocked(client, upstreams);
+        return Handled::Done;
+    }
+
+    let sender = sender(client, frame.len());
+    let opened = server.and_then(|server| upstreams.open_own(sender, server, Purpose::Blocking));
+    let upstream = match opened {
+        Ok(upstream) => upstream,
+        Err(failure) => {
+            let seq = client.expect_reply();
+            fail(client, upstreams, seq, failure);
+            return Handled::Done;
+        }
+    };
+
+    if let Some(marker) = marker {
+        upstreams.send_own(upstream, sender, [ReplyTarget::Unread], |out| {
+            push_request(out, marker);
+        });
+    }
+    upstreams.send_own(upstream, sender, [dedicated::expect_reply(client)], |out| {
+        out.extend_from_slice(frame);
+    });
+    let mut claim = Claim::new(upstream);
+    claim.add_keys(frame, keys);
+    block(client, upstreams, claim);
+    Handled::Done
+}
+
+/// Sends a blocking command again, which a node of a cluster has refused. Its own timeout begins again.
+pub(super) fn send_again(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    attempt: Attempt,
+    refused: &Refused,
+) -> Result<(), Failure> {
+    if client.eof {
+        disconnect_blocked(client, upstreams);
+        return Ok(());
+    }
+    let upstream = upstreams.open_own(sender(client, 0), attempt.server, Purpose::Blocking)?;
+    refused.send_on(client, upstreams, upstream, attempt);
+    block(client, upstreams, Claim::new(upstream));
+    Ok(())
+}
+
+/// Lets a client wait for the last reply on its own connection, without a time limit.
+fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<Claim>) {
+    let up = &mut upstreams.connections[claim.upstream as usize];
+    if let Some(pending) = up.pending_replies.back_mut() {
+        pending.deadline_us = NEVER;
+    }
+    client.blocked = Some(claim);
+    client.barrier = true;
+}

@@ -1,0 +1,219 @@
+//! Serves Redis commands that the table of the proxy lacks, such as those of modules, by asking a server about them.
+//!
+//! The request stays unread while the server is asked with `COMMAND INFO`, and is handled again with the answer.
+//! The pool remembers each command that the server knows. Other names are asked for each time, because a module may be
+//! loaded later. If the place of the keys depends on the arguments, `COMMAND GETKEYS` finds them for each request.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use cache_protocol::description;
+use cache_protocol::description::{Description, KeyPlaces};
+use cache_protocol::keys::{Arguments, Key, Layout};
+use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::push_request;
+
+use super::keyless::ONE_OF_MANY;
+use super::multi_key::locate_keys;
+use super::{blocking, busy_slots, transaction};
+use crate::client::Client;
+use crate::client::session::Answers;
+use crate::connection::upstream::ReplyTarget;
+use crate::connection::upstreams::Upstreams;
+use crate::failure::{Failure, is_overload_error};
+use crate::forward::{Handled, forward_to, sender};
+use crate::pool::PLACEHOLDER;
+use crate::refusal::{unknown_command, unsupported};
+
+/// Most commands that a pool remembers.
+const COMMANDS_MAX: usize = 1024;
+
+/// Why a request cannot be sent.
+enum Obstacle {
+    /// A server was asked, and has not answered yet.
+    Asked,
+    /// The client gets this error.
+    Refused(String),
+}
+
+/// Handles a request whose command is not in the table.
+#[cold]
+pub(super) fn handle(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    args: Arguments<'_>,
+) -> Handled {
+    let name = args.spans[0].of(args.frame).to_ascii_lowercase();
+    let shown = name.escape_ascii().to_string();
+    let (keys, blocks) = match find_keys(client, upstreams, &name, args) {
+        Ok(found) => found,
+        Err(Obstacle::Asked) => return Handled::Later,
+        Err(Obstacle::Refused(error)) => {
+            client.session.note_refusal(&name);
+            client.answer(error.as_bytes());
+            return Handled::Done;
+        }
+    };
+    if client.session.transaction.is_some() {
+        transaction::queue(client, upstreams, &shown, args.frame, &keys, false);
+        return Handled::Done;
+    }
+
+    let now_us = upstreams.now_us;
+    let pool = upstreams.pool(client.pool);
+    if pool.is_cluster() && busy_slots::delays_keys(client, args.frame, &keys) {
+        return Handled::Later;
+    }
+    match locate_keys(pool, args.frame, keys.iter().copied(), now_us) {
+        Ok(server) if blocks => {
+            return blocking::send(client, upstreams, server, args.frame, &keys);
+        }
+        Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
+        Err(spread) => client.answer(unsupported(&shown, spread.reason()).as_bytes()),
+    }
+    Handled::Done
+}
+
+/// Finds the keys of a request, and whether its command blocks. `name` is in lower case.
+fn find_keys(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    name: &[u8],
+    args: Arguments<'_>,
+) -> Result<(Vec<Key>, bool), Obstacle> {
+    let (description, keys_answer) = match client.answers.take().map(|answers| *answers) {
+        Some(Answers {
+            failure: Some(failure),
+            ..
+        }) => {
+            return Err(Obstacle::Refused(failure.reply(client.protocol)));
+        }
+        Some(Answers {
+            description: Some(description),
+            last,
+            ..
+        }) => (description, Some(last)),
+        Some(Answers { last, .. }) => (learn(client, upstreams, name, args, &last)?, None),
+        None => match upstreams.pool(client.pool).commands.get(name) {
+            Some(description) => (Arc::clone(description), None),
+            None => return Err(ask(client, upstreams, args, None)),
+        },
+    };
+
+    let refuse = |reason| Obstacle::Refused(unsupported(&name.escape_ascii().to_string(), reason));
+    let command = description.for_request(args);
+    if let Some(reason) = command.refusal {
+        return Err(refuse(reason));
+    }
+    let has_one_server = upstreams.pool(client.pool).has_one_server();
+    let keys = match (command.keys, keys_answer) {
+        (KeyPlaces::Fixed(range), _) => range.keys(args),
+        (KeyPlaces::None | KeyPlaces::Movable, _) if has_one_server => Vec::new(),
+        (KeyPlaces::None, _) => return Err(refuse(ONE_OF_MANY)),
+        (KeyPlaces::Movable, None) => {
+            return Err(ask(client, upstreams, args, Some(Arc::clone(&description))));
+        }
+        (KeyPlaces::Movable, Some(answer)) => match description::strings(&answer) {
+            Some(names) if !names.is_empty() => keys_among(args, names),
+            None if answer.starts_with(b"-") => {
+                return Err(Obstacle::Refused(String::from_utf8_lossy(&answer).into()));
+            }
+            _ => return Err(refuse(ONE_OF_MANY)),
+        },
+    };
+    Ok((keys, command.blocks))
+}
+
+/// Reads the answer to `COMMAND INFO`, and remembers the command.
+fn learn(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    name: &[u8],
+    args: Arguments<'_>,
+    answer: &[u8],
+) -> Result<Arc<Description>, Obstacle> {
+    if is_overload_error(answer) {
+        return Err(Obstacle::Refused(String::from_utf8_lossy(answer).into()));
+    }
+    let Some(description) = Description::read(answer) else {
+        let mut error = unknown_command(args.spans[0].of(args.frame));
+        if let Some(reason) = answer.strip_prefix(b"-") {
+            let reason = String::from_utf8_lossy(reason);
+            error = format!(
+                "{}; asking the server about it failed: {reason}",
+                error.trim_end()
+            );
+        }
+        return Err(Obstacle::Refused(error));
+    };
+
+    let description = Arc::new(description);
+    let commands = &mut upstreams.pool(client.pool).commands;
+    if commands.len() >= COMMANDS_MAX {
+        commands.clear();
+    }
+    commands.insert(name.to_vec(), Arc::clone(&description));
+    Ok(description)
+}
+
+/// Holds a client, and asks a server about its request: for the description of the command, or for the keys if the
+/// `description` is known.
+fn ask(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    args: Arguments<'_>,
+    description: Option<Arc<Description>>,
+) -> Obstacle {
+    let mut question: Vec<&[u8]> = vec![b"COMMAND"];
+    if description.is_some() {
+        question.push(b"GETKEYS");
+        question.extend(args.words(0));
+    } else {
+        question.push(b"INFO");
+        question.extend(args.words(0).take(1));
+    }
+
+    // The first argument is usually the key, so the request does not depend on a server that it will not need.
+    let likely_key = args.words(1).next().unwrap_or(PLACEHOLDER);
+    let now_us = upstreams.now_us;
+    let sender = sender(client, args.frame.len());
+    let sent = upstreams.check_memory_budget().and_then(|()| {
+        let server = upstreams.pool(sender.pool).locate(likely_key, now_us)?;
+        upstreams.send(sender, server, None, |out| push_request(out, &question))
+    });
+    match sent {
+        Ok(upstream) => upstreams.expect_replies(upstream, [ReplyTarget::Question(client.id)]),
+        Err(failure) => return Obstacle::Refused(failure.reply(client.protocol)),
+    }
+    client.answers = Some(Box::new(Answers {
+        description,
+        ..Answers::default()
+    }));
+    client.hold();
+    Obstacle::Asked
+}
+
+/// Takes a piece of the answer to a question about the next request of a client.
+pub(crate) fn take_answer(client: &mut Client, piece: &[u8], is_last: bool) {
+    let Some(answers) = &mut client.answers else {
+        return;
+    };
+    answers.last.extend_from_slice(piece);
+    client.is_held = !is_last;
+}
+
+/// Notes that a question about the next request of a client gets no answer.
+pub(crate) fn take_failure(client: &mut Client, failure: Failure) {
+    if let Some(answers) = &mut client.answers {
+        answers.failure = Some(failure);
+        client.is_held = false;
+    }
+}
+
+/// The arguments of a request that are among these names of keys.
+fn keys_among(args: Arguments<'_>, names: Vec<&[u8]>) -> Vec<Key> {
+    let names: HashSet<&[u8]> = names.into_iter().collect();
+    let mut keys = Layout::From(1).keys(args);
+    keys.retain(|key| names.contains(key.span.of(args.frame)));
+    keys
+}

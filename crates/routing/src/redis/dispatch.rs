@@ -1,0 +1,277 @@
+//! Handles the requests of Redis clients: sends each to its servers, or replies with an error.
+
+use cache_protocol::commands::{Command, Route, lookup};
+use cache_protocol::keys::{Arguments, Layout};
+use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::{RequestScan, push_bulk, push_header, push_request, split_inline};
+use cache_protocol::{Span, is_http};
+
+use super::admission::{admit, can_be_learnt, leaves_error_unread, refuse};
+use super::multi_key::locate_command;
+use super::scan::scan;
+use super::{
+    answers, blocking, busy_slots, command_discovery, keyless, subscriptions, transaction, watch,
+};
+use crate::client::Client;
+use crate::connection::upstreams::Upstreams;
+use crate::forward::{Handled, close_after_error, forward_to, refuse_bytes, send_fragments};
+use crate::pool::PLACEHOLDER;
+use crate::refusal::{NOT_HTTP, unsupported};
+use crate::state::fragments::{Merge, MergedReply};
+use crate::state::scanner::Scanner;
+use crate::state::split::{SplitPlan, Target};
+
+/// Handles one complete request.
+#[inline]
+pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8]) -> Handled {
+    let Scanner::Redis(scanner) = &mut client.scanner else {
+        return Handled::Done;
+    };
+    if frame[0] != b'*' {
+        return handle_inline(client, upstreams, frame);
+    }
+    let args = std::mem::take(&mut scanner.args);
+    let handled = handle_args(client, upstreams, frame, &args);
+    if let Scanner::Redis(scanner) = &mut client.scanner {
+        scanner.args = args;
+    }
+    handled
+}
+
+/// Handles an inline command, such as `GET key` typed into a terminal. The server gets it as an array, like all
+/// other commands.
+#[cold]
+fn handle_inline(client: &mut Client, upstreams: &mut Upstreams, line: &[u8]) -> Handled {
+    let is_strict = upstreams.pool(client.pool).strict;
+    let frame = match inline_as_array(line) {
+        _ if is_strict => Err("expected '*'"),
+        frame => frame,
+    };
+    let mut scanner = RequestScan::default();
+    match frame {
+        Ok(frame) if scanner.scan(&frame).is_ok() => {
+            return handle_args(client, upstreams, &frame, &scanner.args);
+        }
+        Ok(_) => {}
+        Err(reason) => refuse_bytes(client, upstreams, reason),
+    }
+    Handled::Done
+}
+
+/// Writes an inline command as an array.
+///
+/// # Errors
+/// Why the line is not a command.
+fn inline_as_array(line: &[u8]) -> Result<Vec<u8>, &'static str> {
+    let args = split_inline(line).map_err(|error| error.0)?;
+    let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+
+    // `SET key HTTP/1.1` is a Redis command, but `GET / HTTP/1.1` has too many arguments for one.
+    let command = args.first().and_then(|name| lookup(name));
+    let is_command = command.is_some_and(|command| args.len() <= command.args_max as usize);
+    if is_http(line) && !is_command {
+        return Err(NOT_HTTP);
+    }
+
+    let mut frame = Vec::new();
+    push_request(&mut frame, &args);
+    Ok(frame)
+}
+
+/// Handles a request whose arguments are known. `args` has their places in `frame`.
+#[inline]
+fn handle_args(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    frame: &[u8],
+    args: &[Span],
+) -> Handled {
+    let Some(name) = args.first() else {
+        // The request is `*0` or an empty line. Redis ignores both.
+        if upstreams.pool(client.pool).strict {
+            refuse_bytes(client, upstreams, "empty request");
+        }
+        return Handled::Done;
+    };
+    let name = name.of(frame);
+    let arguments = Arguments { frame, spans: args };
+    let admitted = admit(client, upstreams, name, args.len());
+    if upstreams.pool(client.pool).is_cluster()
+        && let Ok(command) = admitted
+        && busy_slots::delays_command(client, command, arguments)
+    {
+        return Handled::Later;
+    }
+    match admitted {
+        Err(_) if can_be_learnt(client, upstreams, name) => {
+            return command_discovery::handle(client, upstreams, arguments);
+        }
+        Err(refusal) => {
+            client.session.note_refusal(name);
+            refuse(client, upstreams, &refusal);
+            let is_strict = upstreams.pool(client.pool).strict;
+            if args.len() > 1 && leaves_error_unread(client, name) && !is_strict {
+                close_after_error(client, upstreams);
+            }
+        }
+        Ok(command) if client.session.transaction.is_some() => {
+            return transaction::handle(client, upstreams, command, arguments);
+        }
+        Ok(command) => match command.route {
+            Route::Key(at) => forward(client, upstreams, args[usize::from(at)].of(frame), frame),
+            Route::Scan => {
+                // Some clients do not read an error of this command, and take it for the next reply.
+                if !upstreams.pool(client.pool).strict {
+                    client.closes_on_failure = Some(client.next_seq());
+                }
+                forward(client, upstreams, args[1].of(frame), frame);
+            }
+            Route::Keys(layout) | Route::Blocking(layout) => {
+                return forward_by_keys(client, upstreams, command, layout, arguments);
+            }
+            Route::Watch => return watch::watch(client, upstreams, command, arguments),
+            Route::Subscribe(kind) => {
+                let names: Vec<&[u8]> = arguments.words(1).collect();
+                return subscriptions::subscribe(client, upstreams, kind, &names);
+            }
+            Route::Unsubscribe(kind) => {
+                let names: Vec<&[u8]> = arguments.words(1).collect();
+                return subscriptions::unsubscribe(client, upstreams, kind, &names);
+            }
+            Route::Keyless(kind) => {
+                return keyless::handle(client, upstreams, command, kind, arguments);
+            }
+            Route::ScanServers => scan(client, upstreams, frame, args),
+            Route::Transaction => transaction::begin_or_end(client, command),
+            Route::Refused(reason) => refuse(client, upstreams, &unsupported(command.name, reason)),
+            Route::Anywhere => forward(client, upstreams, PLACEHOLDER, frame),
+            Route::Local(local) => return answers::handle(client, upstreams, local, arguments),
+            Route::SplitArray => split(client, upstreams, command, frame, args, Merge::Array, 1),
+            Route::SplitSum => split(client, upstreams, command, frame, args, Merge::Sum, 1),
+            Route::SplitPairs => split(client, upstreams, command, frame, args, Merge::AllOk, 2),
+        },
+    }
+    Handled::Done
+}
+
+/// Sends a request to the server of `key`, as the client has written it.
+#[inline]
+fn forward(client: &mut Client, upstreams: &mut Upstreams, key: &[u8], frame: &[u8]) {
+    let now_us = upstreams.now_us;
+    let server = upstreams.pool(client.pool).locate(key, now_us);
+    forward_to(client, upstreams, server, frame, ReplyKind::Line);
+}
+
+/// Sends a command that may have several keys to the server that has all of them.
+fn forward_by_keys(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    command: &Command,
+    layout: Layout,
+    args: Arguments<'_>,
+) -> Handled {
+    let blocks = matches!(command.route, Route::Blocking(_))
+        || (layout == Layout::Streams && args.stream_options().blocks);
+    let now_us = upstreams.now_us;
+    match locate_command(upstreams.pool(client.pool), command, layout, args, now_us) {
+        Ok(server) if blocks => {
+            return blocking::send(client, upstreams, server, args.frame, &layout.keys(args));
+        }
+        Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
+        Err(refusal) => refuse(client, upstreams, &refusal),
+    }
+    Handled::Done
+}
+
+/// Sends a request with several keys to the servers of its keys. Each key takes `step` arguments, for example 2 if
+/// its value follows.
+fn split(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    command: &Command,
+    frame: &[u8],
+    args: &[Span],
+    merge: Merge,
+    step: usize,
+) {
+    let strict = upstreams.pool(client.pool).strict;
+    let keys = args[1..].iter().step_by(step).map(|span| span.of(frame));
+    let plan = upstreams.split(client.pool, keys);
+    if let Some(only) = plan.only(strict) {
+        let server = only.server;
+        upstreams.recycle_plan(plan);
+        return forward_to(client, upstreams, server, frame, ReplyKind::Line);
+    }
+    let merged = MergedReply::new(
+        merge,
+        strict,
+        plan.fragments.len() as u16,
+        plan.order.clone(),
+    );
+    let seq = client.expect_merged(merged);
+    let name = command.name.as_bytes();
+    if upstreams.pool(client.pool).is_cluster() {
+        let args = Arguments { frame, spans: args };
+        return send_to_slots(client, upstreams, plan, seq, args, step);
+    }
+    let plan = send_fragments(
+        client,
+        upstreams,
+        plan,
+        frame.len(),
+        seq,
+        ReplyKind::Line,
+        |out, target| {
+            push_header(out, b'*', (1 + target.keys * step) as u64);
+            push_bulk(out, name);
+        },
+    );
+    for (arguments, &fragment) in args[1..].chunks(step).zip(&plan.order) {
+        if let Some(out) = upstreams.fragment_tail(&plan, fragment) {
+            for argument in arguments {
+                push_bulk(out, argument.of(frame));
+            }
+        }
+    }
+    upstreams.finish_fragments(client.pool, plan);
+}
+
+/// Sends the fragments of request `seq` to a cluster. Several of them take the same connection, so each is written as a
+/// whole.
+fn send_to_slots(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    plan: SplitPlan,
+    seq: u64,
+    args: Arguments<'_>,
+    step: usize,
+) {
+    let frame = args.frame;
+    let slots = (plan.order.iter()).map(|&fragment| plan.fragments[usize::from(fragment)].group);
+    let mut keys: Vec<(usize, &[Span])> = slots.zip(args.spans[1..].chunks(step)).collect();
+    keys.sort_by_key(|&(slot, _)| slot);
+
+    let write = |out: &mut Vec<u8>, target: &Target| {
+        push_header(out, b'*', (1 + target.keys * step) as u64);
+        push_bulk(out, args.spans[0].of(frame));
+        let first = keys.partition_point(|&(slot, _)| slot < target.group);
+        for (_, arguments) in &keys[first..first + target.keys] {
+            for argument in *arguments {
+                push_bulk(out, argument.of(frame));
+            }
+        }
+    };
+    let mut plan = send_fragments(
+        client,
+        upstreams,
+        plan,
+        frame.len(),
+        seq,
+        ReplyKind::Line,
+        write,
+    );
+    for target in &mut plan.fragments {
+        target.queued = None;
+    }
+    upstreams.finish_fragments(client.pool, plan);
+}

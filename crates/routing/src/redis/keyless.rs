@@ -1,0 +1,121 @@
+//! Redis commands without keys that concern the state of servers, such as `SCRIPT LOAD`, `KEYS` and `FUNCTION`.
+//!
+//! The only server of a pool gets them as they are. With several servers, a command goes to all of them if their
+//! replies can be merged, and is refused otherwise.
+
+use cache_protocol::commands::{Command, Keyless};
+use cache_protocol::keys::{Arguments, Layout};
+use cache_protocol::memcache::ReplyKind;
+
+use super::blocking;
+use super::multi_key::locate_keys;
+use crate::client::Client;
+use crate::connection::upstreams::Upstreams;
+use crate::forward::{Handled, close_after_error, forward_to, send_merged};
+use crate::pool::{PLACEHOLDER, Pool};
+use crate::refusal::unsupported;
+use crate::state::fragments::{Merge, MergedReply};
+
+/// Reason to refuse a command without keys in a pool with several servers.
+pub(super) const ONE_OF_MANY: &str =
+    "it concerns all servers of the pool, but a request goes to one";
+const NEEDS_SETTING: &str = "it concerns all keys, so the pool needs keyspace_commands: true";
+const DISTURBS: &str =
+    "this subcommand would disturb other clients; connect to the server directly";
+
+/// Checks that a pool serves a command.
+///
+/// # Errors
+/// The reason for the client.
+pub(super) fn check(
+    pool: &Pool,
+    keyless: Keyless,
+    args: Arguments<'_>,
+) -> Result<(), &'static str> {
+    let has_one_server = pool.has_one_server();
+    let allows_keyspace = pool.plan.conf.keyspace_commands;
+    match keyless {
+        Keyless::Script | Keyless::Function if args.is(1, b"kill") || args.is(1, b"debug") => {
+            Err(DISTURBS)
+        }
+        Keyless::Flush if !allows_keyspace => Err(NEEDS_SETTING),
+        _ if has_one_server => Ok(()),
+        Keyless::Script if args.is_one_of(1, &[b"load", b"exists", b"flush"]) => Ok(()),
+        Keyless::Script => Err("only the subcommands LOAD, EXISTS and FLUSH are"),
+        Keyless::Keys | Keyless::Count if !allows_keyspace => Err(NEEDS_SETTING),
+        Keyless::Keys | Keyless::Count | Keyless::Flush | Keyless::PubSub => Ok(()),
+        Keyless::Function | Keyless::Wait | Keyless::Other => Err(ONE_OF_MANY),
+    }
+}
+
+/// Handles a command without keys outside of transactions.
+pub(super) fn handle(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    command: &Command,
+    keyless: Keyless,
+    args: Arguments<'_>,
+) -> Handled {
+    let now_us = upstreams.now_us;
+    let pool = upstreams.pool(client.pool);
+    if let Err(reason) = check(pool, keyless, args) {
+        client.answer(unsupported(command.name, reason).as_bytes());
+        if keyless == Keyless::Script && args.is(1, b"debug") {
+            // The client expects that its next script changes no data. Without the debugger, it would.
+            close_after_error(client, upstreams);
+        }
+        return Handled::Done;
+    }
+
+    match merge_of(keyless, args).filter(|_| !pool.has_one_server()) {
+        Some(merge) => send_to_all(client, upstreams, merge, args.frame),
+        None if keyless == Keyless::Wait => {
+            let server = pool.locate(PLACEHOLDER, now_us);
+            return blocking::send_wait(client, upstreams, server, args.frame);
+        }
+        // The arguments of `PUBSUB NUMSUB` are channels. The other commands need no particular server.
+        None => match locate_keys(pool, args.frame, Layout::From(2).keys(args), now_us) {
+            Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
+            Err(spread) => client.answer(unsupported(command.name, spread.reason()).as_bytes()),
+        },
+    }
+    Handled::Done
+}
+
+/// How the replies of all servers to a command are merged. `None` if one server can reply.
+fn merge_of(keyless: Keyless, args: Arguments<'_>) -> Option<Merge> {
+    match keyless {
+        Keyless::Script if args.is(1, b"flush") => Some(Merge::Least),
+        Keyless::Script => Some(Merge::LeastOfWorking),
+        Keyless::Keys => Some(Merge::Names),
+        Keyless::PubSub if args.is_one_of(1, &[b"channels", b"shardchannels"]) => {
+            Some(Merge::Names)
+        }
+        Keyless::Count => Some(Merge::Sum),
+        Keyless::Flush => Some(Merge::AllOk),
+        Keyless::PubSub | Keyless::Function | Keyless::Wait | Keyless::Other => None,
+    }
+}
+
+fn send_to_all(client: &mut Client, upstreams: &mut Upstreams, merge: Merge, frame: &[u8]) {
+    let pool = upstreams.pool(client.pool);
+    let needs_ejected_servers = match merge {
+        // A server that comes back must not bring keys that a client has deleted.
+        Merge::AllOk => true,
+        Merge::Names | Merge::Sum => pool.fail_fast,
+        // A server that lacks a script replies with `NOSCRIPT`, and the client loads the script again.
+        _ => false,
+    };
+    let servers = match pool.live_servers() {
+        _ if needs_ejected_servers => (0..pool.server_count()).collect(),
+        Ok(servers) => servers,
+        Err(failure) => return forward_to(client, upstreams, Err(failure), frame, ReplyKind::Line),
+    };
+
+    let mut merged = MergedReply::new(merge, false, servers.len() as u16, Vec::new());
+    if merge == Merge::Names {
+        merged = merged.with_owners(pool.owners(servers.clone()));
+    }
+    let seq = client.expect_merged(merged);
+    send_merged(client, upstreams, &servers, frame, Some(seq));
+}

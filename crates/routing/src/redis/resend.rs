@@ -1,0 +1,126 @@
+//! Sends a request that a node of a Redis Cluster has refused to its next node.
+
+use cache_protocol::commands::lookup;
+use cache_protocol::redirect::Redirect;
+use cache_protocol::resp::push_request;
+
+use super::split_transaction::splitting;
+use super::{blocking, subscriptions, watch};
+use crate::client::Client;
+use crate::connection::upstreams::Upstreams;
+use crate::failure::Failure;
+use crate::forward::{fail, fail_fragment, sender};
+use crate::state::ownership::Purpose;
+use crate::state::redirects::{Attempt, Refused};
+use crate::state::replay_buffer::KeptRequest;
+use crate::state::request::{ExpectedReply, WHOLE};
+
+/// How long redirects are followed in a pool without a timeout, in µs.
+const FOLLOW_US_MAX: u64 = 30_000_000;
+
+impl Refused {
+    /// One request for each key of a command such as `MGET` whose keys are on two nodes, so that it need not wait until
+    /// the slot has moved. `None` for any other request.
+    pub(crate) fn split_by_key(&self, client: &mut Client) -> Option<Vec<Refused>> {
+        let command = self.request.commands().next()?;
+        let words: Vec<&[u8]> = command.words(0).collect();
+        let (name, args) = words.split_first()?;
+        let (merge, step) = splitting(lookup(name)?.route)?;
+        if self.redirect != Redirect::TryAgain || args.len() <= step {
+            return None;
+        }
+
+        let fragments =
+            client.expect_reply_for_each_key(self.expected, merge, args.len() / step)?;
+        let part = |(fragment, args): (u16, &[&[u8]])| {
+            let mut request = Vec::new();
+            push_request(&mut request, &[&[*name], args].concat());
+            Refused {
+                expected: ExpectedReply {
+                    fragment,
+                    ..self.expected
+                },
+                request: KeptRequest::new(request),
+                purpose: None,
+                redirect: Redirect::TryAgain,
+            }
+        };
+        Some(
+            fragments
+                .into_iter()
+                .zip(args.chunks(step))
+                .map(part)
+                .collect(),
+        )
+    }
+
+    fn send(self, client: &mut Client, upstreams: &mut Upstreams) {
+        let pool = upstreams.pool(client.pool);
+        let attempt = self.redirected_attempt(pool).unwrap_or(Attempt {
+            server: pool.server_of_slot(self.slot()),
+            is_asking: false,
+        });
+        let sent = match self.purpose {
+            Some(Purpose::Blocking) => blocking::send_again(client, upstreams, attempt, &self),
+            Some(Purpose::Watching) => watch::send_again(client, upstreams, attempt, &self),
+            Some(Purpose::Subscribing) => {
+                return subscriptions::subscribe_again(client, upstreams, &self);
+            }
+            Some(Purpose::Finishing) | None => self.send_shared(client, upstreams, attempt),
+        };
+        if let Err(failure) = sent {
+            self.fail(client, upstreams, failure);
+        }
+    }
+
+    fn send_shared(
+        &self,
+        client: &Client,
+        upstreams: &mut Upstreams,
+        attempt: Attempt,
+    ) -> Result<(), Failure> {
+        let sender = sender(client, self.request.len());
+        let upstream = upstreams.shared_connection(sender, attempt.server)?;
+        self.send_on(client, upstreams, upstream, attempt);
+        Ok(())
+    }
+
+    pub(crate) fn fail(&self, client: &mut Client, upstreams: &mut Upstreams, failure: Failure) {
+        if self.purpose == Some(Purpose::Watching) {
+            client.session.lose_watch();
+        }
+        if self.expected.fragment == WHOLE {
+            fail(client, upstreams, self.expected.seq, failure);
+        } else {
+            fail_fragment(client, upstreams, self.expected, failure);
+        }
+    }
+}
+
+/// Makes the next attempt for the refused requests of a client, if it is due. Returns whether the client has changed.
+pub(crate) fn follow(client: &mut Client, upstreams: &mut Upstreams) -> bool {
+    let now_us = upstreams.now_us;
+    let missing_replies = client.missing_replies();
+    let redirects = client.redirects.as_mut();
+    let Some(redirects) = redirects.filter(|redirects| !redirects.refused.is_empty()) else {
+        return false;
+    };
+    let pool = upstreams.pool(client.pool);
+    if missing_replies > redirects.refused.len() || !redirects.is_due(pool, now_us) {
+        return false;
+    }
+
+    let is_late = redirects.waited_us > pool.timeout_us.unwrap_or(FOLLOW_US_MAX);
+    // Replies that will never be sent have lost their places.
+    let is_closing = missing_replies < redirects.refused.len();
+    if is_late || is_closing {
+        for refused in std::mem::take(&mut **redirects).refused {
+            refused.fail(client, upstreams, Failure::SlotIsMoving);
+        }
+    } else {
+        for refused in redirects.take_next(now_us) {
+            refused.send(client, upstreams);
+        }
+    }
+    true
+}

@@ -1,0 +1,12 @@
+//! The state of requests that are in progress. These types know neither clients nor connections.
+
+pub(crate) mod cursor;
+pub(crate) mod fragments;
+pub(crate) mod ownership;
+pub(crate) mod redirects;
+pub(crate) mod replay_buffer;
+pub(crate) mod request;
+pub(crate) mod scanner;
+pub(crate) mod split;
+pub(crate) mod subscriber;
+pub(crate) mod transaction;

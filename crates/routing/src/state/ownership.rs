@@ -1,0 +1,86 @@
+//! Records which client has a dedicated connection, and why.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
+
+use cache_protocol::keys::Key;
+
+use super::request::ClientId;
+use crate::failure::Failure;
+use crate::pool::Pool;
+
+/// The client that has a connection for itself.
+#[derive(Debug)]
+pub(crate) struct Owner {
+    pub(crate) client: ClientId,
+    pub(crate) purpose: Purpose,
+    /// `None` when the client has given the connection up.
+    pub(crate) permit: Option<Permit>,
+}
+
+/// Why a client has a connection for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Blocking,
+    Watching,
+    Subscribing,
+    /// The client has given the connection up. It becomes free with the last reply.
+    Finishing,
+}
+
+/// One of the `own_connections` of a pool, which all workers count together.
+#[derive(Debug)]
+pub(crate) struct Permit(Arc<AtomicU32>);
+
+/// An own connection, and the keys for which its server was chosen.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    pub(crate) upstream: u32,
+    pub(crate) keys: Vec<Vec<u8>>,
+    /// Whether the server serves the keys only after `ASKING`, because their slot is still moving to it.
+    pub(crate) is_asking: bool,
+    /// Memory for the keys, in bytes.
+    pub(crate) bytes: usize,
+}
+
+// === impl Permit ===
+
+impl Permit {
+    pub(crate) fn take(pool: &Pool) -> Result<Permit, Failure> {
+        let count = &pool.plan.health.own_connections;
+        let count_max = pool.plan.conf.own_connections;
+        let add_one = |count| (count < count_max).then_some(count + 1);
+        match count.fetch_update(Relaxed, Relaxed, add_one) {
+            Ok(_) => Ok(Permit(Arc::clone(count))),
+            Err(_) => Err(Failure::NoOwnConnection),
+        }
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+// === impl Claim ===
+
+impl Claim {
+    pub(crate) fn new(upstream: u32) -> Box<Claim> {
+        Box::new(Claim {
+            upstream,
+            keys: Vec::new(),
+            is_asking: false,
+            bytes: 0,
+        })
+    }
+
+    /// Adds keys, which are parts of `frame`.
+    pub(crate) fn add_keys(&mut self, frame: &[u8], keys: &[Key]) {
+        for key in keys {
+            self.bytes += size_of::<Vec<u8>>() + key.span.len();
+            self.keys.push(key.span.of(frame).to_vec());
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Passes large requests on while they arrive, instead of storing them.
+//!
+//! A large request uses a connection to its server alone. On a shared connection, a client that stops in
+//! the middle of a value would keep the requests of all others waiting.
+//!
+//! The request also waits until its client has the replies to all earlier requests, and later requests wait
+//! for its reply. So the server executes them in the order in which the client has sent them, although they
+//! take different connections. After a memcached request with `noreply`, the proxy cannot know when the
+//! server has executed it. Such clients get no streaming; their large requests are stored.
+
+use cache_protocol::commands::Route;
+use cache_protocol::keys::Arguments;
+use cache_protocol::memcache::{ReplyKind, Verb};
+use cache_protocol::{memcache, resp};
+
+use crate::client::{Client, Ending};
+use crate::connection::upstream::{PendingReply, ReplyTarget};
+use crate::connection::upstreams::Upstreams;
+use crate::failure::Failure;
+use crate::forward::{fail, refuse_bytes, sender};
+use crate::limits::{NEVER, STREAMING_BYTES};
+use crate::memcache::reply_kind;
+use crate::redis::admission::{admit, can_be_learnt, closes};
+use crate::redis::multi_key::{Server, locate_command};
+use crate::refusal::REQUEST_TOO_LARGE;
+use crate::state::request::WHOLE;
+use crate::state::scanner::{Scanner, StreamedRequest, Tail};
+
+/// Result of [`begin`].
+pub(crate) enum Started {
+    /// The request is passed on, or its rest is discarded. So many bytes were used.
+    Streaming(usize),
+    /// The request cannot be streamed, for example because it has to be split. The caller stores it.
+    Held,
+    /// The client has to get the replies to its earlier requests first.
+    Waiting,
+}
+
+/// The part of a large request that has arrived.
+struct RequestStart {
+    destination: Destination,
+    /// Finds the end of the request.
+    tail: Tail,
+    /// How many bytes can be passed on before `tail` begins.
+    length: usize,
+}
+
+/// Where a large request goes.
+enum Destination {
+    /// To the server that has the keys.
+    Server { server: Server, kind: ReplyKind },
+    /// To no server. The client gets this error after the rest of the request was discarded.
+    Refused(Vec<u8>),
+    /// To no server. The connection of the client is closed without a reply.
+    Closed,
+}
+
+/// Begins to pass on the large request that `bytes` begin with.
+pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]) -> Started {
+    let beginning = match &client.scanner {
+        Scanner::Memcache(scanner) => read_memcache(client, upstreams, scanner, bytes),
+        Scanner::Redis(scanner) => read_redis(client, upstreams, scanner, bytes),
+    };
+    let Some(RequestStart {
+        destination,
+        tail,
+        length,
+    }) = beginning
+    else {
+        return Started::Held;
+    };
+
+    if let Destination::Closed = destination {
+        let pool = upstreams.pool(client.pool);
+        pool.plan.counters.pool.client_err.add(1);
+        client.end(Ending::Now);
+        return Started::Held;
+    }
+    if client.in_flight() > 0 {
+        client.barrier = true;
+        client.paused = true;
+        return Started::Waiting;
+    }
+
+    let name = match &client.scanner {
+        Scanner::Redis(scanner) => scanner.args[0].of(bytes),
+        Scanner::Memcache(_) => b"",
+    };
+    client.scanner.reset();
+    let request_max = upstreams.pool(client.pool).plan.conf.request_max;
+    let mut streaming = StreamedRequest {
+        upstream: None,
+        tail,
+        bytes_left: request_max.saturating_sub(length as u64),
+        refusal: None,
+    };
+    match destination {
+        Destination::Closed => {}
+        Destination::Refused(refusal) => {
+            client.session.note_refusal(name);
+            streaming.refusal = Some(refusal);
+        }
+        Destination::Server { server, kind } => {
+            let seq = client.expect_reply();
+            match open(client, upstreams, server, seq, kind) {
+                Ok(upstream) => {
+                    let up = &mut upstreams.connections[upstream as usize];
+                    up.out.extend(&bytes[..length]);
+                    streaming.upstream = Some(upstream);
+                }
+                Err(failure) => fail(client, upstreams, seq, failure),
+            }
+        }
+    }
+    client.streaming = Some(streaming);
+    Started::Streaming(length)
+}
+
+/// Reads the command line of a large memcached request. `None` if the request cannot be streamed.
+fn read_memcache(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    scanner: &memcache::RequestScan,
+    bytes: &[u8],
+) -> Option<RequestStart> {
+    let line = scanner.line()?;
+    let can_stream = !line.noreply && !client.sends_noreply && !line.base64_key;
+    let destination = if line.strict_closes && upstreams.pool(client.pool).strict {
+        Destination::Closed
+    } else {
+        match (line.verb, scanner.keys.first()) {
+            (Verb::Store | Verb::Meta { quiet: false }, Some(&key)) if can_stream => {
+                let now_us = upstreams.now_us;
+                Destination::Server {
+                    server: upstreams.pool(client.pool).locate(key.of(bytes), now_us),
+                    kind: reply_kind(line.verb),
+                }
+            }
+            (Verb::Bad(error), _) => Destination::Refused(format!("{error}\r\n").into_bytes()),
+            _ => return None,
+        }
+    };
+    Some(RequestStart {
+        destination,
+        tail: Tail::Memcache(line.body_bytes),
+        length: line.line_bytes,
+    })
+}
+
+/// Reads the first arguments of a large Redis request. `None` if the request cannot be streamed.
+fn read_redis(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    scanner: &resp::RequestScan,
+    bytes: &[u8],
+) -> Option<RequestStart> {
+    let name = scanner.args.first()?.of(bytes);
+    let arg_count = scanner.args.len() + scanner.args_left() as usize;
+    let args = Arguments {
+        frame: bytes,
+        spans: &scanner.args,
+    };
+    let located = match admit(client, upstreams, name, arg_count) {
+        Err(_) if can_be_learnt(client, upstreams, name) => return None,
+        Err(refusal) => Err(refusal),
+        // The commands of a transaction are stored until `EXEC`.
+        Ok(_) if client.session.transaction.is_some() => return None,
+        // A node of a cluster may refuse the request, so the proxy needs all of it to send it again.
+        Ok(_) if upstreams.pool(client.pool).is_cluster() => return None,
+        Ok(command) => {
+            let now_us = upstreams.now_us;
+            let pool = upstreams.pool(client.pool);
+            match command.route {
+                Route::Key(at) => {
+                    let key = scanner.args.get(usize::from(at))?;
+                    Ok(pool.locate(key.of(bytes), now_us))
+                }
+                Route::Keys(layout) if layout.has_all_keys(args) => {
+                    locate_command(pool, command, layout, args, now_us)
+                }
+                _ => return None,
+            }
+        }
+    };
+    let destination = match located {
+        Ok(server) => Destination::Server {
+            server,
+            kind: ReplyKind::Line,
+        },
+        Err(refusal) if closes(client, upstreams, &refusal) => Destination::Closed,
+        Err(refusal) => Destination::Refused(refusal.into_bytes()),
+    };
+    Some(RequestStart {
+        destination,
+        tail: Tail::Redis(resp::RequestTail::new(scanner.args_left())),
+        length: scanner.place(),
+    })
+}
+
+/// Gets a connection to `server` for a large request alone. The reply goes to the client.
+fn open(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    server: Server,
+    seq: u64,
+    kind: ReplyKind,
+) -> Result<u32, Failure> {
+    upstreams.check_memory_budget()?;
+    upstreams.check_memory_to_queue(STREAMING_BYTES)?;
+    let server = server?;
+    if kind == ReplyKind::Meta {
+        upstreams.pool(client.pool).check_meta(server, true)?;
+    }
+    let upstream = upstreams.open_for_streaming(sender(client, STREAMING_BYTES), server)?;
+    let up = &mut upstreams.connections[upstream as usize];
+    up.pending_replies.push_back(PendingReply {
+        target: ReplyTarget::Client {
+            id: client.id,
+            seq,
+            fragment: WHOLE,
+        },
+        kind,
+        kept_bytes: 0,
+        // `update_streaming_deadline` and `complete` set the deadline.
+        deadline_us: NEVER,
+    });
+    up.stats.requests.add(1);
+    Ok(upstream)
+}
+
+/// Passes on the bytes that belong to the client's large request, and returns how many that are.
+/// `client.streaming` is `None` when the request is complete.
+pub(crate) fn pass(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]) -> usize {
+    let Some(streaming) = &mut client.streaming else {
+        return 0;
+    };
+    let taken = match take_bytes(streaming, bytes) {
+        Ok(taken) => taken,
+        Err(reason) => {
+            // The server has received half a request. Its connection is closed with that of the client.
+            refuse_bytes(client, upstreams, reason);
+            client.end(Ending::Now);
+            return bytes.len();
+        }
+    };
+    if let Some(upstream) = streaming.upstream {
+        let up = &mut upstreams.connections[upstream as usize];
+        up.out.extend(&bytes[..taken]);
+        up.stats.request_bytes.add(taken as u64);
+        upstreams.list_for_flush(upstream);
+        upstreams.account_upstream(upstream);
+        upstreams.update_streaming_deadline(upstream, false);
+    }
+    if streaming.tail.is_done() {
+        complete(client, upstreams);
+    }
+    taken
+}
+
+/// Returns how many of the `bytes` belong to the request.
+///
+/// # Errors
+/// The bytes are not valid in the protocol, or the request exceeds `request_max`.
+fn take_bytes(streaming: &mut StreamedRequest, bytes: &[u8]) -> Result<usize, &'static str> {
+    let taken = streaming.tail.pass(bytes).map_err(|error| error.0)?;
+    streaming.bytes_left = streaming
+        .bytes_left
+        .checked_sub(taken as u64)
+        .ok_or(REQUEST_TOO_LARGE)?;
+    Ok(taken)
+}
+
+/// Ends a large request whose last byte was passed on or discarded.
+fn complete(client: &mut Client, upstreams: &mut Upstreams) {
+    let Some(streaming) = client.streaming.take() else {
+        return;
+    };
+    client.barrier = true;
+    if let Some(refusal) = streaming.refusal {
+        client.answer(&refusal);
+    }
+    let Some(upstream) = streaming.upstream else {
+        return;
+    };
+
+    let up = &mut upstreams.connections[upstream as usize];
+    let deadline_us = up.request_deadline_us(upstreams.now_us);
+    match up.pending_replies.back_mut() {
+        // The request has timed out before. It must not get another deadline.
+        Some(pending) if pending.target == ReplyTarget::Discarded => {}
+        Some(pending) => pending.deadline_us = deadline_us,
+        // The server has replied before the request was complete.
+        None => up.release_when_sent = true,
+    }
+    upstreams.next_deadline_us = upstreams.next_deadline_us.min(deadline_us);
+}
