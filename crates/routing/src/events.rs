@@ -28,7 +28,8 @@ use std::sync::Arc;
 
 use slab::Slab;
 
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::dedicated::disconnect_blocked;
 use crate::connection::upstreams::Upstreams;
 use crate::counters::WorkerStats;
@@ -171,22 +172,23 @@ impl Core {
     fn disconnect_slow_clients(&mut self, now_us: u64) {
         self.slow_client_check_us = NEVER;
         for (index, client) in &mut self.clients {
-            if client.blocked_upstreams.is_empty() || client.ending == Ending::Now {
+            if client.flow.blocked_upstreams().is_empty() || client.replies.ending() == Ending::Now
+            {
                 continue;
             }
 
             let mut first_limit_us = NEVER;
             let mut delays_others = false;
-            for &upstream in &client.blocked_upstreams {
+            for &upstream in client.flow.blocked_upstreams() {
                 let up = &self.upstreams.connections[upstream as usize];
-                let limit_us = client.blocking_since_us + up.block_timeout_us();
+                let limit_us = client.flow.blocking_since_us() + up.block_timeout_us();
                 first_limit_us = first_limit_us.min(limit_us);
                 delays_others |= now_us >= limit_us && up.others_wait(client.id);
             }
 
             if delays_others {
                 self.stats.slow_clients.add(1);
-                client.end(Ending::Now);
+                client.replies.end(Ending::Now);
                 list_for_flush(client, &mut self.clients_to_flush);
                 tracing::warn!(
                     target: "ambassador_proxy::routing",
@@ -210,27 +212,29 @@ impl Core {
         let now_us = self.upstreams.now_us;
         for (_, client) in &mut self.clients {
             let wait_us = idle_us.max(blocking::SHUTDOWN_WAIT_US_MIN);
-            if client.blocked.is_some() && now_us >= client.last_input_us + wait_us {
+            if client.session.blocked().is_some() && now_us >= client.flow.last_input_us() + wait_us
+            {
                 disconnect_blocked(client, &mut self.upstreams);
                 self.upstreams.account_requests(client);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
 
-            let last_progress_us = client.last_input_us.max(client.last_output_us);
-            let has_stalled = !client.out.is_empty() && now_us >= last_progress_us + wait_us;
-            if client.subscriber.is_some() && has_stalled {
+            let last_progress_us = client.flow.last_progress_us();
+            let has_stalled =
+                !client.replies.output().is_empty() && now_us >= last_progress_us + wait_us;
+            if client.session.subscriber().is_some() && has_stalled {
                 // The subscriber would never get to the end of its messages.
-                client.end(Ending::Now);
+                client.replies.end(Ending::Now);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
 
-            let is_idle = client.in_flight() == 0
-                && !client.is_held
+            let is_idle = client.replies.in_flight() == 0
+                && !client.flow.is_held()
                 && client.remainder.is_empty()
                 && client.streaming.is_none()
-                && now_us >= client.last_input_us + idle_us;
+                && now_us >= client.flow.last_input_us() + idle_us;
             if is_idle {
-                client.end(Ending::AfterReplies);
+                client.replies.end(Ending::AfterReplies);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
         }
@@ -241,8 +245,7 @@ impl Core {
 /// Adds a client to the list of those that the worker has to write to or disconnect.
 #[inline]
 fn list_for_flush(client: &mut Client, clients_to_flush: &mut Vec<u32>) {
-    if !client.needs_flush {
-        client.needs_flush = true;
+    if client.flow.schedule_flush() {
         clients_to_flush.push(client.id.index);
     }
 }
@@ -250,8 +253,7 @@ fn list_for_flush(client: &mut Client, clients_to_flush: &mut Vec<u32>) {
 /// Adds a client to the list of those that may send requests again, if it was paused.
 #[inline]
 fn list_for_resume(client: &mut Client, clients_to_resume: &mut Vec<u32>) {
-    if client.paused && !client.needs_resume {
-        client.needs_resume = true;
+    if client.flow.schedule_resume() {
         clients_to_resume.push(client.id.index);
     }
 }

@@ -3,7 +3,8 @@
 use cache_protocol::Protocol;
 use cache_protocol::memcache::ReplyKind;
 
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::state::fragments::{Merge, MergedReply};
@@ -16,7 +17,7 @@ pub(crate) fn sender(client: &Client, request_bytes: usize) -> Sender {
     Sender {
         id: client.id,
         pool: client.pool,
-        resp3: client.session.resp3,
+        resp3: client.session.resp3(),
         request_bytes,
     }
 }
@@ -31,7 +32,7 @@ pub(crate) fn forward_to(
     frame: &[u8],
     kind: ReplyKind,
 ) {
-    let seq = client.expect_reply();
+    let seq = client.replies.expect_reply();
     let sent = upstreams
         .check_memory_budget()
         .and(server)
@@ -51,7 +52,9 @@ pub(crate) fn forward_to(
 pub(crate) fn fail(client: &mut Client, upstreams: &mut Upstreams, seq: u64, failure: Failure) {
     let counters = &upstreams.pool(client.pool).plan.counters;
     counters.pool.forward_error.add(1);
-    client.fail(seq, failure.reply(client.protocol).as_bytes());
+    client
+        .replies
+        .fail(seq, failure.reply(client.protocol).as_bytes());
 }
 
 /// Takes an error as the reply to a fragment of a request, which could not be sent to its server.
@@ -65,7 +68,9 @@ pub(crate) fn fail_fragment(
     let counters = &upstreams.pool(client.pool).plan.counters;
     counters.pool.forward_error.add(1);
     let error = failure.reply(client.protocol);
-    client.fragment_failed(expected.seq, expected.fragment, error.as_bytes());
+    client
+        .replies
+        .fragment_failed(expected.seq, expected.fragment, error.as_bytes());
 }
 
 /// Sends a request to all these servers. The client gets one reply, or none with `noreply`.
@@ -82,7 +87,7 @@ pub(crate) fn send_to_all(
         None
     } else {
         let merged = MergedReply::new(Merge::Least, strict, servers.len() as u16, Vec::new());
-        Some(client.expect_merged(merged))
+        Some(client.replies.expect_merged(merged))
     };
     send_merged(client, upstreams, servers, frame, seq);
 }
@@ -172,7 +177,7 @@ pub(crate) enum Handled {
 pub(crate) fn close_after_error(client: &mut Client, upstreams: &mut Upstreams) {
     let pool = upstreams.pool(client.pool);
     pool.plan.counters.pool.client_err.add(1);
-    client.end(Ending::AfterReplies);
+    client.replies.end(Ending::AfterReplies);
 }
 
 /// Replies with an error to bytes that are not valid in the protocol, and closes the connection,
@@ -184,13 +189,13 @@ pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reaso
     let pool = upstreams.pool(client.pool);
     pool.plan.counters.pool.client_err.add(1);
     if pool.strict {
-        client.end(Ending::Now);
+        client.replies.end(Ending::Now);
         return;
     }
     let reply = match client.protocol {
         Protocol::Redis => format!("-ERR Protocol error: {reason}\r\n"),
         Protocol::Memcache => format!("CLIENT_ERROR {reason}\r\n"),
     };
-    client.answer(reply.as_bytes());
-    client.end(Ending::AfterReplies);
+    client.replies.answer(reply.as_bytes());
+    client.replies.end(Ending::AfterReplies);
 }

@@ -7,7 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use cache_protocol::Span;
 use cache_protocol::memcache::{Line, ReplyKind, Verb};
 
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{fail, forward_to, refuse_bytes, send_fragments, send_to_all, sender};
 use crate::pool::PoolPlan;
@@ -32,7 +33,7 @@ pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8
     if upstreams.pool(client.pool).strict && line.strict_closes {
         let counters = &upstreams.pool(client.pool).plan.counters;
         counters.pool.client_err.add(1);
-        return client.end(Ending::Now);
+        return client.replies.end(Ending::Now);
     }
     let keys = std::mem::take(&mut scanner.keys);
     handle_line(client, upstreams, frame, line, &keys);
@@ -84,7 +85,7 @@ fn handle_line(
             );
         }
         Verb::Version => forward(client, upstreams, PLACEHOLDER, request, kind, false),
-        Verb::MetaNop => client.answer(b"MN\r\n"),
+        Verb::MetaNop => client.replies.answer(b"MN\r\n"),
         Verb::FlushAll if upstreams.pool(client.pool).plan.conf.flush_all => {
             let servers: Vec<usize> = (0..upstreams.pool(client.pool).server_count()).collect();
             send_to_all(client, upstreams, &servers, request, line.noreply);
@@ -100,9 +101,9 @@ fn handle_line(
         Verb::Verbosity => answer(client, line.noreply, b"OK\r\n"),
         Verb::Stats => {
             let stats = stats(upstreams, client.pool);
-            client.answer(stats.as_bytes());
+            client.replies.answer(stats.as_bytes());
         }
-        Verb::Quit => client.end(Ending::AfterReplies),
+        Verb::Quit => client.replies.end(Ending::AfterReplies),
         Verb::Http => refuse_bytes(client, upstreams, NOT_HTTP),
         Verb::Bad(error) => {
             upstreams.stats.protocol_errors.add(1);
@@ -143,7 +144,7 @@ fn decode_key(key: &[u8]) -> Vec<u8> {
 /// Replies to a request without asking a server, unless the client has sent `noreply`.
 fn answer(client: &mut Client, noreply: bool, text: &[u8]) {
     if !noreply {
-        client.answer(text);
+        client.replies.answer(text);
     }
 }
 
@@ -157,7 +158,7 @@ fn forward(
     kind: ReplyKind,
     noreply: bool,
 ) {
-    let seq = (!noreply).then(|| client.expect_reply());
+    let seq = (!noreply).then(|| client.replies.expect_reply());
     client.sends_noreply |= noreply;
     let now_us = upstreams.now_us;
     let server = upstreams
@@ -204,7 +205,7 @@ fn split(
         plan.order.clone(),
     )
     .with_keys(keys.iter().map(|key| key.of(frame)));
-    let seq = client.expect_merged(merged);
+    let seq = client.replies.expect_merged(merged);
     // All that is before the first key: the command, and the expiry time of `gat`.
     let command = frame[..keys[0].start as usize].trim_ascii();
     let plan = send_fragments(

@@ -2,7 +2,8 @@
 
 use cache_protocol::{Protocol, Scan};
 
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, refuse_bytes};
 use crate::limits::STREAMING_BYTES;
@@ -39,7 +40,7 @@ pub(crate) fn handle_requests(
     loop {
         if client.streaming.is_some() {
             used += streaming::pass(client, upstreams, &bytes[used..]);
-            if client.streaming.is_some() || client.ending != Ending::Open {
+            if client.streaming.is_some() || client.replies.ending() != Ending::Open {
                 return used;
             }
         }
@@ -47,7 +48,7 @@ pub(crate) fn handle_requests(
             return used;
         }
         if !client.takes_requests() {
-            client.paused = true;
+            client.flow.set_paused(true);
             return used;
         }
 
@@ -60,7 +61,7 @@ pub(crate) fn handle_requests(
         }
         match scanned {
             Ok(Scan::Done(length)) => {
-                client.barrier = false;
+                client.flow.begin_request();
                 let frame = &bytes[used..used + length];
                 let handled = match client.protocol {
                     Protocol::Redis => dispatch::handle(client, upstreams, frame),
@@ -71,8 +72,8 @@ pub(crate) fn handle_requests(
                 };
                 client.scanner.reset();
                 if handled == Handled::Later {
-                    client.barrier = true;
-                    client.paused = true;
+                    client.flow.await_replies();
+                    client.flow.set_paused(true);
                     return used;
                 }
                 used += length;

@@ -13,7 +13,8 @@ use cache_protocol::keys::Arguments;
 use cache_protocol::memcache::{ReplyKind, Verb};
 use cache_protocol::{memcache, resp};
 
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::upstream::{PendingReply, ReplyTarget};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -73,12 +74,12 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
     if let Destination::Closed = destination {
         let pool = upstreams.pool(client.pool);
         pool.plan.counters.pool.client_err.add(1);
-        client.end(Ending::Now);
+        client.replies.end(Ending::Now);
         return Started::Held;
     }
-    if client.in_flight() > 0 {
-        client.barrier = true;
-        client.paused = true;
+    if client.replies.in_flight() > 0 {
+        client.flow.await_replies();
+        client.flow.set_paused(true);
         return Started::Waiting;
     }
 
@@ -101,7 +102,7 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
             streaming.refusal = Some(refusal);
         }
         Destination::Server { server, kind } => {
-            let seq = client.expect_reply();
+            let seq = client.replies.expect_reply();
             match open(client, upstreams, server, seq, kind) {
                 Ok(upstream) => {
                     let up = &mut upstreams.connections[upstream as usize];
@@ -164,7 +165,7 @@ fn read_redis(
         Err(_) if can_be_learnt(client, upstreams, name) => return None,
         Err(refusal) => Err(refusal),
         // The commands of a transaction are stored until `EXEC`.
-        Ok(_) if client.session.transaction.is_some() => return None,
+        Ok(_) if client.session.transaction().is_some() => return None,
         // A node of a cluster may refuse the request, so the proxy needs all of it to send it again.
         Ok(_) if upstreams.pool(client.pool).is_cluster() => return None,
         Ok(command) => {
@@ -239,7 +240,7 @@ pub(crate) fn pass(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8])
         Err(reason) => {
             // The server has received half a request. Its connection is closed with that of the client.
             refuse_bytes(client, upstreams, reason);
-            client.end(Ending::Now);
+            client.replies.end(Ending::Now);
             return bytes.len();
         }
     };
@@ -275,9 +276,9 @@ fn complete(client: &mut Client, upstreams: &mut Upstreams) {
     let Some(streaming) = client.streaming.take() else {
         return;
     };
-    client.barrier = true;
+    client.flow.await_replies();
     if let Some(refusal) = streaming.refusal {
-        client.answer(&refusal);
+        client.replies.answer(&refusal);
     }
     let Some(upstream) = streaming.upstream else {
         return;

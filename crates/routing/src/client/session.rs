@@ -5,43 +5,36 @@ use std::sync::Arc;
 use cache_protocol::description::Description;
 
 use crate::failure::Failure;
+use crate::state::ownership::Claim;
+use crate::state::subscriber::Subscriber;
 use crate::state::transaction::Transaction;
 
-/// Settings that a Redis client has made for its connection.
+/// Longest name of a client, in bytes. The rest of a longer one is cut off.
+const NAME_BYTES_MAX: usize = 256;
+
+/// The state that a Redis client has set up on its connection.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     /// Whether the client has sent the right password, or the pool has none.
-    pub(crate) authenticated: bool,
+    authenticated: bool,
     /// Whether the client has changed to RESP3 with `HELLO 3`.
-    pub(crate) resp3: bool,
+    resp3: bool,
     /// The name that the client has set with `CLIENT SETNAME` or `HELLO`.
-    pub(crate) name: Vec<u8>,
+    name: Vec<u8>,
     /// Whether `SELECT` of another database was refused. The commands after it are meant for that database, so they
     /// are refused too, until the client selects the pool's database.
-    pub(crate) is_in_other_database: bool,
+    is_in_other_database: bool,
     /// The commands since `MULTI`, until `EXEC` or `DISCARD` follows.
-    pub(crate) transaction: Option<Box<Transaction>>,
+    transaction: Option<Box<Transaction>>,
     /// Set if a `WATCH` has failed since the last transaction.
-    pub(crate) watch_failure: Option<WatchFailure>,
-}
-
-// === impl Session ===
-
-impl Session {
-    /// Notes that the command with this name was refused. `EXEC` executes nothing if the command is part of a
-    /// transaction, or is the `WATCH` before one.
-    pub(crate) fn note_refusal(&mut self, name: &[u8]) {
-        if let Some(transaction) = &mut self.transaction {
-            transaction.abort();
-        } else if name.eq_ignore_ascii_case(b"watch") {
-            self.watch_failure = Some(WatchFailure::Refused);
-        }
-    }
-
-    /// Notes that no server watches the keys of the client's `WATCH`.
-    pub(crate) fn lose_watch(&mut self) {
-        self.watch_failure.get_or_insert(WatchFailure::Lost);
-    }
+    watch_failure: Option<WatchFailure>,
+    /// The own connection on which a blocking command waits.
+    blocked: Option<Box<Claim>>,
+    /// The own connection that has got `WATCH`.
+    watch: Option<Box<Claim>>,
+    subscriber: Option<Box<Subscriber>>,
+    /// The answers of a server about the next request, whose command is not in the table.
+    answers: Option<Box<Answers>>,
 }
 
 /// The answers of a server about the next request of a client.
@@ -63,4 +56,180 @@ pub(crate) enum WatchFailure {
     /// The connection of a `WATCH` could not be opened, or was closed. `EXEC` replies as if a watched key had changed,
     /// so the application tries again.
     Lost,
+}
+
+// === Settings ===
+
+impl Session {
+    pub(crate) fn new(authenticated: bool) -> Session {
+        Session {
+            authenticated,
+            ..Session::default()
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.authenticated
+    }
+
+    pub(crate) fn set_authenticated(&mut self, authenticated: bool) {
+        self.authenticated = authenticated;
+    }
+
+    #[inline]
+    pub(crate) fn resp3(&self) -> bool {
+        self.resp3
+    }
+
+    pub(crate) fn set_resp3(&mut self, resp3: bool) {
+        self.resp3 = resp3;
+    }
+
+    #[inline]
+    pub(crate) fn name(&self) -> &[u8] {
+        &self.name
+    }
+
+    pub(crate) fn set_name(&mut self, name: &[u8]) {
+        self.name = name[..name.len().min(NAME_BYTES_MAX)].to_vec();
+    }
+
+    #[inline]
+    pub(crate) fn is_in_other_database(&self) -> bool {
+        self.is_in_other_database
+    }
+
+    /// Notes a `SELECT`, and whether the pool serves its database.
+    pub(crate) fn select(&mut self, is_served: bool) {
+        self.is_in_other_database = !is_served;
+    }
+}
+
+// === Dedicated connections ===
+
+impl Session {
+    #[inline]
+    pub(crate) fn blocked(&self) -> Option<&Claim> {
+        self.blocked.as_deref()
+    }
+
+    pub(crate) fn take_blocked(&mut self) -> Option<Box<Claim>> {
+        self.blocked.take()
+    }
+
+    pub(crate) fn block(&mut self, claim: Box<Claim>) {
+        self.blocked = Some(claim);
+    }
+
+    #[inline]
+    pub(crate) fn watch(&self) -> Option<&Claim> {
+        self.watch.as_deref()
+    }
+
+    pub(crate) fn take_watch(&mut self) -> Option<Box<Claim>> {
+        self.watch.take()
+    }
+
+    /// The claim of the present `WATCH`, or else a new one on this connection.
+    pub(crate) fn begin_watch(&mut self, upstream: u32) -> &mut Claim {
+        self.watch.get_or_insert_with(|| Claim::new(upstream))
+    }
+
+    #[inline]
+    pub(crate) fn subscriber(&self) -> Option<&Subscriber> {
+        self.subscriber.as_deref()
+    }
+
+    pub(crate) fn take_subscriber(&mut self) -> Option<Box<Subscriber>> {
+        self.subscriber.take()
+    }
+
+    pub(crate) fn subscriber_mut(&mut self) -> Option<&mut Subscriber> {
+        self.subscriber.as_deref_mut()
+    }
+
+    /// The subscriptions, which begin empty.
+    pub(crate) fn subscriptions(&mut self) -> &mut Subscriber {
+        self.subscriber.get_or_insert_default()
+    }
+
+    /// Bytes of the keys and channels for which the client has own connections.
+    #[inline]
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.blocked.as_ref().map_or(0, |claim| claim.bytes)
+            + self.watch.as_ref().map_or(0, |claim| claim.bytes)
+            + self
+                .subscriber
+                .as_ref()
+                .map_or(0, |subscriber| subscriber.bytes)
+    }
+}
+
+// === Command discovery ===
+
+impl Session {
+    pub(crate) fn expect_answers(&mut self, description: Option<Arc<Description>>) {
+        self.answers = Some(Box::new(Answers {
+            description,
+            ..Answers::default()
+        }));
+    }
+
+    pub(crate) fn answers_mut(&mut self) -> Option<&mut Answers> {
+        self.answers.as_deref_mut()
+    }
+
+    pub(crate) fn take_answers(&mut self) -> Option<Box<Answers>> {
+        self.answers.take()
+    }
+}
+
+// === Transactions ===
+
+impl Session {
+    pub(crate) fn begin_transaction(&mut self, transaction: Transaction) {
+        self.transaction = Some(Box::new(transaction));
+    }
+
+    #[inline]
+    pub(crate) fn transaction(&self) -> Option<&Transaction> {
+        self.transaction.as_deref()
+    }
+
+    pub(crate) fn take_transaction(&mut self) -> Option<Box<Transaction>> {
+        self.transaction.take()
+    }
+
+    pub(crate) fn transaction_mut(&mut self) -> Option<&mut Transaction> {
+        self.transaction.as_deref_mut()
+    }
+
+    #[inline]
+    pub(crate) fn watch_failure(&self) -> Option<WatchFailure> {
+        self.watch_failure
+    }
+
+    pub(crate) fn refuse_watch(&mut self) {
+        self.watch_failure = Some(WatchFailure::Refused);
+    }
+
+    pub(crate) fn clear_watch_failure(&mut self) {
+        self.watch_failure = None;
+    }
+
+    /// Notes that the command with this name was refused. `EXEC` executes nothing if the command is part of a
+    /// transaction, or is the `WATCH` before one.
+    pub(crate) fn note_refusal(&mut self, name: &[u8]) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.abort();
+        } else if name.eq_ignore_ascii_case(b"watch") {
+            self.watch_failure = Some(WatchFailure::Refused);
+        }
+    }
+
+    /// Notes that no server watches the keys of the client's `WATCH`.
+    pub(crate) fn lose_watch(&mut self) {
+        self.watch_failure.get_or_insert(WatchFailure::Lost);
+    }
 }

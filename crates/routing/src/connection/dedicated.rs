@@ -41,7 +41,7 @@ impl Claim {
 pub(crate) fn expect_reply(client: &mut Client) -> ReplyTarget {
     ReplyTarget::Client {
         id: client.id,
-        seq: client.expect_reply(),
+        seq: client.replies.expect_reply(),
         fragment: WHOLE,
     }
 }
@@ -157,7 +157,7 @@ impl Upstreams {
 
 /// Closes all own connections of a client. A blocking command gets no reply.
 pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
-    let claims = [client.blocked.take(), client.watch.take()];
+    let claims = [client.session.take_blocked(), client.session.take_watch()];
     for claim in claims.into_iter().flatten() {
         upstreams.close_own(claim.upstream);
     }
@@ -167,12 +167,12 @@ pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
 /// Ends the blocking command of a client without a reply, and disconnects the client after its earlier replies.
 pub(crate) fn disconnect_blocked(client: &mut Client, upstreams: &mut Upstreams) {
     close_all(client, upstreams);
-    client.close_after_partial_reply();
+    client.replies.close_after_partial_reply();
 }
 
 /// Ends all subscriptions of a client by closing their connections. A command that waits for them gets no reply.
 pub(crate) fn close_subscriptions(client: &mut Client, upstreams: &mut Upstreams) {
-    let Some(subscriber) = client.subscriber.take() else {
+    let Some(subscriber) = client.session.take_subscriber() else {
         return;
     };
     let mut is_incomplete = subscriber.change.is_some();
@@ -181,7 +181,7 @@ pub(crate) fn close_subscriptions(client: &mut Client, upstreams: &mut Upstreams
         upstreams.close_own(link.upstream);
     }
     if is_incomplete {
-        client.is_held = false;
-        client.close_after_partial_reply();
+        client.flow.release();
+        client.replies.close_after_partial_reply();
     }
 }

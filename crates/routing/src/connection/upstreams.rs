@@ -413,9 +413,7 @@ impl Upstreams {
     /// Updates the number of bytes that a client holds in memory, after its replies have changed.
     #[inline]
     pub(crate) fn account_client(&mut self, client: &mut Client) {
-        let footprint = client.footprint();
-        self.budget.update_client(client.accounted_bytes, footprint);
-        client.accounted_bytes = footprint;
+        client.account(&mut self.budget);
     }
 
     /// Updates the number of bytes that a connection holds in memory.

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use cache_protocol::Protocol;
 
 use super::{Core, list_for_flush, list_for_resume};
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::dedicated;
 use crate::connection::dedicated::disconnect_blocked;
 use crate::connection::upstreams::Upstreams;
@@ -43,10 +44,10 @@ impl Core {
             generation: self.generation,
         };
         let mut client = Client::new(id, pool, served.protocol, now_us);
-        client.session.authenticated = served.plan.conf.redis_auth.is_none();
-        if self.holds_requests {
-            client.in_flight_max = 0;
-        }
+        client
+            .session
+            .set_authenticated(served.plan.conf.redis_auth.is_none());
+        client.flow.set_proxy_paused(self.holds_requests);
         entry.insert(client);
         served.clients += 1;
         served.plan.counters.pool.client_connections.add(1);
@@ -65,20 +66,22 @@ impl Core {
                 .is_none_or(|up| !self.upstreams.streaming_is_full(up)),
             None => client.takes_requests(),
         };
-        client.paused = !has_room;
+        client.flow.set_paused(!has_room);
         // Only reading shows that a blocked client has disconnected.
-        (has_room || client.blocked.is_some()) && client.accepts_input() && !client.eof
+        (has_room || client.session.blocked().is_some())
+            && client.accepts_input()
+            && !client.flow.has_eof()
     }
 
     /// Handles bytes that a client has sent.
     #[inline]
     pub fn client_input(&mut self, index: u32, bytes: &[u8]) {
         let client = &mut self.clients[index as usize];
-        if client.last_input_us / 1_000 != self.current_ms {
+        if client.flow.last_input_us() / 1_000 != self.current_ms {
             self.active_clients_now += 1;
         }
-        client.last_input_us = self.upstreams.now_us;
-        let first_new_seq = client.next_seq();
+        client.flow.note_input(self.upstreams.now_us);
+        let first_new_seq = client.replies.next_seq();
         if client.remainder.is_empty() {
             let used = handle_requests(client, &mut self.upstreams, bytes);
             if client.accepts_input() {
@@ -94,9 +97,8 @@ impl Core {
     /// Handles the kept requests of a client that was paused.
     pub fn client_resume(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
-        client.needs_resume = false;
-        client.paused = false;
-        let first_new_seq = client.next_seq();
+        client.flow.resume();
+        let first_new_seq = client.replies.next_seq();
         handle_remainder(client, &mut self.upstreams);
         self.after_client_input(index, first_new_seq);
     }
@@ -108,21 +110,24 @@ impl Core {
         let client = &mut self.clients[index as usize];
         // A blocking command is always the last request. It waits on purpose, so it is not timed.
         let end_seq = client
+            .replies
             .next_seq()
-            .saturating_sub(u64::from(client.blocked.is_some()));
+            .saturating_sub(u64::from(client.session.blocked().is_some()));
         let sampler = &mut self.upstreams.pool(client.pool).sampler;
         client
             .timed
-            .start(sampler, first_new_seq..end_seq, client.last_input_us);
+            .start(sampler, first_new_seq..end_seq, client.flow.last_input_us());
 
         self.upstreams.account_requests(client);
         // A pipeline that arrives faster than the servers work waits in the buffers of the kernel.
-        client.barrier |= self.upstreams.budget.is_congested();
+        if self.upstreams.budget.is_congested() {
+            client.flow.await_replies();
+        }
         if client.is_over_limit() {
             self.stats.over_memory.add(1);
-            client.end(Ending::Now);
+            client.replies.end(Ending::Now);
         }
-        if !client.out.is_empty() || client.is_finished() {
+        if !client.replies.output().is_empty() || client.is_finished() {
             list_for_flush(client, &mut self.clients_to_flush);
         }
         self.keep_memory_limit();
@@ -132,18 +137,18 @@ impl Core {
     pub fn client_eof(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
         let pool = self.upstreams.pool(client.pool);
-        if !client.eof && client.ending == Ending::Open {
+        if !client.flow.has_eof() && client.replies.ending() == Ending::Open {
             pool.plan.counters.pool.client_eof.add(1);
         }
-        client.eof = true;
-        if client.blocked.is_some() {
+        client.flow.note_eof();
+        if client.session.blocked().is_some() {
             disconnect_blocked(client, &mut self.upstreams);
             self.upstreams.account_requests(client);
         }
         let streaming = client.streaming.as_ref();
         if streaming.is_some_and(|streaming| streaming.upstream.is_some()) {
             // The server has received half a request, and must not take it for a complete one.
-            client.end(Ending::Now);
+            client.replies.end(Ending::Now);
         }
         list_for_flush(client, &mut self.clients_to_flush);
     }
@@ -151,18 +156,18 @@ impl Core {
     /// Handles a failure of the connection of a client.
     pub fn client_failed(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
-        if client.ending != Ending::Now {
+        if client.replies.ending() != Ending::Now {
             let pool = self.upstreams.pool(client.pool);
             pool.plan.counters.pool.client_err.add(1);
         }
-        client.end(Ending::Now);
+        client.replies.end(Ending::Now);
         list_for_flush(client, &mut self.clients_to_flush);
     }
 
     /// The bytes to write to a client.
     #[inline]
     pub fn client_output(&self, index: u32) -> &[u8] {
-        self.clients[index as usize].out.pending()
+        self.clients[index as usize].replies.output().pending()
     }
 
     /// Removes the first `bytes` bytes of a client's output, which were written.
@@ -170,17 +175,19 @@ impl Core {
     pub fn client_sent(&mut self, index: u32, bytes: usize) {
         let is_crowded = self.upstreams.budget.is_crowded(self.clients.len());
         let client = &mut self.clients[index as usize];
-        client.out.consume(bytes);
+        client.replies.consume(bytes);
         if is_crowded {
             client.free_spare_room();
         }
-        client.last_output_us = self.upstreams.now_us;
-        record_latency(client, client.first_seq(), &mut self.upstreams);
+        client.flow.note_output(self.upstreams.now_us);
+        record_latency(client, client.replies.first_seq(), &mut self.upstreams);
         self.upstreams.account_client(client);
-        if !client.blocked_upstreams.is_empty() && client.out.len() < OUT_BYTES_LOW {
+        if !client.flow.blocked_upstreams().is_empty()
+            && client.replies.output().len() < OUT_BYTES_LOW
+        {
             unblock_upstreams(client, &mut self.upstreams);
         }
-        if client.paused && client.takes_requests() {
+        if client.flow.is_paused() && client.takes_requests() {
             list_for_resume(client, &mut self.clients_to_resume);
         }
     }
@@ -192,7 +199,7 @@ impl Core {
         self.upstreams.budget.settle();
         std::mem::swap(list, &mut self.clients_to_flush);
         for &index in list.iter() {
-            self.clients[index as usize].needs_flush = false;
+            self.clients[index as usize].flow.unschedule_flush();
         }
     }
 
@@ -211,14 +218,14 @@ impl Core {
     /// Whether the connection of a client is closed as soon as its present output was written.
     #[inline]
     pub fn client_ends_with_output(&self, index: u32) -> bool {
-        self.clients[index as usize].ends_with_output()
+        self.clients[index as usize].replies.ends_with_output()
     }
 
     /// Whether a client that is to be disconnected may still send requests, because it does not know
     /// that the proxy closes the connection.
     pub fn client_lingers(&self, index: u32) -> bool {
         let client = &self.clients[index as usize];
-        client.ending == Ending::AfterReplies && !client.eof
+        client.replies.ending() == Ending::AfterReplies && !client.flow.has_eof()
     }
 
     /// Whether a pool has `tcpkeepalive: true`.
@@ -240,9 +247,7 @@ impl Core {
         record_latency(&mut client, u64::MAX, &mut self.upstreams);
         unblock_upstreams(&mut client, &mut self.upstreams);
         dedicated::close_all(&mut client, &mut self.upstreams);
-        self.upstreams
-            .budget
-            .update_client(client.accounted_bytes, 0);
+        client.leave(&mut self.upstreams.budget);
         let streaming = client.streaming.as_ref();
         if let Some(upstream) = streaming.and_then(|streaming| streaming.upstream) {
             // The server has received half a request. Only closing the connection ends that request.
@@ -255,7 +260,7 @@ impl Core {
         pool.plan.counters.pool.client_connections.sub(1);
 
         self.clients_to_resume.retain(|&listed| listed != index);
-        if client.needs_flush {
+        if client.flow.unschedule_flush() {
             self.clients_to_flush.retain(|&listed| listed != index);
         }
         self.drop_pool_if_unused(client.pool);
@@ -275,7 +280,7 @@ fn record_latency(client: &mut Client, end_seq: u64, upstreams: &mut Upstreams) 
 
 /// Lets the worker read again from the servers that had to wait for this client.
 fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) {
-    for upstream in client.blocked_upstreams.drain(..) {
+    for upstream in client.flow.unblock_upstreams() {
         let Some(up) = upstreams.connections.get_mut(upstream as usize) else {
             continue;
         };

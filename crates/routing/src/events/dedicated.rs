@@ -2,7 +2,6 @@
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
-use crate::client::session::WatchFailure;
 use crate::connection::upstream::Upstream;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -42,13 +41,15 @@ impl Core {
         let id = owner.client;
         match owner.purpose {
             Purpose::Blocking => {
-                self.update_client(id, |client, _| client.blocked = None);
+                self.update_client(id, |client, _| {
+                    client.session.take_blocked();
+                });
                 self.upstreams.release_own(upstream);
             }
             Purpose::Watching if is_error => {
                 self.update_client(id, |client, _| {
-                    client.watch = None;
-                    client.session.watch_failure = Some(WatchFailure::Refused);
+                    client.session.take_watch();
+                    client.session.refuse_watch();
                 });
                 self.upstreams.close_own(upstream);
             }
@@ -61,9 +62,11 @@ impl Core {
     /// Tells a client that its own connection is closed. Requests on that connection have got their errors.
     pub(super) fn own_connection_lost(&mut self, upstream: u32, owner: &Owner, failure: Failure) {
         self.update_client(owner.client, |client, upstreams| match owner.purpose {
-            Purpose::Blocking => client.blocked = None,
+            Purpose::Blocking => {
+                client.session.take_blocked();
+            }
             Purpose::Watching => {
-                client.watch = None;
+                client.session.take_watch();
                 client.session.lose_watch();
             }
             Purpose::Subscribing => {
@@ -110,7 +113,10 @@ impl Core {
             if client.pool != pool {
                 continue;
             }
-            for claim in [&client.blocked, &client.watch].into_iter().flatten() {
+            for claim in [client.session.blocked(), client.session.watch()]
+                .into_iter()
+                .flatten()
+            {
                 if !claim.is_valid(&mut self.upstreams) {
                     obsolete.push(claim.upstream);
                 }

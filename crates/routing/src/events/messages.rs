@@ -7,7 +7,8 @@ use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
 
 use super::Core;
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::upstream::ReplyTarget;
 use crate::failure::Failure;
 use crate::limits::REPLY_PIECE_BYTES;
@@ -92,23 +93,23 @@ fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool)
         return;
     };
     // A message in RESP3 differs from one in RESP2 only in its first byte.
-    let first_byte = if client.session.resp3 { b">" } else { b"*" };
+    let first_byte = if client.session.resp3() { b">" } else { b"*" };
 
     let seq = match started_seq {
         Some(seq) => {
-            client.reply_piece(seq, piece, is_last);
+            client.replies.reply_piece(seq, piece, is_last);
             seq
         }
         // Further messages would keep the connection from being closed.
-        None if client.ending != Ending::Open => return,
+        None if client.replies.ending() != Ending::Open => return,
         None if is_last && client.takes_messages_at_once() => {
-            client.out.extend(first_byte);
-            return client.out.extend(&piece[1..]);
+            client.replies.push(first_byte);
+            return client.replies.push(&piece[1..]);
         }
         None => {
-            let seq = client.expect_reply();
-            client.reply_piece(seq, first_byte, false);
-            client.reply_piece(seq, &piece[1..], is_last);
+            let seq = client.replies.expect_reply();
+            client.replies.reply_piece(seq, first_byte, false);
+            client.replies.reply_piece(seq, &piece[1..], is_last);
             seq
         }
     };
@@ -119,7 +120,7 @@ fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool)
 
 /// Where a subscriber notes the large message that arrives on this connection.
 fn message_seq(client: &mut Client, upstream: u32) -> Option<&mut Option<u64>> {
-    let mut links = client.subscriber.as_mut()?.links.iter_mut();
+    let mut links = client.session.subscriber_mut()?.links.iter_mut();
     let link = links.find(|link| link.upstream == upstream)?;
     Some(&mut link.message_seq)
 }

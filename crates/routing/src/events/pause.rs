@@ -6,14 +6,13 @@
 //! read to its end.
 
 use super::{Core, list_for_resume};
-use crate::limits::IN_FLIGHT_MAX;
 
 impl Core {
     /// Handles no further request until [`Core::release_requests`]. Replies are still delivered.
     pub fn hold_requests(&mut self) {
         self.holds_requests = true;
         for (_, client) in &mut self.clients {
-            client.in_flight_max = 0;
+            client.flow.set_proxy_paused(true);
         }
     }
 
@@ -24,7 +23,7 @@ impl Core {
         }
         self.holds_requests = false;
         for (_, client) in &mut self.clients {
-            client.in_flight_max = IN_FLIGHT_MAX;
+            client.flow.set_proxy_paused(false);
             list_for_resume(client, &mut self.clients_to_resume);
         }
     }

@@ -73,10 +73,10 @@ impl Core {
             redirect,
         };
         self.update_client(id, |client, upstreams| match purpose {
-            Some(Purpose::Finishing) => client.reply(seq, watch::conflict(client)),
+            Some(Purpose::Finishing) => client.replies.reply(seq, watch::conflict(client)),
             Some(Purpose::Watching) => watch::redirected(client, upstreams, refused),
             _ => {
-                client.blocked = None;
+                client.session.take_blocked();
                 let parts = refused.split_by_key(client);
                 for part in parts.unwrap_or_else(|| vec![refused]) {
                     keep(client, upstreams, part);

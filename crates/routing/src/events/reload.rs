@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::{Core, list_for_flush};
-use crate::client::Ending;
+use crate::client::replies::Ending;
 use crate::connection::upstream::ConnectionState;
 use crate::counters::ServerStats;
 use crate::ejection::Server;
@@ -135,7 +135,7 @@ impl Core {
     fn wait_for_earlier_replies(&mut self, pool: usize) {
         for (_, client) in &mut self.clients {
             if client.pool == pool {
-                client.barrier = true;
+                client.flow.await_replies();
             }
         }
     }
@@ -170,7 +170,7 @@ impl Core {
     fn remove_pool(&mut self, index: usize) {
         for (_, client) in &mut self.clients {
             if client.pool == index {
-                client.end(Ending::AfterReplies);
+                client.replies.end(Ending::AfterReplies);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
         }

@@ -128,7 +128,7 @@ impl Core {
         fail_request(client, seq, fragment, failure);
         self.upstreams.account_client(client);
         list_for_flush(client, &mut self.clients_to_flush);
-        if client.paused && client.takes_requests() {
+        if client.flow.is_paused() && client.takes_requests() {
             list_for_resume(client, &mut self.clients_to_resume);
         }
     }
@@ -142,9 +142,7 @@ impl Core {
         }
         if up.blocking_clients > 0 {
             for (_, client) in &mut self.clients {
-                client
-                    .blocked_upstreams
-                    .retain(|&blocked| blocked != upstream);
+                client.flow.forget_upstream(upstream);
             }
         }
         self.upstreams
@@ -228,10 +226,12 @@ impl Core {
 fn fail_request(client: &mut Client, seq: u64, fragment: u16, failure: Failure) {
     let reply = failure.reply(client.protocol);
     if fragment != WHOLE {
-        client.fragment_failed(seq, fragment, reply.as_bytes());
-    } else if client.has_started(seq) {
-        client.close_after_partial_reply();
+        client
+            .replies
+            .fragment_failed(seq, fragment, reply.as_bytes());
+    } else if client.replies.has_started(seq) {
+        client.replies.close_after_partial_reply();
     } else {
-        client.fail(seq, reply.as_bytes());
+        client.replies.fail(seq, reply.as_bytes());
     }
 }

@@ -7,7 +7,7 @@ use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
 
 use super::{Core, list_for_flush, list_for_resume};
-use crate::client::Ending;
+use crate::client::replies::Ending;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::ejection::Server;
 use crate::failure::{Failure, is_error_of_former_primary, is_overload_error};
@@ -167,7 +167,7 @@ impl Core {
         let Some(client) = client.filter(|client| client.id == id) else {
             return;
         };
-        if client.paused && !self.upstreams.streaming_is_full(upstream) {
+        if client.flow.is_paused() && !self.upstreams.streaming_is_full(upstream) {
             list_for_resume(client, &mut self.clients_to_resume);
         }
         if client.streaming.is_some() {
@@ -411,11 +411,11 @@ impl Core {
                 bytes = bytes.strip_suffix(END_MARK).unwrap_or(bytes);
             }
             if fragment != WHOLE {
-                client.fragment(seq, fragment, bytes, piece.last);
+                client.replies.fragment(seq, fragment, bytes, piece.last);
             } else if piece.first && piece.last {
-                client.reply(seq, bytes);
+                client.replies.reply(seq, bytes);
             } else {
-                client.reply_piece(seq, bytes, piece.last);
+                client.replies.reply_piece(seq, bytes, piece.last);
             }
             self.after_reply(upstream, id.index);
         }
@@ -466,22 +466,20 @@ impl Core {
         self.upstreams.account_client(client);
         if client.is_over_limit() {
             self.stats.over_memory.add(1);
-            client.end(Ending::Now);
+            client.replies.end(Ending::Now);
         }
-        if client.out.len() > OUT_BYTES_HIGH && !client.blocked_upstreams.contains(&upstream) {
-            if client.blocked_upstreams.is_empty() {
-                client.blocking_since_us = self.upstreams.now_us;
-            }
-            client.blocked_upstreams.push(upstream);
+        if client.replies.output().len() > OUT_BYTES_HIGH
+            && client.flow.block_upstream(upstream, self.upstreams.now_us)
+        {
             let up = &mut self.upstreams.connections[upstream as usize];
             up.blocking_clients += 1;
-            let limit_us = client.blocking_since_us + up.block_timeout_us();
+            let limit_us = client.flow.blocking_since_us() + up.block_timeout_us();
             self.slow_client_check_us = self.slow_client_check_us.min(limit_us);
         }
-        if !client.out.is_empty() || client.is_finished() {
+        if !client.replies.output().is_empty() || client.is_finished() {
             list_for_flush(client, &mut self.clients_to_flush);
         }
-        if client.paused && client.takes_requests() {
+        if client.flow.is_paused() && client.takes_requests() {
             list_for_resume(client, &mut self.clients_to_resume);
         }
     }

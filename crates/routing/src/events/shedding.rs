@@ -16,7 +16,8 @@ use std::cmp::Reverse;
 use cache_protocol::{Scan, resp};
 
 use super::{Core, list_for_flush, list_for_resume};
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::dedicated;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -104,12 +105,12 @@ impl Core {
         let streaming_upstream = streaming.and_then(|streaming| streaming.upstream);
 
         let holds_own_connections =
-            client.blocked.is_some() || client.own_bytes() > holding.requests / 2;
+            client.session.blocked().is_some() || client.session.own_bytes() > holding.requests / 2;
         if holding.replies > holding.requests || holds_own_connections {
             dedicated::close_all(client, &mut self.upstreams);
             client.discard_everything();
         } else {
-            if let Some(transaction) = &mut client.session.transaction {
+            if let Some(transaction) = client.session.transaction_mut() {
                 transaction.give_up_memory();
             }
             if client.remainder.len() > SHORT_REQUEST_BYTES {
@@ -141,7 +142,7 @@ fn holding(client: &Client, upstreams: &Upstreams) -> ReclaimableBytes {
 /// When a client loses its memory. `None` if the client keeps it.
 fn rank(client: &Client, holding: ReclaimableBytes, now_us: u64) -> Option<Rank> {
     let bytes = holding.requests + holding.replies;
-    let last_progress_us = client.last_input_us.max(client.last_output_us);
+    let last_progress_us = client.flow.last_progress_us();
     if bytes <= KEPT_BYTES {
         None
     } else if bytes <= SMALL_BYTES {
@@ -179,7 +180,7 @@ fn begin_discarding(
     upstreams: &mut Upstreams,
 ) -> Option<(StreamedRequest, usize)> {
     let scanned = client.scanner.scan(&client.remainder);
-    if client.ending != Ending::Open || !matches!(scanned, Ok(Scan::More { .. })) {
+    if client.replies.ending() != Ending::Open || !matches!(scanned, Ok(Scan::More { .. })) {
         return None;
     }
 

@@ -465,7 +465,7 @@ impl World {
         let clients: usize = core
             .clients
             .iter()
-            .map(|(_, client)| client.accounted_bytes)
+            .map(|(_, client)| client.footprint())
             .sum();
         let ups: usize = core
             .upstreams
@@ -489,7 +489,7 @@ impl World {
             let blocked = core
                 .clients
                 .iter()
-                .filter(|(_, client)| client.blocked_upstreams.contains(&(index as u32)));
+                .filter(|(_, client)| client.flow.blocked_upstreams().contains(&(index as u32)));
             assert_eq!(
                 up.blocking_clients as usize,
                 blocked.count(),
@@ -501,11 +501,6 @@ impl World {
             );
         }
         for (index, client) in &core.clients {
-            assert_eq!(
-                client.accounted_bytes,
-                client.footprint(),
-                "account of client {index}"
-            );
             assert_eq!(
                 client.request_bytes,
                 client.count_request_bytes(),
@@ -553,7 +548,7 @@ impl World {
             .core
             .clients
             .iter()
-            .find(|(_, client)| client.in_flight() > 0);
+            .find(|(_, client)| client.replies.in_flight() > 0);
         assert!(unanswered.is_none(), "requests without a reply");
         for (index, up) in &self.core.upstreams.connections {
             assert!(
@@ -617,17 +612,12 @@ impl World {
         );
         for (index, client) in &self.core.clients {
             text += &format!(
-                "client {index}: {:?}, in flight {}, out {}, remainder {}, paused {}, resumed {}, \
-                 barrier {}, blocks {:?}, eof {}, streaming {}\n",
-                client.ending,
-                client.in_flight(),
-                client.out.len(),
+                "client {index}: {:?}, in flight {}, out {}, remainder {}, {:?}, streaming {}\n",
+                client.replies.ending(),
+                client.replies.in_flight(),
+                client.replies.output().len(),
                 client.remainder.len(),
-                client.paused,
-                client.needs_resume,
-                client.barrier,
-                client.blocked_upstreams,
-                client.eof,
+                client.flow,
                 client.streaming.is_some(),
             );
         }

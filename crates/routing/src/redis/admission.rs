@@ -2,7 +2,8 @@
 
 use cache_protocol::commands::{Command, Local, Route, lookup};
 
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::upstreams::Upstreams;
 use crate::limits::COMMAND_NAME_BYTES_MAX;
 use crate::refusal::{NEEDS_KEY, unknown_command};
@@ -38,13 +39,13 @@ pub(crate) fn admit(
         command.route,
         Route::Local(Local::Auth | Local::Hello | Local::Quit | Local::Reset)
     );
-    if !client.session.authenticated && !needs_no_login {
+    if !client.session.is_authenticated() && !needs_no_login {
         return Err("-NOAUTH Authentication required\r\n".to_owned());
     }
-    if client.session.is_in_other_database {
+    if client.session.is_in_other_database() {
         return admit_in_other_database(command);
     }
-    if client.subscriber.is_some() && !client.session.resp3 {
+    if client.session.subscriber().is_some() && !client.session.resp3() {
         return admit_for_subscriber(command);
     }
     Ok(command)
@@ -54,9 +55,9 @@ pub(crate) fn admit(
 #[cold]
 pub(crate) fn can_be_learnt(client: &Client, upstreams: &mut Upstreams, name: &[u8]) -> bool {
     let session = &client.session;
-    let may_send_commands = session.authenticated
-        && !session.is_in_other_database
-        && (client.subscriber.is_none() || session.resp3);
+    let may_send_commands = session.is_authenticated()
+        && !session.is_in_other_database()
+        && (client.session.subscriber().is_none() || session.resp3());
     may_send_commands
         && !upstreams.pool(client.pool).strict
         && name.len() <= COMMAND_NAME_BYTES_MAX
@@ -83,7 +84,7 @@ fn admit_for_subscriber(command: &'static Command) -> Result<&'static Command, S
 #[cold]
 pub(crate) fn leaves_error_unread(client: &Client, name: &[u8]) -> bool {
     // phpredis sends none of these commands in a transaction.
-    let in_transaction = client.session.transaction.is_some();
+    let in_transaction = client.session.transaction().is_some();
     let scans = [&b"scan"[..], b"hscan", b"sscan", b"zscan"];
     !in_transaction && scans.iter().any(|scan| name.eq_ignore_ascii_case(scan))
 }
@@ -107,10 +108,10 @@ pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &s
     if closes(client, upstreams, refusal) {
         let pool = upstreams.pool(client.pool);
         pool.plan.counters.pool.client_err.add(1);
-        client.end(Ending::Now);
+        client.replies.end(Ending::Now);
         return;
     }
-    client.answer(refusal.as_bytes());
+    client.replies.answer(refusal.as_bytes());
 }
 
 /// Whether the connection is closed instead of replying with this error.

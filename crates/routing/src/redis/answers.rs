@@ -7,15 +7,14 @@ use cache_protocol::{Span, decimal};
 
 use super::subscriptions;
 use super::watch::unwatch;
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
+use crate::client::session::Session;
 use crate::connection::dedicated::close_subscriptions;
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::forward::{Handled, close_after_error};
 use crate::pool::PoolPlan;
-
-/// Longest name of a client, in bytes. The rest of a longer one is cut off.
-const NAME_BYTES_MAX: usize = 256;
 
 /// Handles a command to which the proxy replies itself.
 pub(super) fn handle(
@@ -24,11 +23,11 @@ pub(super) fn handle(
     local: Local,
     args: Arguments<'_>,
 ) -> Handled {
-    if client.subscriber.is_some() {
+    if client.session.subscriber().is_some() {
         match local {
             Local::Ping => return subscriptions::ping(client, upstreams, args.words(1).next()),
             // A large message has to be complete before its connection is closed.
-            Local::Reset if client.in_flight() > 0 => return Handled::Later,
+            Local::Reset if client.replies.in_flight() > 0 => return Handled::Later,
             _ => {}
         }
     }
@@ -55,9 +54,9 @@ fn answer(
         Local::Echo => push_bulk(&mut out, arg(1).unwrap_or_default()),
         Local::Quit => {
             if !strict {
-                client.answer(b"+OK\r\n");
+                client.replies.answer(b"+OK\r\n");
             }
-            return client.end(Ending::AfterReplies);
+            return client.replies.end(Ending::AfterReplies);
         }
         Local::Auth => {
             let (user, password) = match arg(2) {
@@ -72,10 +71,12 @@ fn answer(
         }
         Local::Hello => {
             let words: Vec<&[u8]> = args[1..].iter().map(|span| span.of(frame)).collect();
-            let previous_resp3 = client.session.resp3;
+            let previous_resp3 = client.session.resp3();
             let result = hello(client, upstreams, &words);
             // Requests in the other protocol take another connection. They must not overtake earlier ones.
-            client.barrier |= client.session.resp3 != previous_resp3;
+            if client.session.resp3() != previous_resp3 {
+                client.flow.await_replies();
+            }
             match result {
                 Ok(()) => {
                     let version = upstreams.pool(client.pool).plan.health.version();
@@ -88,7 +89,7 @@ fn answer(
             client_command(client, arg(1).unwrap_or_default(), arg(2), &mut out);
             if turns_replies_off(arg(1), arg(2)) {
                 // The client does not expect replies to its next requests, but would get them.
-                client.answer(&out);
+                client.replies.answer(&out);
                 return close_after_error(client, upstreams);
             }
         }
@@ -99,7 +100,7 @@ fn answer(
             let is_served = requested == Some(0) || requested == Some(u64::from(database));
             // The next commands are meant for the other database, so they are refused too. To close the connection
             // would not be enough: some libraries connect again and continue in database 0.
-            client.session.is_in_other_database = !is_served;
+            client.session.select(is_served);
             let reply = if is_served {
                 "+OK\r\n"
             } else {
@@ -115,12 +116,13 @@ fn answer(
             push_bulk(&mut out, (micros % 1_000_000).to_string().as_bytes());
         }
         Local::Reset => {
-            client.barrier |= client.session.resp3;
+            if client.session.resp3() {
+                client.flow.await_replies();
+            }
             unwatch(client, upstreams);
             close_subscriptions(client, upstreams);
-            client.session = Default::default();
-            client.session.authenticated =
-                upstreams.pool(client.pool).plan.conf.redis_auth.is_none();
+            let needs_password = upstreams.pool(client.pool).plan.conf.redis_auth.is_some();
+            client.session = Session::new(!needs_password);
             out.extend_from_slice(b"+RESET\r\n");
         }
         Local::Unwatch => {
@@ -128,7 +130,7 @@ fn answer(
             out.extend_from_slice(b"+OK\r\n");
         }
     }
-    client.answer(&out);
+    client.replies.answer(&out);
 }
 
 /// Checks the password of a client, and the user if one is given.
@@ -160,7 +162,7 @@ fn authenticate(
         .zip(password)
         .fold(0, |sum, (a, b)| sum | (a ^ b));
     let is_right = known_user && expected.len() == password.len() && differences == 0;
-    client.session.authenticated = is_right;
+    client.session.set_authenticated(is_right);
     if is_right {
         Ok(())
     } else if user.is_none() {
@@ -180,7 +182,7 @@ fn hello(
     words: &[&[u8]],
 ) -> Result<(), &'static str> {
     let resp3 = match words.first() {
-        None => client.session.resp3,
+        None => client.session.resp3(),
         Some(&b"2") => false,
         Some(&b"3") if grants_resp3(&upstreams.pool(client.pool).plan) => true,
         Some(version) if decimal(version).is_some() => {
@@ -197,22 +199,22 @@ fn hello(
                 rest
             }
             [word, given, rest @ ..] if word.eq_ignore_ascii_case(b"setname") => {
-                name = Some(given[..given.len().min(NAME_BYTES_MAX)].to_vec());
+                name = Some(given);
                 rest
             }
             _ => return Err("-ERR syntax error in HELLO\r\n"),
         };
     }
-    if !client.session.authenticated {
+    if !client.session.is_authenticated() {
         return Err(
             "-NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
              select the RESP protocol version at the same time\r\n",
         );
     }
-    client.session.resp3 = resp3;
+    client.session.set_resp3(resp3);
     if let Some(name) = name {
-        client.session.name = name;
+        client.session.set_name(name);
     }
     Ok(())
 }
@@ -224,7 +226,7 @@ fn grants_resp3(plan: &PoolPlan) -> bool {
 
 /// Appends the reply to `HELLO`: seven pairs of names and values.
 fn push_hello(out: &mut Vec<u8>, client: &Client, version: Version) {
-    let resp3 = client.session.resp3;
+    let resp3 = client.session.resp3();
     if resp3 {
         push_header(out, b'%', 7)
     } else {
@@ -270,22 +272,22 @@ fn client_command(
     let subcommand = subcommand.to_ascii_lowercase();
     match (subcommand.as_slice(), argument) {
         (b"setname", Some(name)) => {
-            client.session.name = name[..name.len().min(NAME_BYTES_MAX)].to_vec();
+            client.session.set_name(name);
             out.extend_from_slice(b"+OK\r\n");
         }
-        (b"getname", None) if client.session.name.is_empty() => {
-            out.extend_from_slice(if client.session.resp3 {
+        (b"getname", None) if client.session.name().is_empty() => {
+            out.extend_from_slice(if client.session.resp3() {
                 b"_\r\n"
             } else {
                 b"$-1\r\n"
             });
         }
-        (b"getname", None) => push_bulk(out, &client.session.name),
+        (b"getname", None) => push_bulk(out, client.session.name()),
         (b"id", None) => push_header(out, b':', u64::from(client.id.generation)),
         (b"info", None) => {
             let id = client.id.generation;
-            let resp = if client.session.resp3 { 3 } else { 2 };
-            let name = client.session.name.escape_ascii();
+            let resp = if client.session.resp3() { 3 } else { 2 };
+            let name = client.session.name().escape_ascii();
             push_bulk(
                 out,
                 format!("id={id} name={name} db=0 resp={resp}\n").as_bytes(),

@@ -63,10 +63,10 @@ fn send_after(
     frame: &[u8],
     keys: &[Key],
 ) -> Handled {
-    if client.in_flight() > 0 {
+    if client.replies.in_flight() > 0 {
         return Handled::Later;
     }
-    if client.eof {
+    if client.flow.has_eof() {
         disconnect_blocked(client, upstreams);
         return Handled::Done;
     }
@@ -76,7 +76,7 @@ fn send_after(
     let upstream = match opened {
         Ok(upstream) => upstream,
         Err(failure) => {
-            let seq = client.expect_reply();
+            let seq = client.replies.expect_reply();
             fail(client, upstreams, seq, failure);
             return Handled::Done;
         }
@@ -103,7 +103,7 @@ pub(super) fn send_again(
     attempt: Attempt,
     refused: &Refused,
 ) -> Result<(), Failure> {
-    if client.eof {
+    if client.flow.has_eof() {
         disconnect_blocked(client, upstreams);
         return Ok(());
     }
@@ -119,6 +119,6 @@ fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<Claim>) {
     if let Some(pending) = up.pending_replies.back_mut() {
         pending.deadline_us = NEVER;
     }
-    client.blocked = Some(claim);
-    client.barrier = true;
+    client.session.block(claim);
+    client.flow.await_replies();
 }

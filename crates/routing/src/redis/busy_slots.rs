@@ -13,10 +13,10 @@ use crate::slots::slot_of;
 /// Whether a command has to wait for the replies to earlier requests. The commands of a transaction count at `EXEC`.
 #[inline]
 pub(super) fn delays_command(client: &mut Client, command: &Command, args: Arguments<'_>) -> bool {
-    if client.in_flight() == 0 {
+    if client.replies.in_flight() == 0 {
         client.busy_slots = None;
     }
-    if let Some(transaction) = &client.session.transaction {
+    if let Some(transaction) = client.session.transaction() {
         return command.name == "exec" && {
             let keys = sorted_by_slot(transaction.bytes(), transaction.keys());
             let (slots, shared_slots) = slots_of(&keys);
@@ -59,8 +59,8 @@ fn slots_of(keys: &[(u16, &[u8])]) -> (Vec<u16>, Vec<u16>) {
 
 /// Whether one of the `slots` is busy. If none is, the next request makes the `shared_slots` busy.
 fn delays_slots(client: &mut Client, slots: &[u16], shared_slots: &[u16]) -> bool {
-    let next_seq = client.next_seq();
-    let in_flight = next_seq - client.in_flight() as u64..next_seq;
+    let next_seq = client.replies.next_seq();
+    let in_flight = next_seq - client.replies.in_flight() as u64..next_seq;
     if let Some(busy) = &client.busy_slots {
         let mut requests = slots.iter().filter_map(|slot| busy.get(slot));
         if requests.any(|seq| in_flight.contains(seq)) {

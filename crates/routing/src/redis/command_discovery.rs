@@ -50,11 +50,11 @@ pub(super) fn handle(
         Err(Obstacle::Asked) => return Handled::Later,
         Err(Obstacle::Refused(error)) => {
             client.session.note_refusal(&name);
-            client.answer(error.as_bytes());
+            client.replies.answer(error.as_bytes());
             return Handled::Done;
         }
     };
-    if client.session.transaction.is_some() {
+    if client.session.transaction().is_some() {
         transaction::queue(client, upstreams, &shown, args.frame, &keys, false);
         return Handled::Done;
     }
@@ -69,7 +69,9 @@ pub(super) fn handle(
             return blocking::send(client, upstreams, server, args.frame, &keys);
         }
         Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
-        Err(spread) => client.answer(unsupported(&shown, spread.reason()).as_bytes()),
+        Err(spread) => client
+            .replies
+            .answer(unsupported(&shown, spread.reason()).as_bytes()),
     }
     Handled::Done
 }
@@ -81,7 +83,7 @@ fn find_keys(
     name: &[u8],
     args: Arguments<'_>,
 ) -> Result<(Vec<Key>, bool), Obstacle> {
-    let (description, keys_answer) = match client.answers.take().map(|answers| *answers) {
+    let (description, keys_answer) = match client.session.take_answers().map(|answers| *answers) {
         Some(Answers {
             failure: Some(failure),
             ..
@@ -185,28 +187,27 @@ fn ask(
         Ok(upstream) => upstreams.expect_replies(upstream, [ReplyTarget::Question(client.id)]),
         Err(failure) => return Obstacle::Refused(failure.reply(client.protocol)),
     }
-    client.answers = Some(Box::new(Answers {
-        description,
-        ..Answers::default()
-    }));
-    client.hold();
+    client.session.expect_answers(description);
+    client.flow.hold();
     Obstacle::Asked
 }
 
 /// Takes a piece of the answer to a question about the next request of a client.
 pub(crate) fn take_answer(client: &mut Client, piece: &[u8], is_last: bool) {
-    let Some(answers) = &mut client.answers else {
+    let Some(answers) = client.session.answers_mut() else {
         return;
     };
     answers.last.extend_from_slice(piece);
-    client.is_held = !is_last;
+    if is_last {
+        client.flow.release();
+    }
 }
 
 /// Notes that a question about the next request of a client gets no answer.
 pub(crate) fn take_failure(client: &mut Client, failure: Failure) {
-    if let Some(answers) = &mut client.answers {
+    if let Some(answers) = client.session.answers_mut() {
         answers.failure = Some(failure);
-        client.is_held = false;
+        client.flow.release();
     }
 }
 

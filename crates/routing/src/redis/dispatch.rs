@@ -114,7 +114,7 @@ fn handle_args(
                 close_after_error(client, upstreams);
             }
         }
-        Ok(command) if client.session.transaction.is_some() => {
+        Ok(command) if client.session.transaction().is_some() => {
             return transaction::handle(client, upstreams, command, arguments);
         }
         Ok(command) => match command.route {
@@ -122,7 +122,7 @@ fn handle_args(
             Route::Scan => {
                 // Some clients do not read an error of this command, and take it for the next reply.
                 if !upstreams.pool(client.pool).strict {
-                    client.closes_on_failure = Some(client.next_seq());
+                    client.replies.close_if_next_fails();
                 }
                 forward(client, upstreams, args[1].of(frame), frame);
             }
@@ -208,7 +208,7 @@ fn split(
         plan.fragments.len() as u16,
         plan.order.clone(),
     );
-    let seq = client.expect_merged(merged);
+    let seq = client.replies.expect_merged(merged);
     let name = command.name.as_bytes();
     if upstreams.pool(client.pool).is_cluster() {
         let args = Arguments { frame, spans: args };

@@ -59,7 +59,9 @@ pub(super) fn handle(
     let now_us = upstreams.now_us;
     let pool = upstreams.pool(client.pool);
     if let Err(reason) = check(pool, keyless, args) {
-        client.answer(unsupported(command.name, reason).as_bytes());
+        client
+            .replies
+            .answer(unsupported(command.name, reason).as_bytes());
         if keyless == Keyless::Script && args.is(1, b"debug") {
             // The client expects that its next script changes no data. Without the debugger, it would.
             close_after_error(client, upstreams);
@@ -76,7 +78,9 @@ pub(super) fn handle(
         // The arguments of `PUBSUB NUMSUB` are channels. The other commands need no particular server.
         None => match locate_keys(pool, args.frame, Layout::From(2).keys(args), now_us) {
             Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
-            Err(spread) => client.answer(unsupported(command.name, spread.reason()).as_bytes()),
+            Err(spread) => client
+                .replies
+                .answer(unsupported(command.name, spread.reason()).as_bytes()),
         },
     }
     Handled::Done
@@ -116,6 +120,6 @@ fn send_to_all(client: &mut Client, upstreams: &mut Upstreams, merge: Merge, fra
     if merge == Merge::Names {
         merged = merged.with_owners(pool.owners(servers.clone()));
     }
-    let seq = client.expect_merged(merged);
+    let seq = client.replies.expect_merged(merged);
     send_merged(client, upstreams, &servers, frame, Some(seq));
 }

@@ -80,5 +80,5 @@ pub(crate) fn keep(client: &mut Client, upstreams: &mut Upstreams, refused: Refu
         .get_or_insert_default()
         .refused
         .push(refused);
-    client.barrier = true;
+    client.flow.await_replies();
 }

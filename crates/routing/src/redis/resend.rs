@@ -31,7 +31,9 @@ impl Refused {
         }
 
         let fragments =
-            client.expect_reply_for_each_key(self.expected, merge, args.len() / step)?;
+            client
+                .replies
+                .expect_reply_for_each_key(self.expected, merge, args.len() / step)?;
         let part = |(fragment, args): (u16, &[&[u8]])| {
             let mut request = Vec::new();
             push_request(&mut request, &[&[*name], args].concat());
@@ -100,7 +102,7 @@ impl Refused {
 /// Makes the next attempt for the refused requests of a client, if it is due. Returns whether the client has changed.
 pub(crate) fn follow(client: &mut Client, upstreams: &mut Upstreams) -> bool {
     let now_us = upstreams.now_us;
-    let missing_replies = client.missing_replies();
+    let missing_replies = client.replies.missing_replies();
     let redirects = client.redirects.as_mut();
     let Some(redirects) = redirects.filter(|redirects| !redirects.refused.is_empty()) else {
         return false;

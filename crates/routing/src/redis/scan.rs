@@ -27,7 +27,7 @@ use crate::state::request::ExpectedReply;
 pub(super) fn scan(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8], args: &[Span]) {
     let servers = upstreams.pool(client.pool).server_count() as u64;
     let Some(cursor) = decimal(args[1].of(frame)) else {
-        client.answer(b"-ERR invalid cursor\r\n");
+        client.replies.answer(b"-ERR invalid cursor\r\n");
         // Some clients do not read this error, and take it for the reply to their next request.
         return close_after_error(client, upstreams);
     };
@@ -46,7 +46,7 @@ pub(super) fn scan(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8],
     let merged = MergedReply::new(Merge::Scan(position), false, 1, Vec::new());
     let pool = upstreams.pool(client.pool);
     let owners = pool.owners(vec![position.server as usize]);
-    let seq = client.expect_merged(merged.with_owners(owners));
+    let seq = client.replies.expect_merged(merged.with_owners(owners));
     let expected = ExpectedReply {
         seq,
         fragment: 0,

@@ -95,7 +95,7 @@ pub(super) fn execute(
         .check_memory_budget()
         .and_then(|()| servers.try_for_each(|server| upstreams.check_queue_of(sender, server)));
     if let Err(failure) = has_memory {
-        let seq = client.expect_reply();
+        let seq = client.replies.expect_reply();
         fail(client, upstreams, seq, failure);
         return Ok(());
     }
@@ -106,7 +106,7 @@ pub(super) fn execute(
         parts.all.len() as u16,
         Vec::new(),
     );
-    let seq = client.expect_merged(merged.with_steps(steps));
+    let seq = client.replies.expect_merged(merged.with_steps(steps));
     for (number, part) in parts.all.iter().enumerate() {
         let expected = ExpectedReply {
             seq,

@@ -13,7 +13,8 @@ use cache_protocol::redirect::Redirect;
 use cache_protocol::resp::{push_bulk, push_header, push_request};
 
 use super::redirects;
-use crate::client::{Client, Ending};
+use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::connection::dedicated::{close_subscriptions, disconnect_blocked};
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
@@ -116,10 +117,10 @@ pub(super) fn subscribe(
     kind: Channels,
     names: &[&[u8]],
 ) -> Handled {
-    if client.in_flight() > 0 {
+    if client.replies.in_flight() > 0 {
         return Handled::Later;
     }
-    let seq = client.expect_reply();
+    let seq = client.replies.expect_reply();
     send_subscriptions(client, upstreams, kind, names, seq)
 }
 
@@ -153,7 +154,7 @@ fn send_subscriptions(
         error: None,
     };
     let protocol = client.protocol;
-    let subscriber = client.subscriber.get_or_insert_default();
+    let subscriber = client.session.subscriptions();
     match subscriber.link_all(upstreams, sender, kind, names) {
         Ok(names) => new.names = names,
         Err(failure) => {
@@ -177,11 +178,11 @@ pub(super) fn unsubscribe(
     kind: Channels,
     names: &[&[u8]],
 ) -> Handled {
-    if client.in_flight() > 0 {
+    if client.replies.in_flight() > 0 {
         return Handled::Later;
     }
     let sender = sender(client, 0);
-    let subscribed = &client.subscriber.get_or_insert_default().names[kind as usize];
+    let subscribed = &client.session.subscriptions().names[kind as usize];
     let names: Vec<Vec<u8>> = if names.is_empty() {
         subscribed.keys().cloned().collect()
     } else {
@@ -200,11 +201,11 @@ pub(super) fn unsubscribe(
 /// Handles `PING` of a subscriber. Libraries send it to find out whether they still get messages, so the servers are
 /// asked too.
 pub(super) fn ping(client: &mut Client, upstreams: &mut Upstreams, text: Option<&[u8]>) -> Handled {
-    if client.in_flight() > 0 {
+    if client.replies.in_flight() > 0 {
         return Handled::Later;
     }
     let mut reply = Vec::new();
-    if !client.session.resp3 {
+    if !client.session.resp3() {
         reply.extend_from_slice(b"*2\r\n$4\r\npong\r\n");
         push_bulk(&mut reply, text.unwrap_or_default());
     } else if let Some(text) = text {
@@ -229,14 +230,18 @@ fn send(upstreams: &mut Upstreams, sender: Sender, connections: &[u32], command:
 
 /// All own connections of a subscriber.
 fn connections(client: &Client) -> Vec<u32> {
-    let links = client.subscriber.iter().flat_map(|own| &own.links);
+    let links = client
+        .session
+        .subscriber()
+        .into_iter()
+        .flat_map(|own| &own.links);
     links.map(|link| link.upstream).collect()
 }
 
 /// Holds the further requests of a client until its servers have replied.
 fn begin(client: &mut Client, upstreams: &mut Upstreams, change: Change) -> Handled {
-    client.subscriber.get_or_insert_default().change = Some(change);
-    client.hold();
+    client.session.subscriptions().change = Some(change);
+    client.flow.hold();
     finish_change(client, upstreams);
     Handled::Done
 }
@@ -246,8 +251,8 @@ fn begin(client: &mut Client, upstreams: &mut Upstreams, change: Change) -> Hand
 /// Takes the reply of a server to a command of a subscriber.
 pub(crate) fn take_reply(client: &mut Client, upstreams: &mut Upstreams, reply: &[u8]) {
     let change = client
-        .subscriber
-        .as_mut()
+        .session
+        .subscriber_mut()
         .and_then(|own| own.change.as_mut());
     let is_error = reply.starts_with(b"-");
     match change {
@@ -257,7 +262,7 @@ pub(crate) fn take_reply(client: &mut Client, upstreams: &mut Upstreams, reply: 
         Some(Change::Subscribe(new)) => new.has_confirmation = true,
         Some(Change::Unsubscribe(..)) if is_error => {
             // The server would go on sending messages.
-            client.answer(reply);
+            client.replies.answer(reply);
             return disconnect(client, upstreams);
         }
         Some(Change::Ping(pong)) if is_error => *pong = reply.to_vec(),
@@ -268,7 +273,8 @@ pub(crate) fn take_reply(client: &mut Client, upstreams: &mut Upstreams, reply: 
 
 /// Replies to the command of a subscriber if all servers have replied, and frees the connections that are not needed.
 fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
-    let Some(subscriber) = &mut client.subscriber else {
+    let resp3 = client.session.resp3();
+    let Some(subscriber) = client.session.subscriber_mut() else {
         return;
     };
     let waits = subscriber.links.iter().any(|link| {
@@ -279,9 +285,8 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
     let Some(change) = subscriber.change.take_if(|_| !waits) else {
         return;
     };
-    client.is_held = false;
+    client.flow.release();
 
-    let resp3 = client.session.resp3;
     let mut reply = Vec::new();
     match change {
         Change::Subscribe(new) if new.is_redirected() && !new.has_confirmation => {
@@ -300,7 +305,7 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
                 let count = subscriber.count(kind);
                 push_confirmation(&mut reply, resp3, kind.subscribe(), Some(&name), count);
             }
-            client.reply(seq, &reply);
+            client.replies.reply(seq, &reply);
         }
         Change::Unsubscribe(kind, names) => {
             for name in &names {
@@ -312,19 +317,19 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
                 let count = subscriber.count(kind);
                 push_confirmation(&mut reply, resp3, kind.unsubscribe(), None, count);
             }
-            client.answer(&reply);
+            client.replies.answer(&reply);
         }
-        Change::Ping(pong) => client.answer(&pong),
+        Change::Ping(pong) => client.replies.answer(&pong),
     }
     release_unused(client, upstreams);
 }
 
 /// Replies with the error of a command that subscribes. Returns whether the client keeps its other subscriptions.
 fn refuse(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions) -> bool {
-    let has_early_messages = client.in_flight() > 1;
+    let has_early_messages = client.replies.in_flight() > 1;
     let had_subscriptions = client
-        .subscriber
-        .as_ref()
+        .session
+        .subscriber()
         .is_some_and(|own| !own.is_empty());
     let error = if new.is_redirected() {
         Failure::SlotIsMoving.reply(client.protocol).into_bytes()
@@ -332,18 +337,18 @@ fn refuse(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions)
         new.error.unwrap_or_default()
     };
     if !new.has_confirmation {
-        client.reply(new.seq, &error);
+        client.replies.reply(new.seq, &error);
         return true;
     }
 
     // The command has to fail as a whole, but a server has subscribed to some of the names.
     if had_subscriptions || has_early_messages {
         // The client would take messages for these names for replies.
-        client.close_after_partial_reply();
-        client.answer(&error);
+        client.replies.close_after_partial_reply();
+        client.replies.answer(&error);
         disconnect(client, upstreams);
     } else {
-        client.reply(new.seq, &error);
+        client.replies.reply(new.seq, &error);
         close_subscriptions(client, upstreams);
     }
     false
@@ -368,13 +373,15 @@ fn retry(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions) 
 }
 
 fn release_unused(client: &mut Client, upstreams: &mut Upstreams) {
-    let Some(subscriber) = &mut client.subscriber else {
+    let Some(subscriber) = client.session.subscriber_mut() else {
         return;
     };
     for link in (subscriber.links).extract_if(.., |link| link.subscriptions == 0) {
         upstreams.release_own(link.upstream);
     }
-    client.subscriber.take_if(|own| own.is_empty());
+    if subscriber.is_empty() {
+        client.session.take_subscriber();
+    }
 }
 
 /// Appends a confirmation such as `subscribe news 1`.
@@ -404,7 +411,7 @@ pub(crate) fn connection_lost(
     upstream: u32,
     failure: Failure,
 ) {
-    let Some(subscriber) = &mut client.subscriber else {
+    let Some(subscriber) = client.session.subscriber_mut() else {
         return;
     };
     let Some(at) = (subscriber.links.iter()).position(|link| link.upstream == upstream) else {
@@ -412,7 +419,7 @@ pub(crate) fn connection_lost(
     };
     let link = subscriber.links.remove(at);
     if link.message_seq.is_some() {
-        client.close_after_partial_reply();
+        client.replies.close_after_partial_reply();
     }
     if link.subscriptions > 0 || link.message_seq.is_some() {
         return disconnect(client, upstreams);
@@ -426,7 +433,7 @@ pub(crate) fn connection_lost(
 
 /// The connections of a subscriber if one of its channels has moved to another server, and otherwise none.
 pub(crate) fn obsolete_connections(client: &Client, upstreams: &mut Upstreams) -> Vec<u32> {
-    let Some(subscriber) = &client.subscriber else {
+    let Some(subscriber) = client.session.subscriber() else {
         return Vec::new();
     };
     let now_us = upstreams.now_us;
@@ -466,8 +473,8 @@ fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
     let pool = upstreams.pool(client.pool);
     pool.plan.counters.pool.client_err.add(1);
     close_subscriptions(client, upstreams);
-    if client.blocked.is_some() {
+    if client.session.blocked().is_some() {
         disconnect_blocked(client, upstreams);
     }
-    client.end(Ending::AfterReplies);
+    client.replies.end(Ending::AfterReplies);
 }

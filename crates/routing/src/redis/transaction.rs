@@ -35,8 +35,8 @@ const KEYS_HAVE_MOVED: &[u8] =
 pub(super) fn begin_or_end(client: &mut Client, command: &Command) {
     match command.name {
         "multi" => begin(client),
-        "exec" => client.answer(b"-ERR EXEC without MULTI\r\n"),
-        _ => client.answer(b"-ERR DISCARD without MULTI\r\n"),
+        "exec" => client.replies.answer(b"-ERR EXEC without MULTI\r\n"),
+        _ => client.replies.answer(b"-ERR DISCARD without MULTI\r\n"),
     }
 }
 
@@ -44,11 +44,11 @@ pub(super) fn begin_or_end(client: &mut Client, command: &Command) {
 /// the commands but no `EXEC`, and the proxy could not know where the transaction ends.
 fn begin(client: &mut Client) {
     let mut transaction = Transaction::default();
-    if client.session.watch_failure == Some(WatchFailure::Refused) {
+    if client.session.watch_failure() == Some(WatchFailure::Refused) {
         transaction.refuse(WATCH_WAS_REFUSED);
     }
-    client.session.transaction = Some(Box::new(transaction));
-    client.answer(b"+OK\r\n");
+    client.session.begin_transaction(transaction);
+    client.replies.answer(b"+OK\r\n");
 }
 
 /// Handles a command that follows `MULTI`.
@@ -59,19 +59,23 @@ pub(super) fn handle(
     args: Arguments<'_>,
 ) -> Handled {
     match (command.name, command.route) {
-        ("exec", _) if client.watch.is_some() && client.in_flight() > 0 => return Handled::Later,
+        ("exec", _) if client.session.watch().is_some() && client.replies.in_flight() > 0 => {
+            return Handled::Later;
+        }
         ("exec", _) => {
             execute(client, upstreams);
             unwatch(client, upstreams);
         }
         ("discard", _) => {
-            client.session.transaction = None;
+            client.session.take_transaction();
             unwatch(client, upstreams);
-            client.answer(b"+OK\r\n");
+            client.replies.answer(b"+OK\r\n");
         }
-        ("multi", _) => client.answer(b"-ERR MULTI calls can not be nested\r\n"),
+        ("multi", _) => client
+            .replies
+            .answer(b"-ERR MULTI calls can not be nested\r\n"),
         (_, Route::Local(local @ (Local::Quit | Local::Reset))) => {
-            client.session.transaction = None;
+            client.session.take_transaction();
             return answers::handle(client, upstreams, local, args);
         }
         (name, route) => match check_route(upstreams.pool(client.pool), route, args) {
@@ -98,17 +102,17 @@ pub(super) fn queue(
     if let Err(reason) = check_command(client, upstreams, frame, keys, can_be_split) {
         return refuse_command(client, name, reason);
     }
-    let Some(transaction) = &mut client.session.transaction else {
+    let Some(transaction) = client.session.transaction_mut() else {
         return;
     };
     transaction.push(frame, keys);
-    client.answer(b"+QUEUED\r\n");
+    client.replies.answer(b"+QUEUED\r\n");
 }
 
 fn refuse_command(client: &mut Client, name: &str, reason: &str) {
     client.session.note_refusal(name.as_bytes());
     let error = format!("-ERR '{name}' is not possible in a transaction: {reason}\r\n");
-    client.answer(error.as_bytes());
+    client.replies.answer(error.as_bytes());
 }
 
 /// Checks that the transaction of a client has room for a command, and can reach the server of its keys.
@@ -122,7 +126,7 @@ fn check_command(
     keys: &[Key],
     can_be_split: bool,
 ) -> Result<(), &'static str> {
-    let Some(transaction) = &client.session.transaction else {
+    let Some(transaction) = client.session.transaction() else {
         return Ok(());
     };
     if let Some(reason) = transaction.refusal() {
@@ -137,7 +141,7 @@ fn check_command(
 
     let now_us = upstreams.now_us;
     let pool = upstreams.pool(client.pool);
-    let may_split = pool.plan.conf.split_transactions && client.watch.is_none();
+    let may_split = pool.plan.conf.split_transactions && client.session.watch().is_none();
     if keys.is_empty() || pool.ignores_keys() || (may_split && can_be_split) {
         return Ok(());
     }
@@ -151,7 +155,7 @@ fn check_command(
 
     // All earlier keys are on the server of the first one.
     let key = keys[0].span.of(frame);
-    let watched_key = client.watch.as_ref().and_then(|claim| claim.keys.first());
+    let watched_key = client.session.watch().and_then(|claim| claim.keys.first());
     let earlier_key = transaction.key_names().next();
     let first_key = watched_key.map(Vec::as_slice).or(earlier_key);
     if first_key.is_some_and(|first_key| pool.slot(first_key) != pool.slot(key)) {
@@ -159,7 +163,9 @@ fn check_command(
     }
     if let Some(first) = earlier_key {
         let first_server = pool.locate(first, now_us);
-        if first_server.is_ok_and(|first_server| first_server != server) && client.watch.is_none() {
+        if first_server.is_ok_and(|first_server| first_server != server)
+            && client.session.watch().is_none()
+        {
             return Err(ON_OTHER_SERVER);
         }
     }
@@ -201,23 +207,25 @@ fn check_route(pool: &Pool, route: Route, args: Arguments<'_>) -> Result<(), &'s
 /// Handles `EXEC`: sends all commands of the transaction to their server. The client gets only the reply to `EXEC`,
 /// because each command has got the reply `QUEUED` already.
 fn execute(client: &mut Client, upstreams: &mut Upstreams) {
-    let Some(transaction) = client.session.transaction.take() else {
+    let Some(transaction) = client.session.take_transaction() else {
         return;
     };
     // The commands move to the connection of their server, and must not count twice.
     upstreams.account_requests(client);
     if let Some(reason) = transaction.refusal() {
         let error = format!("-EXECABORT Transaction discarded, because {reason}\r\n");
-        return client.answer(error.as_bytes());
+        return client.replies.answer(error.as_bytes());
     }
     if transaction.is_aborted() {
-        return client.answer(b"-EXECABORT Transaction discarded because of previous errors.\r\n");
+        return client
+            .replies
+            .answer(b"-EXECABORT Transaction discarded because of previous errors.\r\n");
     }
-    if client.session.watch_failure.is_some() {
-        return client.answer(conflict(client));
+    if client.session.watch_failure().is_some() {
+        return client.replies.answer(conflict(client));
     }
-    if transaction.command_count() == 0 && client.watch.is_none() {
-        return client.answer(b"*0\r\n");
+    if transaction.command_count() == 0 && client.session.watch().is_none() {
+        return client.replies.answer(b"*0\r\n");
     }
 
     let now_us = upstreams.now_us;
@@ -226,12 +234,14 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
     let keys = transaction.keys().iter().copied();
     let located = locate_keys(pool, transaction.bytes(), keys, now_us);
     match located {
-        _ if client.watch.is_some() => execute_watched(client, upstreams, &transaction, located),
+        _ if client.session.watch().is_some() => {
+            execute_watched(client, upstreams, &transaction, located)
+        }
         Ok(server) if server.is_ok() || !may_split => send(client, upstreams, &transaction, server),
         _ => {
             if !may_split || split_transaction::execute(client, upstreams, &transaction).is_err() {
                 // A server has failed, come back or been added since the commands were queued.
-                client.answer(KEYS_HAVE_MOVED);
+                client.replies.answer(KEYS_HAVE_MOVED);
             }
         }
     }
@@ -239,7 +249,7 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
 
 /// Sends a transaction on a shared connection.
 fn send(client: &mut Client, upstreams: &mut Upstreams, transaction: &Transaction, server: Server) {
-    let seq = client.expect_reply();
+    let seq = client.replies.expect_reply();
     let sender = sender(client, transaction.bytes().len());
     let sent = upstreams.check_memory_budget().and_then(|()| {
         upstreams.check_queue_of(sender, server?)?;
@@ -267,13 +277,13 @@ fn execute_watched(
             Ok(())
         }
         (_, Ok(Err(failure))) => Err(failure),
-        _ => return client.answer(KEYS_HAVE_MOVED),
+        _ => return client.replies.answer(KEYS_HAVE_MOVED),
     };
     if let Err(failure) = checked.and(upstreams.check_memory_budget()) {
-        let seq = client.expect_reply();
+        let seq = client.replies.expect_reply();
         return fail(client, upstreams, seq, failure);
     }
-    let Some(claim) = client.watch.take() else {
+    let Some(claim) = client.session.take_watch() else {
         return;
     };
 
@@ -298,5 +308,5 @@ fn execute_watched(
         push_transaction(out, transaction.bytes());
     });
     upstreams.finish_own(claim.upstream);
-    client.barrier = true;
+    client.flow.await_replies();
 }

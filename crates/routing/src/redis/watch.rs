@@ -11,14 +11,13 @@ use cache_protocol::resp::push_request;
 use super::multi_key::{MultiKeyError, locate_keys};
 use super::redirects;
 use crate::client::Client;
-use crate::client::session::WatchFailure;
 use crate::connection::dedicated;
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::{Handled, fail, sender};
 use crate::refusal::unsupported;
-use crate::state::ownership::{Claim, Purpose};
+use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 
 /// Handles `WATCH`.
@@ -28,7 +27,7 @@ pub(super) fn watch(
     command: &Command,
     args: Arguments<'_>,
 ) -> Handled {
-    if client.in_flight() > 0 {
+    if client.replies.in_flight() > 0 {
         return Handled::Later;
     }
 
@@ -42,13 +41,15 @@ pub(super) fn watch(
         located => located.ok(),
     };
     let Some(server) = server else {
-        client.session.watch_failure = Some(WatchFailure::Refused);
-        client.answer(unsupported(command.name, reason).as_bytes());
+        client.session.refuse_watch();
+        client
+            .replies
+            .answer(unsupported(command.name, reason).as_bytes());
         return Handled::Done;
     };
 
     let sender = sender(client, args.frame.len());
-    let opened = server.and_then(|server| match &client.watch {
+    let opened = server.and_then(|server| match client.session.watch() {
         Some(claim) => Ok(claim.upstream),
         None => upstreams.open_own(sender, server, Purpose::Watching),
     });
@@ -57,13 +58,13 @@ pub(super) fn watch(
             upstreams.send_own(upstream, sender, [dedicated::expect_reply(client)], |out| {
                 out.extend_from_slice(args.frame);
             });
-            let claim = client.watch.get_or_insert_with(|| Claim::new(upstream));
+            let claim = client.session.begin_watch(upstream);
             claim.add_keys(args.frame, &keys);
-            client.barrier = true;
+            client.flow.await_replies();
         }
         Err(failure) => {
             client.session.lose_watch();
-            let seq = client.expect_reply();
+            let seq = client.replies.expect_reply();
             fail(client, upstreams, seq, failure);
         }
     }
@@ -72,11 +73,14 @@ pub(super) fn watch(
 
 /// Handles a `WATCH` that a node of a cluster has refused. The connection is closed already.
 pub(crate) fn redirected(client: &mut Client, upstreams: &mut Upstreams, refused: Refused) {
-    let watched_keys = client.watch.take().map_or(0, |claim| claim.keys.len());
+    let watched_keys = client
+        .session
+        .take_watch()
+        .map_or(0, |claim| claim.keys.len());
     if watched_keys > refused.request.keys().count() {
         // An earlier `WATCH` has ended with the connection, so the transaction reports a conflict.
         client.session.lose_watch();
-        return client.reply(refused.expected.seq, b"+OK\r\n");
+        return client.replies.reply(refused.expected.seq, b"+OK\r\n");
     }
     redirects::keep(client, upstreams, refused);
 }
@@ -91,7 +95,7 @@ pub(super) fn send_again(
     let upstream = upstreams.open_own(sender(client, 0), attempt.server, Purpose::Watching)?;
     refused.send_on(client, upstreams, upstream, attempt);
 
-    let claim = client.watch.insert(Claim::new(upstream));
+    let claim = client.session.begin_watch(upstream);
     claim.is_asking = attempt.is_asking;
     for args in refused.request.commands() {
         claim.add_keys(args.frame, &Layout::From(1).keys(args));
@@ -106,7 +110,7 @@ pub(super) fn is_with_watched_keys(
     server: usize,
     key: &[u8],
 ) -> bool {
-    let Some(claim) = &client.watch else {
+    let Some(claim) = client.session.watch() else {
         return true;
     };
     let pool = upstreams.pool(client.pool);
@@ -120,7 +124,7 @@ pub(super) fn is_with_watched_keys(
 
 /// The reply to `EXEC` if a watched key has changed. The application then tries again.
 pub(crate) fn conflict(client: &Client) -> &'static [u8] {
-    if client.session.resp3 {
+    if client.session.resp3() {
         b"_\r\n"
     } else {
         b"*-1\r\n"
@@ -129,8 +133,8 @@ pub(crate) fn conflict(client: &Client) -> &'static [u8] {
 
 /// Ends the `WATCH` of a client without a transaction.
 pub(super) fn unwatch(client: &mut Client, upstreams: &mut Upstreams) {
-    client.session.watch_failure = None;
-    let Some(claim) = client.watch.take() else {
+    client.session.clear_watch_failure();
+    let Some(claim) = client.session.take_watch() else {
         return;
     };
     let sender = sender(client, 0);

@@ -1,0 +1,191 @@
+//! Flow control: decides when a client's next request is handled, and which servers wait for the client to read.
+
+use crate::limits::IN_FLIGHT_MAX;
+
+/// Everything that can hold a client back.
+#[derive(Debug, Default)]
+pub(crate) struct FlowControl {
+    /// Most requests without a reply: [`IN_FLIGHT_MAX`], or 0 while the proxy is paused.
+    in_flight_max: usize,
+    /// No further request is handled until all earlier ones have their replies.
+    barrier: bool,
+    /// Extends the `barrier` until servers have answered questions of the proxy, which have no place among the replies.
+    is_held: bool,
+    /// The worker does not read from the client until the core lists the client in
+    /// `Core::clients_to_resume`.
+    paused: bool,
+    /// Whether the client is in the list `Core::clients_to_resume`.
+    needs_resume: bool,
+    /// Whether the client is in the list `Core::clients_to_flush`.
+    needs_flush: bool,
+    /// Whether the client has closed its side of the connection, so that no more requests come.
+    eof: bool,
+    /// Connections to servers that are not read, because this client does not read its replies fast
+    /// enough.
+    blocked_upstreams: Vec<u32>,
+    /// Since when `blocked_upstreams` has an entry, in µs.
+    blocking_since_us: u64,
+    /// When the client last sent something, in µs.
+    last_input_us: u64,
+    /// When something was last written to the client, in µs.
+    last_output_us: u64,
+}
+
+// === Requests ===
+
+impl FlowControl {
+    pub(crate) fn new(now_us: u64) -> FlowControl {
+        FlowControl {
+            in_flight_max: IN_FLIGHT_MAX,
+            last_input_us: now_us,
+            last_output_us: now_us,
+            ..FlowControl::default()
+        }
+    }
+
+    /// Whether the next request may be handled while so many have no reply.
+    #[inline]
+    pub(crate) fn allows_request(&self, in_flight: usize) -> bool {
+        in_flight < self.in_flight_max && (!self.barrier || (in_flight == 0 && !self.is_held))
+    }
+
+    /// Follows a pause of the whole proxy.
+    pub(crate) fn set_proxy_paused(&mut self, is_paused: bool) {
+        self.in_flight_max = if is_paused { 0 } else { IN_FLIGHT_MAX };
+    }
+
+    /// Handles no further request until all earlier ones have their replies.
+    #[inline]
+    pub(crate) fn await_replies(&mut self) {
+        self.barrier = true;
+    }
+
+    /// Ends [`FlowControl::await_replies`], because the next request has been allowed.
+    #[inline]
+    pub(crate) fn begin_request(&mut self) {
+        self.barrier = false;
+    }
+
+    /// Handles no further request until [`FlowControl::release`].
+    pub(crate) fn hold(&mut self) {
+        self.barrier = true;
+        self.is_held = true;
+    }
+
+    pub(crate) fn release(&mut self) {
+        self.is_held = false;
+    }
+
+    #[inline]
+    pub(crate) fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    /// Whether requests may be waiting that were received but not handled.
+    #[inline]
+    pub(crate) fn has_unread_requests(&self) -> bool {
+        self.paused || self.needs_resume || self.is_held
+    }
+}
+
+// === Reading and writing ===
+
+impl FlowControl {
+    #[inline]
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused
+    }
+
+    #[inline]
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
+        self.paused = is_paused;
+    }
+
+    /// Returns whether the caller must add the client to `Core::clients_to_resume`.
+    #[inline]
+    pub(crate) fn schedule_resume(&mut self) -> bool {
+        self.paused && !std::mem::replace(&mut self.needs_resume, true)
+    }
+
+    pub(crate) fn resume(&mut self) {
+        self.needs_resume = false;
+        self.paused = false;
+    }
+
+    /// Returns whether the caller must add the client to `Core::clients_to_flush`.
+    #[inline]
+    pub(crate) fn schedule_flush(&mut self) -> bool {
+        !std::mem::replace(&mut self.needs_flush, true)
+    }
+
+    /// Returns whether the client was in `Core::clients_to_flush`.
+    #[inline]
+    pub(crate) fn unschedule_flush(&mut self) -> bool {
+        std::mem::take(&mut self.needs_flush)
+    }
+
+    #[inline]
+    pub(crate) fn has_eof(&self) -> bool {
+        self.eof
+    }
+
+    pub(crate) fn note_eof(&mut self) {
+        self.eof = true;
+    }
+
+    #[inline]
+    pub(crate) fn note_input(&mut self, now_us: u64) {
+        self.last_input_us = now_us;
+    }
+
+    #[inline]
+    pub(crate) fn note_output(&mut self, now_us: u64) {
+        self.last_output_us = now_us;
+    }
+
+    #[inline]
+    pub(crate) fn last_input_us(&self) -> u64 {
+        self.last_input_us
+    }
+
+    /// When the client last sent or read something, in µs.
+    pub(crate) fn last_progress_us(&self) -> u64 {
+        self.last_input_us.max(self.last_output_us)
+    }
+}
+
+// === Backpressure on servers ===
+
+impl FlowControl {
+    #[inline]
+    pub(crate) fn blocked_upstreams(&self) -> &[u32] {
+        &self.blocked_upstreams
+    }
+
+    #[inline]
+    pub(crate) fn blocking_since_us(&self) -> u64 {
+        self.blocking_since_us
+    }
+
+    /// Notes that a connection is not read because of this client. Returns false if that is known.
+    pub(crate) fn block_upstream(&mut self, upstream: u32, now_us: u64) -> bool {
+        if self.blocked_upstreams.contains(&upstream) {
+            return false;
+        }
+        if self.blocked_upstreams.is_empty() {
+            self.blocking_since_us = now_us;
+        }
+        self.blocked_upstreams.push(upstream);
+        true
+    }
+
+    /// Forgets a connection that was closed.
+    pub(crate) fn forget_upstream(&mut self, upstream: u32) {
+        self.blocked_upstreams
+            .retain(|&blocked| blocked != upstream);
+    }
+
+    pub(crate) fn unblock_upstreams(&mut self) -> impl Iterator<Item = u32> {
+        self.blocked_upstreams.drain(..)
+    }
+}
