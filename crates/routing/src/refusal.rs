@@ -6,17 +6,54 @@ use crate::limits::COMMAND_NAME_BYTES_MAX;
 pub(crate) const REQUEST_TOO_LARGE: &str = "the request is larger than the pool's request_max";
 /// Error for a client that speaks HTTP, before its connection is closed.
 pub(crate) const NOT_HTTP: &str = "this port serves Redis or memcached, not HTTP";
-/// Error for a script or a similar command whose number of keys is 0.
-pub(crate) const NEEDS_KEY: &str =
-    "-ERR the command needs at least one key, because the key decides which server gets it\r\n";
 
-/// The error for a command that neither the proxy nor the server knows.
-pub(crate) fn unknown_command(name: &[u8]) -> String {
-    let shown = name[..name.len().min(COMMAND_NAME_BYTES_MAX)].escape_ascii();
-    format!("-ERR unknown command '{shown}'\r\n")
+/// Why the proxy refuses a Redis command. Where Redis has such an error, the text is the same.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("ERR unknown command '{0}'")]
+    UnknownCommand(String),
+    #[error("ERR wrong number of arguments for '{0}' command")]
+    WrongArity(&'static str),
+    #[error("ERR the command needs at least one key, because the key decides which server gets it")]
+    NeedsKey,
+    #[error("NOAUTH Authentication required")]
+    NeedsLogin,
+    #[error(
+        "ERR '{0}' was not executed: the SELECT before it was refused; SELECT 0 goes back to the pool's database"
+    )]
+    InOtherDatabase(&'static str),
+    #[error(
+        "ERR Can't execute '{0}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+    )]
+    Subscribed(&'static str),
+    #[error("ERR '{name}' is not supported by the proxy: {reason}")]
+    Unsupported { name: String, reason: &'static str },
 }
 
-/// The error for a command that the proxy cannot serve.
-pub(crate) fn unsupported(name: &str, reason: &str) -> String {
-    format!("-ERR '{name}' is not supported by the proxy: {reason}\r\n")
+impl Refusal {
+    /// Neither the proxy nor the server knows the command.
+    pub(crate) fn unknown_command(name: &[u8]) -> Refusal {
+        let shown = &name[..name.len().min(COMMAND_NAME_BYTES_MAX)];
+        Refusal::UnknownCommand(shown.escape_ascii().to_string())
+    }
+
+    pub(crate) fn unsupported(name: &str, reason: &'static str) -> Refusal {
+        Refusal::Unsupported {
+            name: name.to_owned(),
+            reason,
+        }
+    }
+
+    /// Whether nutcracker closes the connection instead of replying.
+    pub(crate) fn closes_in_nutcracker(&self) -> bool {
+        matches!(
+            self,
+            Refusal::UnknownCommand(_) | Refusal::WrongArity(_) | Refusal::NeedsKey
+        )
+    }
+
+    /// The error reply for a client.
+    pub(crate) fn reply(&self) -> String {
+        format!("-{self}\r\n")
+    }
 }

@@ -189,7 +189,7 @@ fn read_redis(
             kind: ReplyKind::Line,
         },
         Err(refusal) if closes(client, upstreams, &refusal) => Destination::Closed,
-        Err(refusal) => Destination::Refused(refusal.into_bytes()),
+        Err(refusal) => Destination::Refused(refusal.reply().into_bytes()),
     };
     Some(RequestStart {
         destination,

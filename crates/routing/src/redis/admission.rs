@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::client::replies::Ending;
 use crate::connection::upstreams::Upstreams;
 use crate::limits::COMMAND_NAME_BYTES_MAX;
-use crate::refusal::{NEEDS_KEY, unknown_command};
+use crate::refusal::Refusal;
 
 /// Checks that the command is known, has the right number of arguments, and is allowed for this client. `args` is
 /// the number of arguments, the name included.
@@ -19,10 +19,10 @@ pub(crate) fn admit(
     upstreams: &mut Upstreams,
     name: &[u8],
     args: usize,
-) -> Result<&'static Command, String> {
+) -> Result<&'static Command, Refusal> {
     let strict = upstreams.pool(client.pool).strict;
     let Some(command) = lookup(name).filter(|command| command.in_nutcracker || !strict) else {
-        return Err(unknown_command(name));
+        return Err(Refusal::unknown_command(name));
     };
     let has_valid_args = if strict {
         command.takes_strict(args)
@@ -30,17 +30,14 @@ pub(crate) fn admit(
         command.takes(args)
     };
     if !has_valid_args {
-        let name = command.name;
-        return Err(format!(
-            "-ERR wrong number of arguments for '{name}' command\r\n"
-        ));
+        return Err(Refusal::WrongArity(command.name));
     }
     let needs_no_login = matches!(
         command.route,
         Route::Local(Local::Auth | Local::Hello | Local::Quit | Local::Reset)
     );
     if !client.session.is_authenticated() && !needs_no_login {
-        return Err("-NOAUTH Authentication required\r\n".to_owned());
+        return Err(Refusal::NeedsLogin);
     }
     if client.session.is_in_other_database() {
         return admit_in_other_database(command);
@@ -66,16 +63,12 @@ pub(crate) fn can_be_learnt(client: &Client, upstreams: &mut Upstreams, name: &[
 
 /// Refuses a command whose reply a subscriber could not tell from a message in RESP2. The text is that of Redis.
 #[cold]
-fn admit_for_subscriber(command: &'static Command) -> Result<&'static Command, String> {
+fn admit_for_subscriber(command: &'static Command) -> Result<&'static Command, Refusal> {
     match command.route {
         Route::Subscribe(_)
         | Route::Unsubscribe(_)
         | Route::Local(Local::Ping | Local::Quit | Local::Reset) => Ok(command),
-        _ => Err(format!(
-            "-ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are \
-             allowed in this context\r\n",
-            command.name
-        )),
+        _ => Err(Refusal::Subscribed(command.name)),
     }
 }
 
@@ -91,33 +84,27 @@ pub(crate) fn leaves_error_unread(client: &Client, name: &[u8]) -> bool {
 
 /// Refuses a command because a `SELECT` before it was refused, unless this command can end that state.
 #[cold]
-fn admit_in_other_database(command: &'static Command) -> Result<&'static Command, String> {
+fn admit_in_other_database(command: &'static Command) -> Result<&'static Command, Refusal> {
     let name = command.name;
     if matches!(name, "select" | "reset" | "quit") {
         return Ok(command);
     }
-    Err(format!(
-        "-ERR '{name}' was not executed: the SELECT before it was refused; SELECT 0 goes back to the \
-         pool's database\r\n"
-    ))
+    Err(Refusal::InOtherDatabase(name))
 }
 
 /// Replies with an error. A strict pool closes the connection instead where nutcracker does.
 #[cold]
-pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &str) {
+pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &Refusal) {
     if closes(client, upstreams, refusal) {
         let pool = upstreams.pool(client.pool);
         pool.plan.counters.pool.client_err.add(1);
         client.replies.end(Ending::Now);
         return;
     }
-    client.replies.answer(refusal.as_bytes());
+    client.replies.answer(refusal.reply().as_bytes());
 }
 
 /// Whether the connection is closed instead of replying with this error.
-pub(crate) fn closes(client: &Client, upstreams: &mut Upstreams, refusal: &str) -> bool {
-    let nutcracker_closes = refusal == NEEDS_KEY
-        || refusal.starts_with("-ERR unknown command")
-        || refusal.starts_with("-ERR wrong number of arguments");
-    upstreams.pool(client.pool).strict && nutcracker_closes
+pub(crate) fn closes(client: &Client, upstreams: &mut Upstreams, refusal: &Refusal) -> bool {
+    upstreams.pool(client.pool).strict && refusal.closes_in_nutcracker()
 }

@@ -23,7 +23,7 @@ use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_overload_error};
 use crate::forward::{Handled, forward_to, sender};
 use crate::pool::PLACEHOLDER;
-use crate::refusal::{unknown_command, unsupported};
+use crate::refusal::Refusal;
 
 /// Most commands that a pool remembers.
 const COMMANDS_MAX: usize = 1024;
@@ -69,9 +69,11 @@ pub(super) fn handle(
             return blocking::send(client, upstreams, server, args.frame, &keys);
         }
         Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
-        Err(spread) => client
-            .replies
-            .answer(unsupported(&shown, spread.reason()).as_bytes()),
+        Err(spread) => client.replies.answer(
+            Refusal::unsupported(&shown, spread.reason())
+                .reply()
+                .as_bytes(),
+        ),
     }
     Handled::Done
 }
@@ -102,7 +104,9 @@ fn find_keys(
         },
     };
 
-    let refuse = |reason| Obstacle::Refused(unsupported(&name.escape_ascii().to_string(), reason));
+    let refuse = |reason| {
+        Obstacle::Refused(Refusal::unsupported(&name.escape_ascii().to_string(), reason).reply())
+    };
     let command = description.for_request(args);
     if let Some(reason) = command.refusal {
         return Err(refuse(reason));
@@ -138,7 +142,7 @@ fn learn(
         return Err(Obstacle::Refused(String::from_utf8_lossy(answer).into()));
     }
     let Some(description) = Description::read(answer) else {
-        let mut error = unknown_command(args.spans[0].of(args.frame));
+        let mut error = Refusal::unknown_command(args.spans[0].of(args.frame)).reply();
         if let Some(reason) = answer.strip_prefix(b"-") {
             let reason = String::from_utf8_lossy(reason);
             error = format!(

@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, refuse_bytes, send_fragments};
 use crate::pool::PLACEHOLDER;
-use crate::refusal::{NOT_HTTP, unsupported};
+use crate::refusal::{NOT_HTTP, Refusal};
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::scanner::Scanner;
 use crate::state::split::{SplitPlan, Target};
@@ -143,7 +143,11 @@ fn handle_args(
             }
             Route::ScanServers => scan(client, upstreams, frame, args),
             Route::Transaction => transaction::begin_or_end(client, command),
-            Route::Refused(reason) => refuse(client, upstreams, &unsupported(command.name, reason)),
+            Route::Refused(reason) => refuse(
+                client,
+                upstreams,
+                &Refusal::unsupported(command.name, reason),
+            ),
             Route::Anywhere => forward(client, upstreams, PLACEHOLDER, frame),
             Route::Local(local) => return answers::handle(client, upstreams, local, arguments),
             Route::SplitArray => split(client, upstreams, command, frame, args, Merge::Array, 1),

@@ -9,7 +9,7 @@ use cache_protocol::keys::{Arguments, Key, Layout};
 
 use crate::failure::Failure;
 use crate::pool::{PLACEHOLDER, Pool};
-use crate::refusal::{NEEDS_KEY, unsupported};
+use crate::refusal::Refusal;
 
 /// Why a script is refused, with both remedies.
 const SPREAD_SCRIPT: &str = "its keys are on different servers; give them the same hash tag, or set \
@@ -66,14 +66,14 @@ pub(crate) fn locate_command(
     layout: Layout,
     args: Arguments<'_>,
     now_us: u64,
-) -> Result<Server, String> {
+) -> Result<Server, Refusal> {
     if let Layout::Counted(at) = layout
         && (pool.strict || !pool.has_one_server())
     {
         let count = args.count(usize::from(at));
         // In a friendly pool, a server replies to a count that is not a number.
         if count == Some(0) || (count.is_none() && pool.strict) {
-            return Err(NEEDS_KEY.to_owned());
+            return Err(Refusal::NeedsKey);
         }
     }
 
@@ -83,8 +83,10 @@ pub(crate) fn locate_command(
         keys.truncate(1);
     }
     locate_keys(pool, args.frame, keys, now_us).map_err(|error| match error {
-        MultiKeyError::SeveralServers if is_script => unsupported(command.name, SPREAD_SCRIPT),
-        _ => unsupported(command.name, error.reason()),
+        MultiKeyError::SeveralServers if is_script => {
+            Refusal::unsupported(command.name, SPREAD_SCRIPT)
+        }
+        _ => Refusal::unsupported(command.name, error.reason()),
     })
 }
 

@@ -16,7 +16,7 @@ use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::{Handled, fail, sender};
-use crate::refusal::unsupported;
+use crate::refusal::Refusal;
 use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 
@@ -42,9 +42,11 @@ pub(super) fn watch(
     };
     let Some(server) = server else {
         client.session.refuse_watch();
-        client
-            .replies
-            .answer(unsupported(command.name, reason).as_bytes());
+        client.replies.answer(
+            Refusal::unsupported(command.name, reason)
+                .reply()
+                .as_bytes(),
+        );
         return Handled::Done;
     };
 
