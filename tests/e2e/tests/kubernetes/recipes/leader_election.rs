@@ -28,9 +28,9 @@ fn a_lease_gives_one_leader_and_its_service() -> Result<()> {
             leader_behind_service(namespace, count)?;
         }
 
-        namespace.kubectl(&["delete", "secret", "leader-elector-token"])?;
+        namespace.kubectl(&["delete", "rolebinding", "app"])?;
         let app = only_pod(namespace, "app")?;
-        until("the revoked token to end the lease", || {
+        until("the revoked permission to end the lease", || {
             let status = http::get(app.address(8000)?, "/")?.json();
             ensure!(status["leading"] == false, "{status}");
             Ok(())
