@@ -138,6 +138,14 @@ impl Hello {
         self.fencing.as_ref()?.group_name.as_ref()
     }
 
+    /// The group that the member is ready to bootstrap, or [`GroupId::NONE`].
+    #[must_use]
+    pub fn proposal(&self) -> GroupId {
+        self.fencing
+            .as_ref()
+            .map_or(GroupId::NONE, |it| it.proposal)
+    }
+
     /// Whether both members belong to a group, but not to the same one.
     #[must_use]
     pub fn is_rival_of(&self, other: &Self) -> bool {

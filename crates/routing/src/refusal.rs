@@ -17,7 +17,7 @@ pub(crate) enum Refusal {
     #[error("ERR the command needs at least one key, because the key decides which server gets it")]
     NeedsKey,
     #[error("NOAUTH Authentication required")]
-    NeedsLogin,
+    NeedsAuth,
     #[error(
         "ERR '{0}' was not executed: the SELECT before it was refused; SELECT 0 goes back to the pool's database"
     )]

@@ -54,11 +54,7 @@ impl Bootstrap {
 
         own.fencing.get_or_insert_default().proposal = group.id;
         let mut founders = known.others(own).filter(|it| group.has_founder(it.id));
-        if !founders.all(|it| {
-            it.fencing
-                .as_ref()
-                .is_some_and(|it| it.proposal == group.id)
-        }) {
+        if !founders.all(|it| it.proposal() == group.id) {
             return Decision::Wait("the founders do not all list and reach each other yet");
         }
 

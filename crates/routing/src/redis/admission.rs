@@ -37,7 +37,7 @@ pub(crate) fn admit(
         Route::Local(Local::Auth | Local::Hello | Local::Quit | Local::Reset)
     );
     if !client.session.is_authenticated() && !needs_no_login {
-        return Err(Refusal::NeedsLogin);
+        return Err(Refusal::NeedsAuth);
     }
     if client.session.is_in_other_database() {
         return admit_in_other_database(command);

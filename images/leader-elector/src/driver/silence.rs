@@ -71,10 +71,8 @@ impl Shared {
     /// Whether the listed members are bootstrapping a group, so that none exists yet.
     pub(crate) fn is_bootstrapping(&self) -> bool {
         let hellos = self.known().hellos.into_values();
-        let mut states = hellos
-            .filter(|it| it.group.is_none())
-            .filter_map(|it| it.fencing);
-        self.group().is_none() && states.any(|state| state.proposal != GroupId::NONE)
+        let mut empty_members = hellos.filter(|it| it.group.is_none());
+        self.group().is_none() && empty_members.any(|it| it.proposal() != GroupId::NONE)
     }
 
     /// Says that other members refuse this one, if they do.

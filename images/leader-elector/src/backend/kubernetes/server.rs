@@ -31,11 +31,11 @@ use super::traffic::Traffic;
 use crate::config::KubernetesConfig;
 
 /// A read without an answer is repeated on a new connection after this time.
-const READ_PATIENCE: Duration = Duration::from_millis(500);
+const READ_HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// A write without an answer is repeated on a new connection after a fifth of the lease's time to live,
 /// within these limits.
-const WRITE_PATIENCE_MIN: Duration = Duration::from_millis(200);
-const WRITE_PATIENCE_MAX: Duration = Duration::from_secs(1);
+const WRITE_HEDGE_DELAY_MIN: Duration = Duration::from_millis(200);
+const WRITE_HEDGE_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Pause before a request is repeated that was refused with status 429.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// Pause of all requests if the API server asks for a longer pause than [`REFUSED_PAUSE`]. Then the next request tests
@@ -182,7 +182,7 @@ impl Server {
 
     fn read_timeouts(&self, ttl: Option<Duration>) -> Timeouts {
         Timeouts {
-            hedge: READ_PATIENCE,
+            hedge: READ_HEDGE_DELAY,
             total: client::request_timeout(ttl.unwrap_or(self.config.ttl)),
         }
     }
@@ -237,7 +237,7 @@ impl Server {
     {
         let ttl = new.lease().map(|lease| lease.ttl);
         let timeouts = Timeouts {
-            hedge: (new.duration() / 5).clamp(WRITE_PATIENCE_MIN, WRITE_PATIENCE_MAX),
+            hedge: (new.duration() / 5).clamp(WRITE_HEDGE_DELAY_MIN, WRITE_HEDGE_DELAY_MAX),
             ..self.read_timeouts(ttl)
         };
         let attempts = AtomicU32::new(0);

@@ -33,7 +33,8 @@ impl Raft {
         let is_ready = (has_joined && !self.shared.lacks_spare_seed())
             || self.shared.is_bootstrapping()
             || Boottime::now().since(self.start) >= wait_max;
-        if self.was_pod_ready.fetch_or(is_ready, Ordering::Relaxed) || is_ready {
+        let was_ready = self.was_pod_ready.fetch_or(is_ready, Ordering::Relaxed);
+        if was_ready || is_ready {
             return PodReadiness::Ready;
         }
         PodReadiness::Waiting(format!(
