@@ -163,6 +163,8 @@ pub struct PoolConfig {
     pub split_transactions: bool,
     /// Whether `KEYS`, `DBSIZE` and `FLUSHDB` are sent to all servers.
     pub keyspace_commands: bool,
+    /// Whether each client has a dedicated connection to the only server, and all commands pass unchanged.
+    pub passthrough: bool,
     /// Whether the servers are nodes of a Redis Cluster. The caller asks the cluster for its primaries, and then gives
     /// the core a configuration with these as `servers`.
     pub cluster: bool,
@@ -185,6 +187,13 @@ pub struct PoolConfig {
 }
 
 // === impl Address, Listen ===
+
+impl Address {
+    /// Whether this address stands for a primary that no Sentinel has named yet.
+    pub fn is_unknown_primary(&self) -> bool {
+        matches!(self, Address::Tcp { port: 0, .. })
+    }
+}
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -269,6 +278,7 @@ impl Default for PoolConfig {
             own_connections: 4096,
             split_transactions: false,
             keyspace_commands: false,
+            passthrough: false,
             cluster: false,
             slots: Vec::new(),
             sentinel: None,

@@ -5,12 +5,13 @@
 
 use std::any::Any;
 use std::fmt::{Debug, Display};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
 
 use crate::config::{Address, Compat, PoolConfig, ServerConfig};
+use crate::cursors::Cursors;
+use crate::databases::DatabaseUse;
 
 /// The version of a Redis or memcached server, such as 7.2.4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,11 +21,8 @@ pub struct Version(u64);
 ///
 /// The methods are called when a connection is opened or fails, never for a request that succeeds.
 pub trait ServerHooks: Any + Debug + Send + Sync {
-    /// The address to which the host name has resolved. `None` if it never has.
-    fn resolved(&self) -> Option<SocketAddr>;
-
-    /// Asks for a new look-up of the host name, because the server may have another address.
-    fn ask_for_lookup(&self);
+    /// Notes that a connection has failed or was closed, so the server may have another address.
+    fn connection_lost(&self) {}
 
     /// Asks for a new look at the cluster or the Sentinels, because keys of this server may be on another one.
     fn ask_for_discovery(&self) {}
@@ -80,6 +78,10 @@ pub struct PoolHealth {
     /// Number of connections to servers that clients have for themselves. Stays the same when the pool gets another
     /// configuration.
     pub own_connections: Arc<AtomicU32>,
+    /// The database numbers that clients have used.
+    pub databases: DatabaseUse,
+    /// The cursors of `SCAN`. Stays the same when the pool gets another configuration.
+    pub cursors: Arc<Cursors>,
     auto_eject: bool,
     failure_limit: u32,
     retry_timeout: Duration,
@@ -239,6 +241,8 @@ impl PoolHealth {
             clients: previous.map_or_else(Arc::default, |old| Arc::clone(&old.clients)),
             own_connections: previous
                 .map_or_else(Arc::default, |old| Arc::clone(&old.own_connections)),
+            databases: DatabaseUse::new(pool, previous.map(|old| &old.databases)),
+            cursors: previous.map_or_else(Arc::default, |old| Arc::clone(&old.cursors)),
             auto_eject: pool.auto_eject_hosts,
             failure_limit: pool.server_failure_limit.max(1),
             retry_timeout: pool.server_retry_timeout,

@@ -6,10 +6,14 @@
 //! | [`placement`] | finds the server that has a key |
 //! | [`slots`] | does the same for a Redis Cluster |
 //! | [`ejection`] | counts the failures of servers, and ejects those that fail too often |
+//! | [`cursors`] | encodes the cursors of `SCAN` |
+//! | [`databases`] | notices that clients use one database under two numbers |
 //! | [`counters`] | the statistics of workers, pools and servers |
 
 pub mod config;
 pub mod counters;
+pub mod cursors;
+pub mod databases;
 pub mod ejection;
 pub mod placement;
 pub mod slots;

@@ -1,40 +1,138 @@
-//! Follows names that are resolved without a DNS server.
+//! Tests the rule for stale addresses with a scripted DNS and a paused clock. Each test has a port of its own.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
 
-const INTERVAL: Duration = Duration::from_secs(30);
+const WAIT: Duration = Duration::from_millis(500);
 
-#[tokio::test(start_paused = true)]
-async fn a_failed_lookup_reports_no_addresses() {
-    // A host name cannot contain a space, so the system refuses the name without asking a DNS server.
-    let wanted = Notify::new();
-    let follow = follow("no such host:1", INTERVAL, &wanted, |_| {
-        panic!("this name has no address")
-    });
-    let ended = timeout(INTERVAL, follow).await;
-    assert!(ended.is_err(), "the name must be looked up again and again");
+thread_local! {
+    /// The lookup of any other name hangs, as that of a stopped container does.
+    static RECORDS: RefCell<HashMap<String, SocketAddr>> = RefCell::default();
+    static QUERIES: Cell<u32> = const { Cell::new(0) };
+}
+
+fn set_records(records: &[(&str, SocketAddr)]) {
+    let records = records.iter().map(|&(name, it)| (name.to_owned(), it));
+    RECORDS.set(records.collect());
+}
+
+async fn scripted_lookup(name: String) -> io::Result<Vec<SocketAddr>> {
+    QUERIES.set(QUERIES.get() + 1);
+    if let Some(address) = RECORDS.with_borrow(|records| records.get(&name).copied()) {
+        return Ok(vec![address]);
+    }
+    sleep(LOOKUP_WITHIN).await;
+    Err(io::ErrorKind::TimedOut.into())
+}
+
+async fn resolved(text: &str) -> Arc<Name> {
+    let name = Name::with_lookup(text, |name| Box::pin(scripted_lookup(name)));
+    name.resolve(WAIT).await.unwrap();
+    name
+}
+
+fn addresses(port: u16) -> [SocketAddr; 2] {
+    [1, 2].map(|host| SocketAddr::from(([10, 0, 0, host], port)))
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_is_looked_up_again_after_the_interval_and_when_wanted() {
-    let lookups = Cell::new(0);
-    let wanted = Notify::new();
-    let found = |addresses: Vec<SocketAddr>| {
-        assert_eq!(addresses, [SocketAddr::from(([127, 0, 0, 1], 80))]);
-        lookups.set(lookups.get() + 1);
-    };
-    let follow = follow("127.0.0.1:80", INTERVAL, &wanted, found);
-    tokio::pin!(follow);
-    for (after_s, is_wanted, expected) in
-        [(26, false, 1), (5, false, 2), (2, true, 3), (20, false, 3)]
-    {
-        if is_wanted {
-            wanted.notify_one();
+async fn a_move_between_lookup_and_connection_is_noticed() {
+    let [old, new] = addresses(1);
+    set_records(&[("a:1", old)]);
+    let name = resolved("a:1").await;
+
+    name.lose(old);
+    assert_eq!(name.resolve(WAIT).await.unwrap(), [old]);
+    set_records(&[("a:1", new)]);
+    assert!(!name.confirm(old, WAIT).await);
+    assert_eq!(name.addresses(), [new]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_is_given_up_when_another_name_takes_it_while_both_lookups_hang() {
+    let [first, second] = addresses(2);
+    set_records(&[("a:2", first), ("b:2", second)]);
+    let a = resolved("a:2").await;
+    let b = resolved("b:2").await;
+
+    set_records(&[]);
+    a.lose(first);
+    b.lose(second);
+    assert_eq!(a.resolve(WAIT).await.unwrap(), [first]);
+    assert_eq!(b.resolve(WAIT).await.unwrap(), [second]);
+
+    set_records(&[("b:2", first)]);
+    assert!(!a.confirm(first, WAIT).await);
+    assert!(a.resolve(WAIT).await.is_err());
+    assert!(b.confirm(first, WAIT).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_that_share_a_server_keep_it_through_a_dns_outage() {
+    let [shared, _] = addresses(3);
+    set_records(&[("a:3", shared), ("b:3", shared)]);
+    let names = [resolved("a:3").await, resolved("b:3").await];
+    sleep(WAIT).await;
+
+    set_records(&[]);
+    for wait_max in [3 * WAIT, WAIT] {
+        for name in &names {
+            let start = Instant::now();
+            name.lose(shared);
+            assert_eq!(name.resolve(WAIT).await.unwrap(), [shared]);
+            assert!(name.confirm(shared, WAIT).await);
+            assert!(start.elapsed() <= wait_max);
         }
-        let ended = timeout(Duration::from_secs(after_s), &mut follow).await;
-        assert!(ended.is_err(), "the name must be looked up again and again");
-        assert_eq!(lookups.get(), expected, "{after_s} s later");
+        sleep(2 * LOOKUP_WITHIN).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_busy_nor_a_dead_server_floods_dns() {
+    let [address, _] = addresses(4);
+    set_records(&[("a:4", address)]);
+    let name = resolved("a:4").await;
+
+    for _ in 0..100 {
+        sleep(Duration::from_millis(10)).await;
+        assert!(name.confirm(address, WAIT).await);
+    }
+    assert_eq!(QUERIES.get(), 1);
+
+    for _ in 0..100 {
+        sleep(Duration::from_millis(10)).await;
+        name.lose(address);
+        name.resolve(WAIT).await.unwrap();
+    }
+    assert_eq!(QUERIES.get(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_followed_name_reports_a_change_after_the_interval() {
+    let [old, new] = addresses(5);
+    set_records(&[("a:5", old)]);
+    let name = resolved("a:5").await;
+    set_records(&[("a:5", new)]);
+
+    let reports = RefCell::new(Vec::new());
+    let follow = name.follow(Duration::from_secs(30), |it| {
+        reports.borrow_mut().extend(it)
+    });
+    tokio::pin!(follow);
+    for (seconds, expected) in [(26, &[old][..]), (5, &[old, new]), (60, &[old, new])] {
+        assert!(
+            timeout(Duration::from_secs(seconds), &mut follow)
+                .await
+                .is_err()
+        );
+        assert_eq!(*reports.borrow(), expected);
     }
 }

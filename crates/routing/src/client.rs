@@ -12,6 +12,8 @@ use self::session::Session;
 use crate::latency::TimedRequests;
 use crate::limits::{CLIENT_BYTES_MAX, OUT_BYTES_HIGH};
 use crate::memory::budget::Budget;
+use crate::state::continuity::Continuity;
+use crate::state::passthrough::Passthrough;
 use crate::state::redirects::{BusySlots, Redirects};
 use crate::state::request::ClientId;
 use crate::state::scanner::{Scanner, StreamedRequest};
@@ -28,6 +30,9 @@ pub(crate) struct Client {
     pub(crate) replies: ReplyQueue,
     pub(crate) flow: FlowControl,
     pub(crate) session: Session,
+    pub(crate) continuity: Continuity,
+    /// `None` unless the pool had `passthrough: true` when the client connected.
+    pub(crate) passthrough: Option<Box<Passthrough>>,
     pub(crate) scanner: Scanner,
     /// Received bytes of requests that are not complete, or that cannot be handled yet.
     pub(crate) remainder: Vec<u8>,
@@ -56,6 +61,8 @@ impl Client {
             replies: ReplyQueue::default(),
             flow: FlowControl::new(now_us),
             session: Session::default(),
+            continuity: Continuity::default(),
+            passthrough: None,
             scanner: match protocol {
                 Protocol::Redis => Scanner::Redis(resp::RequestScan::default()),
                 Protocol::Memcache => Scanner::Memcache(memcache::RequestScan::default()),
@@ -77,6 +84,28 @@ impl Client {
         self.replies.ending() == Ending::Open
             && self.flow.allows_request(self.replies.in_flight())
             && self.replies.output().len() + self.replies.waiting_bytes() < OUT_BYTES_HIGH
+    }
+
+    /// The connection that gets all bytes of the client unchanged.
+    #[inline]
+    pub(crate) fn passthrough_upstream(&self) -> Option<u32> {
+        self.passthrough.as_ref()?.upstream
+    }
+
+    /// The connection that gets the client's bytes while they arrive.
+    #[inline]
+    pub(crate) fn streaming_upstream(&self) -> Option<u32> {
+        match &self.streaming {
+            Some(streaming) => streaming.upstream,
+            None => self.passthrough_upstream(),
+        }
+    }
+
+    pub(crate) fn has_dedicated_connection(&self) -> bool {
+        self.session.blocked().is_some()
+            || self.session.watch().is_some()
+            || self.session.subscriber().is_some()
+            || self.passthrough.is_some()
     }
 
     /// Whether a published message can be sent without waiting for a reply. A blocking command holds no message back.
@@ -128,7 +157,9 @@ impl Client {
     pub(crate) fn is_finished(&self) -> bool {
         match self.replies.ending() {
             Ending::Now => true,
-            Ending::AfterReplies => self.replies.is_drained(),
+            Ending::AfterReplies => {
+                self.replies.is_drained() && self.passthrough_upstream().is_none()
+            }
             Ending::Open => {
                 self.flow.has_eof() && self.replies.is_drained() && !self.flow.has_unread_requests()
             }

@@ -13,10 +13,12 @@ mod clients;
 mod dedicated;
 mod handshake;
 mod messages;
+mod passthrough;
 mod pause;
 mod redirects;
 mod reload;
 mod server_failures;
+mod server_state;
 mod servers;
 mod shedding;
 #[cfg(any(test, feature = "simulation"))]
@@ -30,7 +32,7 @@ use slab::Slab;
 
 use crate::client::Client;
 use crate::client::replies::Ending;
-use crate::connection::dedicated::disconnect_blocked;
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::counters::WorkerStats;
 use crate::limits::{BLOCK_US_MAX, NEVER};
@@ -108,7 +110,7 @@ impl Core {
     pub fn preconnect(&mut self) {
         for index in 0..self.upstreams.pools.len() {
             let pool = self.upstreams.pools[index].as_ref();
-            if pool.is_some_and(|pool| pool.plan.conf.preconnect) {
+            if pool.is_some_and(|pool| pool.plan.conf.preconnect && !pool.plan.conf.passthrough) {
                 self.upstreams.preconnect(index);
             }
         }
@@ -214,7 +216,7 @@ impl Core {
             let wait_us = idle_us.max(blocking::SHUTDOWN_WAIT_US_MIN);
             if client.session.blocked().is_some() && now_us >= client.flow.last_input_us() + wait_us
             {
-                disconnect_blocked(client, &mut self.upstreams);
+                disconnect(client, &mut self.upstreams);
                 self.upstreams.account_requests(client);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
@@ -222,10 +224,27 @@ impl Core {
             let last_progress_us = client.flow.last_progress_us();
             let has_stalled =
                 !client.replies.output().is_empty() && now_us >= last_progress_us + wait_us;
-            if client.session.subscriber().is_some() && has_stalled {
+            let gets_messages =
+                client.session.subscriber().is_some() || client.passthrough.is_some();
+            if gets_messages && has_stalled {
                 // The subscriber would never get to the end of its messages.
                 client.replies.end(Ending::Now);
                 list_for_flush(client, &mut self.clients_to_flush);
+            }
+
+            if client.passthrough.is_some() {
+                let deadline_us = if crate::passthrough::is_idle(client, &self.upstreams) {
+                    client.flow.last_input_us() + idle_us
+                } else if client.replies.output().is_empty() {
+                    client.flow.last_input_us() + wait_us
+                } else {
+                    NEVER
+                };
+                if now_us >= deadline_us {
+                    crate::passthrough::finish(client, &mut self.upstreams);
+                    list_for_flush(client, &mut self.clients_to_flush);
+                }
+                continue;
             }
 
             let is_idle = client.replies.in_flight() == 0

@@ -44,11 +44,6 @@ pub enum Failure {
         "too many clients block, watch or subscribe; try again later, or raise the pool's own_connections"
     )]
     NoOwnConnection,
-    /// A reload or an ejection has given the keys of a waiting command to another server.
-    #[error(
-        "the key has moved to another server while the command was waiting; send the command again"
-    )]
-    Moved,
     /// The nodes of a cluster have refused the request with redirects until its timeout.
     #[error(
         "the request was not executed, because its slot is moving in the cluster; send it again"
@@ -61,6 +56,12 @@ pub enum Failure {
     /// The server refused the password, user, database or protocol version when the proxy connected.
     #[error("the server refused the password, user or database of its pool")]
     Handshake,
+    /// The server has rejected a new connection for another reason, such as `maxclients`.
+    #[error("the server rejected the connection")]
+    Rejected,
+    /// The server is a replica or a Sentinel.
+    #[error("the server says that it is not a primary")]
+    NotPrimary,
     /// No Sentinel has named the primary yet.
     #[error("no Sentinel has named the primary of this pool; the log of the proxy has the reason")]
     NoPrimary,
@@ -105,6 +106,38 @@ impl From<&std::io::Error> for Failure {
 }
 
 impl Failure {
+    /// Classifies an error reply to `AUTH`, `HELLO` or `SELECT` on a new connection. Most of these errors have the
+    /// code `ERR`, so only their text shows whether the settings of the pool are wrong.
+    pub fn of_handshake(reply: &[u8]) -> Failure {
+        let reply = String::from_utf8_lossy(reply).to_lowercase();
+        let words = [
+            "pass", "auth", "noperm", "db index", "select", "noproto", "hello",
+        ];
+        if words.iter().any(|word| reply.contains(word)) && !reply.contains("protected mode") {
+            Failure::Handshake
+        } else {
+            Failure::Rejected
+        }
+    }
+
+    /// Whether a direct client would see a connection error, after which libraries reconnect.
+    pub(crate) fn is_lost_server(self) -> bool {
+        matches!(
+            self,
+            Failure::Refused
+                | Failure::TimedOut
+                | Failure::Reset
+                | Failure::BrokenPipe
+                | Failure::HostDown
+                | Failure::Unreachable
+                | Failure::Closed
+                | Failure::NotPrimary
+                | Failure::NoPrimary
+                | Failure::Replaced
+                | Failure::TlsMissing
+        )
+    }
+
     /// The error reply for a client.
     pub(crate) fn reply(self, protocol: Protocol) -> String {
         match protocol {
@@ -120,7 +153,15 @@ pub(crate) fn is_overload_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-') && OVERLOAD_ERRORS.iter().any(|error| reply.starts_with(error))
 }
 
-/// Whether a reply is an error after which another server may be the primary.
-pub(crate) fn is_error_of_former_primary(reply: &[u8]) -> bool {
-    reply.starts_with(b"-READONLY ") || reply.starts_with(b"-CLUSTERDOWN ")
+/// Whether an error says that the server has become a replica.
+pub(crate) fn is_demotion(error: &[u8]) -> bool {
+    // Errors of scripts and transactions quote the original one.
+    error.starts_with(b"-READONLY ")
+        || memchr::memmem::find(error, b"READONLY You can't write").is_some()
+        || is_forced_unblock(error)
+}
+
+/// Whether an error ends a blocking command because of a failover. Redis closes the connection after it.
+pub(crate) fn is_forced_unblock(error: &[u8]) -> bool {
+    error.starts_with(b"-UNBLOCKED force unblock")
 }

@@ -5,10 +5,11 @@ use cache_protocol::memcache::ReplyKind;
 
 use crate::client::Client;
 use crate::client::replies::Ending;
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::state::fragments::{Merge, MergedReply};
-use crate::state::request::{ExpectedReply, Sender};
+use crate::state::request::{ExpectedReply, Sender, WHOLE};
 use crate::state::split::{QueuedFragment, SplitPlan, Target};
 
 /// Describes the client of a request to [`Upstreams::send`].
@@ -47,17 +48,14 @@ pub(crate) fn forward_to(
     }
 }
 
-/// Replies with an error to request `seq`, which could not be sent to a server.
+/// Fails request `seq`, which could not be sent to a server.
 #[cold]
 pub(crate) fn fail(client: &mut Client, upstreams: &mut Upstreams, seq: u64, failure: Failure) {
-    let counters = &upstreams.pool(client.pool).plan.counters;
-    counters.pool.forward_error.add(1);
-    client
-        .replies
-        .fail(seq, failure.reply(client.protocol).as_bytes());
+    let expected = ExpectedReply::whole(seq, ReplyKind::Line);
+    fail_fragment(client, upstreams, expected, failure);
 }
 
-/// Takes an error as the reply to a fragment of a request, which could not be sent to its server.
+/// Fails a request or one of its fragments, which could not be sent to its server.
 #[cold]
 pub(crate) fn fail_fragment(
     client: &mut Client,
@@ -65,12 +63,53 @@ pub(crate) fn fail_fragment(
     expected: ExpectedReply,
     failure: Failure,
 ) {
+    if upstreams.pool(client.pool).disconnects_after(failure) {
+        return fail_by_closing(client, upstreams, expected.seq);
+    }
+    let error = failure.reply(client.protocol);
+    fail_with(client, upstreams, expected, error.as_bytes());
+}
+
+/// Fails request `seq`, for which no dedicated connection could be opened.
+#[cold]
+pub(crate) fn fail_dedicated(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    seq: u64,
+    failure: Failure,
+) {
+    if failure.is_lost_server() {
+        fail_by_closing(client, upstreams, seq);
+    } else {
+        fail(client, upstreams, seq, failure);
+    }
+}
+
+/// Disconnects a client after the replies to its requests before `seq`.
+pub(crate) fn fail_by_closing(client: &mut Client, upstreams: &mut Upstreams, seq: u64) {
     let counters = &upstreams.pool(client.pool).plan.counters;
     counters.pool.forward_error.add(1);
-    let error = failure.reply(client.protocol);
-    client
-        .replies
-        .fragment_failed(expected.seq, expected.fragment, error.as_bytes());
+    client.replies.close_before(seq);
+    disconnect(client, upstreams);
+}
+
+/// Takes an error in place of a server's reply. If a part of that reply was sent, the client is disconnected.
+pub(crate) fn fail_with(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    expected: ExpectedReply,
+    error: &[u8],
+) {
+    let counters = &upstreams.pool(client.pool).plan.counters;
+    counters.pool.forward_error.add(1);
+    let ExpectedReply { seq, fragment, .. } = expected;
+    if fragment != WHOLE {
+        client.replies.fragment_failed(seq, fragment, error);
+    } else if client.replies.has_started(seq) {
+        client.replies.close_after_partial_reply();
+    } else {
+        client.replies.fail(seq, error);
+    }
 }
 
 /// Sends a request to all these servers. The client gets one reply, or none with `noreply`.

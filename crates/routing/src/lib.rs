@@ -20,6 +20,7 @@
 //! | `client` | one client: its reply queue, flow control and Redis session |
 //! | `connection` | shared and dedicated connections to servers |
 //! | `forward` | sends a request to one or several servers |
+//! | `passthrough` | sends all bytes of a client to its dedicated connection |
 //! | `redis`, `memcache` | decide what to do with each command |
 //! | `streaming`, `requests` | find the requests in a client's input |
 //! | `events` | the [`Core`], which handles input, failures, timeouts and reloads |
@@ -33,6 +34,7 @@ mod latency;
 mod limits;
 mod memcache;
 mod memory;
+mod passthrough;
 mod pool;
 mod redis;
 mod refusal;

@@ -53,12 +53,25 @@ pub(crate) struct ServerConnections {
     spare: Vec<u32>,
     /// Idle connections that are kept for clients that need one for themselves, for RESP2 and for RESP3.
     idle: [Vec<u32>; 2],
+    pub(crate) generation: Generation,
+    /// `READONLY` replaces no connection before this time, in µs.
+    pub(crate) reconnect_at_us: u64,
     /// The worker does not try to connect before this time, in µs.
     retry_at_us: u64,
     /// How often connecting has failed since it last succeeded.
     failed_attempts: u32,
     /// Why the last attempt to connect failed. `None` after it succeeded.
     last_failure: Option<Failure>,
+}
+
+/// A period of uninterrupted contact with a server. After an interruption, another process may answer at its address.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Generation(Arc<()>);
+
+impl PartialEq for Generation {
+    fn eq(&self, other: &Generation) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
 }
 
 #[derive(Debug)]
@@ -168,6 +181,14 @@ impl Pool {
     /// Whether one server has all data of the pool, so that commands without keys can go there.
     pub(crate) fn has_one_server(&self) -> bool {
         self.server_count() == 1 && !self.is_cluster()
+    }
+
+    /// Whether this failure of an ordinary command closes the client's connection instead of sending an error.
+    ///
+    /// A pool that has never had a primary is probably misconfigured, and the error says so.
+    pub(crate) fn disconnects_after(&self, failure: Failure) -> bool {
+        let has_sentinels = self.plan.conf.sentinel.is_some();
+        has_sentinels && failure.is_lost_server() && failure != Failure::NoPrimary
     }
 
     /// The servers that are not ejected.
@@ -358,7 +379,8 @@ impl Pool {
     /// The pause doubles with each failure. A random part keeps many proxies from connecting at the
     /// same moment. Strict pools make no pause, as nutcracker.
     pub(crate) fn connect_failed(&mut self, server: usize, failure: Failure, now_us: u64) {
-        if self.strict {
+        // With passthrough, the clients decide when to try again.
+        if self.strict || self.plan.conf.passthrough {
             return;
         }
         let jitter = u64::from(next_random(&mut self.random)) % 512 + 512;
@@ -373,6 +395,15 @@ impl Pool {
 // === impl ServerConnections ===
 
 impl ServerConnections {
+    /// Notes the end of a connection that was in use. Only shared connections that stay open prove that the server
+    /// is still the same.
+    pub(crate) fn note_end_of(&mut self, upstream: u32) {
+        let mut shared = self.shared.iter().flatten().flatten().peekable();
+        if shared.peek().is_none() || shared.any(|&shared| shared == upstream) {
+            self.generation = Generation::default();
+        }
+    }
+
     /// All connections, shared, spare and idle ones.
     pub(crate) fn all(&self) -> impl Iterator<Item = u32> + '_ {
         let shared = self.shared.iter().flatten().flatten();

@@ -5,6 +5,7 @@ pub(crate) mod answers;
 pub(crate) mod blocking;
 pub(crate) mod busy_slots;
 pub(crate) mod command_discovery;
+pub(crate) mod continuity;
 pub(crate) mod dispatch;
 pub(crate) mod keyless;
 pub(crate) mod multi_key;

@@ -6,6 +6,8 @@ use crate::limits::COMMAND_NAME_BYTES_MAX;
 pub(crate) const REQUEST_TOO_LARGE: &str = "the request is larger than the pool's request_max";
 /// Error for a client that speaks HTTP, before its connection is closed.
 pub(crate) const NOT_HTTP: &str = "this port serves Redis or memcached, not HTTP";
+/// Error for a Redis client above a connection limit. Libraries know this text, and retry.
+pub(crate) const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 
 /// Why the proxy refuses a Redis command. Where Redis has such an error, the text is the same.
 #[derive(Debug, thiserror::Error)]

@@ -8,9 +8,9 @@ use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, refuse_bytes};
 use crate::limits::STREAMING_BYTES;
 use crate::memory::buffer::remove_front;
-use crate::redis::dispatch;
+use crate::redis::{continuity, dispatch};
 use crate::refusal::REQUEST_TOO_LARGE;
-use crate::{memcache, streaming};
+use crate::{memcache, passthrough, streaming};
 
 /// Handles the requests in the bytes that were kept for a client, as far as they are complete.
 pub(crate) fn handle_remainder(client: &mut Client, upstreams: &mut Upstreams) {
@@ -36,8 +36,14 @@ pub(crate) fn handle_requests(
     upstreams: &mut Upstreams,
     bytes: &[u8],
 ) -> usize {
+    if client.replies.next_seq() == 0 && client.passthrough.is_none() {
+        continuity::begin(client, upstreams.pool(client.pool));
+    }
     let mut used = 0;
     loop {
+        if client.passthrough_upstream().is_some() {
+            return used + passthrough::pass_requests(client, upstreams, &bytes[used..]);
+        }
         if client.streaming.is_some() {
             used += streaming::pass(client, upstreams, &bytes[used..]);
             if client.streaming.is_some() || client.replies.ending() != Ending::Open {

@@ -25,6 +25,8 @@ pub struct NameServer {
 struct Answers {
     addresses: Vec<Ipv4Addr>,
     hosts: Vec<(String, u16)>,
+    /// If set, only these names get a response.
+    records: Option<Vec<(String, Ipv4Addr)>>,
     /// Number of queries so far.
     queries: u64,
 }
@@ -65,8 +67,10 @@ impl NameServer {
             let mut query = [0; 512];
             while let Ok((length, client)) = udp.recv_from(&mut query) {
                 let response = udp_answers.lock().unwrap().response(&query[..length]);
-                // The client may have given up.
-                let _ = udp.send_to(&response, client);
+                if !response.is_empty() {
+                    // The client may have given up.
+                    let _ = udp.send_to(&response, client);
+                }
             }
         });
         let tcp_answers = Arc::clone(&answers);
@@ -85,6 +89,15 @@ impl NameServer {
     /// A thread of the server has panicked.
     pub fn set_addresses(&self, addresses: &[Ipv4Addr]) {
         self.answers.lock().unwrap().addresses = addresses.to_vec();
+    }
+
+    /// Gives each of these names its own address. Queries for other names time out, as those for a stopped container do.
+    ///
+    /// # Panics
+    /// A thread of the server has panicked.
+    pub fn set_records(&self, records: &[(&str, Ipv4Addr)]) {
+        let records = records.iter().map(|&(name, it)| (name.to_owned(), it));
+        self.answers.lock().unwrap().records = Some(records.collect());
     }
 
     /// Sets the hosts and ports of every service.
@@ -132,19 +145,29 @@ fn answer_over_tcp(mut stream: TcpStream, answers: &Mutex<Answers>) -> std::io::
 
 impl Answers {
     /// Builds the response to a query: its question again, then a record for each answer (RFC 1035,
-    /// section 4.1).
+    /// section 4.1). Empty if the query gets no response.
     fn response(&mut self, query: &[u8]) -> Vec<u8> {
         self.queries += 1;
         // The name follows the header of 12 bytes. Each of its labels follows its length, and the last
         // label is empty.
         let mut end = 12;
+        let mut labels = Vec::new();
         while query[end] != 0 {
-            end += 1 + usize::from(query[end]);
+            let start = end + 1;
+            end = start + usize::from(query[end]);
+            labels.push(String::from_utf8_lossy(&query[start..end]));
         }
+        let addresses = match &self.records {
+            None => self.addresses.clone(),
+            Some(records) => match records.iter().find(|(name, _)| *name == labels.join(".")) {
+                Some((_, address)) => vec![*address],
+                None => return Vec::new(),
+            },
+        };
+
         let kind = query[end + 2];
         let records: Vec<Vec<u8>> = match kind {
-            A => self
-                .addresses
+            A => addresses
                 .iter()
                 .map(|address| address.octets().to_vec())
                 .collect(),

@@ -118,26 +118,22 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     warn_of_high_memory_limit(args.memory_max);
     let runtime = handle.start_runtime("io", None)?;
     let pools = runtime.block_on(discovery::prepare(pools, &[]));
-    let known_addresses = runtime.block_on(addresses::look_ahead(&pools));
+    let resolved_names = runtime.block_on(addresses::look_ahead(&pools));
 
     let config = WorkersConfig {
         count: args.worker_count(),
         bytes_max: usize::try_from(args.memory_max).unwrap_or(usize::MAX),
     };
-    let (workers, threads) = Workers::bind(
-        config,
-        pools,
-        |pool| addresses::apply(pool, &known_addresses),
-        |index| {
-            let heartbeat = handle.heartbeat(&format!("worker-{index}"));
-            Box::new(move || heartbeat.beat())
-        },
-    )?;
+    let (workers, threads) = Workers::bind(config, pools, |index| {
+        let heartbeat = handle.heartbeat(&format!("worker-{index}"));
+        Box::new(move || heartbeat.beat())
+    })?;
+    drop(resolved_names);
     let workers = Arc::new(workers);
     let statistics = bind_statistics(&args, &workers, &handle)?;
     connect_management(&handle, &workers);
     log_pools(&workers);
-    let threads = start_workers(&handle, threads)?;
+    let threads = start_workers(&handle, &runtime, threads)?;
 
     // The following tasks run on `runtime`, so that they never delay the requests of clients.
     let _entered = runtime.enter();
@@ -302,12 +298,16 @@ fn log_pools(workers: &Workers) {
 
 fn start_workers(
     handle: &Handle,
+    runtime: &tokio::runtime::Handle,
     workers: Vec<Worker>,
 ) -> anyhow::Result<Vec<std::thread::JoinHandle<()>>> {
     let mut threads = Vec::with_capacity(workers.len());
     for (index, worker) in workers.into_iter().enumerate() {
         let process = handle.clone();
+        let runtime = runtime.clone();
         let thread = handle.spawn_thread(&format!("worker-{index}"), move || {
+            // The DNS lookups of the worker run there.
+            let _entered = runtime.enter();
             if let Err(error) = worker.run() {
                 process.fail(format!("worker thread {index} stopped: {error}"));
             }

@@ -140,6 +140,14 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
                 disconnects.spawn(disconnect_later(Arc::clone(&workers), server));
             }
         }
+        if discovery
+            .error()
+            .is_some_and(|it| it.failure == Failure::NotPrimary)
+            && let Some(pool) = workers.pool(&source.configured.name)
+        {
+            // New connections check the role themselves.
+            workers.disconnect(&pool.health.servers[0]);
+        }
         while disconnects.try_join_next().is_some() {}
     }
 }
@@ -192,13 +200,8 @@ fn list(topology: &Topology) -> String {
 
 /// Gives the workers the primaries that were found. Returns the servers that have stopped being primaries.
 async fn serve(workers: &Workers, source: &PoolSource) -> Vec<Arc<Server>> {
-    let Some(previous) = workers.pool(&source.configured.name) else {
-        return Vec::new();
-    };
-    let mut new_servers = source.effective().servers;
-    new_servers.retain(|server| previous.health.position(server).is_none());
-    let known = addresses::look_up(&new_servers).await;
-    workers.apply_discovery(|pool| addresses::apply(pool, &known))
+    let _resolved_names = addresses::look_ahead(std::slice::from_ref(source)).await;
+    workers.apply_discovery()
 }
 
 /// Closes the connections to a former primary. If it hangs, its clients would otherwise wait for ever.

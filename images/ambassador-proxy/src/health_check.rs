@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use cache_protocol::Protocol;
 use routing::Failure;
-use routing::config::Address;
+use routing::config::PoolConfig;
 use routing::ejection::Version;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use crate::access::ServerError;
-use crate::session::Target;
-use crate::topology::is_unknown_primary;
+use crate::session::{Role, Target};
 use crate::workers::{ServedPool, Workers};
 
 /// Least pause between two questions to a server.
@@ -47,7 +46,7 @@ pub(crate) async fn run(workers: Arc<Workers>) {
             for (index, server) in pool.health.servers.iter().enumerate() {
                 if !pool.health.has_health_checks() {
                     tasks.spawn(watch_replies(pool.clone(), index));
-                } else if !is_unknown_primary(&server.address) {
+                } else if !server.address.is_unknown_primary() {
                     tasks.spawn(watch_server(Arc::clone(&workers), pool.clone(), index));
                 }
             }
@@ -139,7 +138,6 @@ async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
         }
         Err(error) => {
             pool.links[index].note_error(&error);
-            server.hooks.ask_for_lookup();
             pool.health.health_check_failed(index, workers.now_ms());
             debug!(server = %server.label, pool = pool.conf.name, %error, "an ejected server does not answer yet; trying again later");
         }
@@ -173,17 +171,13 @@ async fn ask_version(pool: &ServedPool, index: usize) {
 /// Connects to a server and asks it. Returns the text of the reply, which for [`Question::Version`] is the version.
 async fn ask(pool: &ServedPool, index: usize, question: Question) -> Result<String, ServerError> {
     let server = &pool.health.servers[index];
-    let resolved = server.hooks.resolved();
-    if resolved.is_none() && matches!(server.address, Address::Tcp { .. }) {
-        return Err(Failure::HostDown.into());
-    }
     let target = Target {
         address: &server.address,
-        resolved,
+        only_first_address: true,
         access: &pool.source.access,
         timeout: pool.conf.timeout.unwrap_or(DEFAULT_TIMEOUT),
     };
-    match exchange(target, pool.conf.protocol, question).await {
+    match exchange(target, &pool.conf, question).await {
         Ok(reply) => Ok(reply),
         Err(error) => Err(target.explain(error).await),
     }
@@ -191,11 +185,14 @@ async fn ask(pool: &ServedPool, index: usize, question: Question) -> Result<Stri
 
 async fn exchange(
     target: Target<'_>,
-    protocol: Protocol,
+    conf: &PoolConfig,
     question: Question,
 ) -> Result<String, ServerError> {
     let mut session = target.open_and_log_in().await?;
-    if protocol == Protocol::Memcache {
+    if conf.sentinel.is_some() && session.role().await == Role::Other {
+        return Err(Failure::NotPrimary.into());
+    }
+    if conf.protocol == Protocol::Memcache {
         let line = session.ask_line("version\r\n").await?;
         let version = line.strip_prefix("VERSION ").map(str::to_owned);
         return version.ok_or_else(|| ServerError::unusable(format!("the reply is: {line}")));

@@ -191,13 +191,8 @@ impl TrafficSource for Workers {
                 pool.bound_address
                     .map(|it| (pool.conf.listen.to_string(), it)),
             );
-            for server in &pool.health.servers {
-                addresses.extend(
-                    server
-                        .hooks
-                        .resolved()
-                        .map(|it| (server.address.to_string(), it)),
-                );
+            for (server, link) in pool.servers() {
+                addresses.extend(link.resolved().map(|it| (server.address.to_string(), it)));
             }
         }
         addresses

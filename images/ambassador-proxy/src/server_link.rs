@@ -6,17 +6,21 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use cache_protocol::Protocol;
-use management::{LoggedReasons, NamedMutex, lock};
+use management::{LoggedReasons, lock};
+use resolver::Name;
 use routing::Failure;
+use routing::config::ServerConfig;
 use routing::ejection::{Server, ServerHooks};
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use crate::access::{Access, ServerError};
-use crate::source::PoolSource;
+use crate::source::{PoolSource, name_of};
+
+const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The state of a server that the workers share with [`crate::addresses`], [`crate::health_check`] and
 /// [`crate::discovery`].
@@ -26,10 +30,8 @@ pub(crate) struct ServerLink {
     label: String,
     /// The pool of the server. A reload replaces it.
     source: Mutex<PoolSource>,
-    /// The address to which the host name has resolved.
-    resolved: NamedMutex<Option<SocketAddr>>,
-    /// Notified when the host name should be looked up again.
-    pub lookup_wanted: Notify,
+    /// `None` for a Unix socket, and for a primary that is not known yet.
+    pub name: Option<Arc<Name>>,
     /// Notified when the server begins to fail, and when it is ejected.
     pub check_wanted: Notify,
     /// Unix time at which the server was last ejected, in µs. 0 if never.
@@ -50,12 +52,11 @@ struct Failing {
 }
 
 impl ServerLink {
-    pub(crate) fn new(label: &str, source: &PoolSource) -> ServerLink {
+    pub(crate) fn new(server: &ServerConfig, source: &PoolSource) -> ServerLink {
         ServerLink {
-            label: label.to_owned(),
+            label: server.label.clone(),
             source: Mutex::new(source.clone()),
-            resolved: NamedMutex::new("server addresses", None),
-            lookup_wanted: Notify::new(),
+            name: name_of(&server.address),
             check_wanted: Notify::new(),
             ejected_at_us: AtomicU64::new(0),
             logged_refusals: Mutex::default(),
@@ -90,10 +91,15 @@ impl ServerLink {
         lock(&self.source).discovery_error()
     }
 
-    /// Sets the address to which the host name has resolved. Returns whether it has changed.
-    pub(crate) fn set_resolved(&self, address: SocketAddr) -> bool {
-        let mut resolved = self.resolved.lock();
-        resolved.replace(address) != Some(address)
+    /// The address that all connections to the server use.
+    pub(crate) fn resolved(&self) -> Option<SocketAddr> {
+        self.name.as_ref()?.addresses().first().copied()
+    }
+
+    /// How long a new connection waits for one lookup. If DNS is down, three of them still leave time for the request.
+    pub(crate) fn lookup_wait_max(&self) -> Duration {
+        let timeout = lock(&self.source).configured.timeout;
+        timeout.map_or(LOOKUP_WAIT_MAX, |timeout| LOOKUP_WAIT_MAX.min(timeout / 4))
     }
 
     /// Unix time at which the server was last ejected, in µs. 0 if never.
@@ -171,12 +177,10 @@ impl ServerLink {
 }
 
 impl ServerHooks for ServerLink {
-    fn resolved(&self) -> Option<SocketAddr> {
-        *self.resolved.lock()
-    }
-
-    fn ask_for_lookup(&self) {
-        self.lookup_wanted.notify_one();
+    fn connection_lost(&self) {
+        if let (Some(name), Some(address)) = (&self.name, self.resolved()) {
+            name.lose(address);
+        }
     }
 
     fn ask_for_discovery(&self) {

@@ -2,13 +2,13 @@
 
 mod reply;
 
-use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cache_protocol::Scan;
 use cache_protocol::resp::{ReplyScan, push_request};
+use resolver::{LOOKUP_WITHIN, Name};
 use routing::Failure;
 use routing::config::Address;
 use rustls::pki_types::ServerName;
@@ -37,11 +37,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target<'a> {
     pub address: &'a Address,
-    /// The IP address of the server. If it is `None`, the host name is looked up.
-    pub resolved: Option<SocketAddr>,
+    /// Whether to try only the first address of the host name, as the workers do.
+    pub only_first_address: bool,
     pub access: &'a Access,
     /// Longest time for each step, such as connecting or a reply.
     pub timeout: Duration,
+}
+
+/// The role that a Redis server reports for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Primary,
+    /// A replica or a Sentinel.
+    Other,
+    /// The server does not answer, or the user may not ask.
+    Unknown,
 }
 
 /// An open connection.
@@ -118,22 +128,29 @@ impl Target<'_> {
             let stream = within(self.timeout, UnixStream::connect(path)).await?;
             return Ok(Box::new(stream));
         }
-        let addresses = match self.resolved {
-            Some(address) => vec![address],
-            None => resolver::look_up(&self.address.to_string())
-                .await
-                .map_err(|error| ServerError::new(Failure::HostDown, error.to_string()))?,
+        let name = Name::new(&self.address.to_string());
+        let wait_max = if name.is_new() {
+            LOOKUP_WITHIN
+        } else {
+            self.timeout
         };
+        let resolved = name.resolve(wait_max).await;
+        let mut addresses =
+            resolved.map_err(|error| ServerError::new(Failure::HostDown, error.to_string()))?;
+        if self.only_first_address {
+            addresses.truncate(1);
+        }
 
         let mut last_error = Failure::HostDown.into();
         for address in addresses {
-            match within(self.timeout, TcpStream::connect(address)).await {
+            let connecting = async { timeout(self.timeout, TcpStream::connect(address)).await? };
+            match name.connect(address, self.timeout, connecting).await {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
                     keep_alive(&stream)?;
                     return Ok(Box::new(stream));
                 }
-                Err(error) => last_error = error,
+                Err(error) => last_error = error.into(),
             }
         }
         Err(last_error)
@@ -153,6 +170,9 @@ impl Session {
                 login.accepted(&attempt);
                 return Ok(());
             };
+            if Failure::of_handshake(reply.as_bytes()) == Failure::Rejected {
+                return Err(ServerError::new(Failure::Rejected, reply));
+            }
             refusal = reply;
         }
         let detail = format!("the login was refused: {refusal}");
@@ -176,6 +196,17 @@ impl Session {
             *reply = self.reply().await?;
         }
         Ok(replies)
+    }
+
+    pub(crate) async fn role(&mut self) -> Role {
+        let Ok([reply]) = self.ask([&["ROLE"]]).await else {
+            return Role::Unknown;
+        };
+        match reply.items().first().map(Reply::text) {
+            Some("master") => Role::Primary,
+            Some(_) => Role::Other,
+            None => Role::Unknown,
+        }
     }
 
     /// Sends a memcached command, and returns the first line of the reply.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use resolver::Name;
 use routing::config::{Address, PoolConfig};
 
 use crate::access::{Access, ServerError};
@@ -15,6 +16,8 @@ pub(crate) struct PoolSource {
     pub access: Arc<Access>,
     /// `None` if the file names the servers themselves.
     pub discovery: Option<Arc<Discovery>>,
+    /// Keeps the last addresses of the Sentinels or first nodes between two connections.
+    _names: Arc<[Arc<Name>]>,
 }
 
 impl PoolSource {
@@ -32,7 +35,11 @@ impl PoolSource {
             Some(previous) => previous.discovery.clone(),
             None => conf.has_discovery().then(Arc::default),
         };
+        let servers = conf.servers.iter();
         PoolSource {
+            _names: servers
+                .filter_map(|server| name_of(&server.address))
+                .collect(),
             configured: Arc::new(conf),
             access,
             discovery,
@@ -79,4 +86,10 @@ fn asks_the_same(old: &PoolConfig, new: &PoolConfig) -> bool {
     let old_addresses = old.servers.iter().map(|server| &server.address);
     let new_addresses = new.servers.iter().map(|server| &server.address);
     old.cluster == new.cluster && old.sentinel == new.sentinel && old_addresses.eq(new_addresses)
+}
+
+/// The name to resolve. `None` for a Unix socket, and for a primary that is not known yet.
+pub(crate) fn name_of(address: &Address) -> Option<Arc<Name>> {
+    let has_name = matches!(address, Address::Tcp { .. }) && !address.is_unknown_primary();
+    has_name.then(|| Name::new(&address.to_string()))
 }

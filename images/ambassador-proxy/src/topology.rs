@@ -127,8 +127,3 @@ impl Discovery {
         conf
     }
 }
-
-/// Whether an address stands for a primary that no Sentinel has named yet.
-pub(crate) fn is_unknown_primary(address: &Address) -> bool {
-    matches!(address, Address::Tcp { port: 0, .. })
-}

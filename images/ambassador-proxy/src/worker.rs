@@ -14,6 +14,7 @@ mod accept;
 mod coalesce;
 mod connection;
 mod control;
+mod dial;
 mod linger;
 mod listener;
 mod opening;
@@ -26,6 +27,7 @@ use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::mpsc;
+use std::task::Waker;
 use std::time::{Duration, Instant, SystemTime};
 
 use mio::{Events, Poll, Token};
@@ -36,6 +38,7 @@ use accept::PoolListener;
 use coalesce::Coalescer;
 use connection::{Connection, list_if_readable};
 pub(crate) use control::{Command, Handle};
+use dial::{Dial, LoopWaker};
 use linger::Lingering;
 pub(crate) use listener::{Listener, bind};
 use opening::Opening;
@@ -57,7 +60,7 @@ const KIND_CLIENT: usize = 0;
 const KIND_UPSTREAM: usize = 1;
 const KIND_LISTENER: usize = 2;
 const KIND_LINGERING: usize = 3;
-/// Token of the event that commands have arrived from [`Handle`].
+/// Token of the event that commands have arrived from [`Handle`], or that a lookup has ended.
 const WAKER: Token = Token(usize::MAX);
 
 pub(crate) struct Worker {
@@ -67,6 +70,9 @@ pub(crate) struct Worker {
     clients: Vec<Option<Connection>>,
     /// Sockets of connections to servers. Each has the same index as its connection in the core.
     upstreams: Vec<Option<Connection>>,
+    /// The connections to servers that wait for DNS or TCP, by their index.
+    dials: HashMap<u32, Dial>,
+    waker: Waker,
     /// The state of the connections to servers that are not ready for requests yet, by their index.
     openings: HashMap<u32, Opening>,
     listeners: Vec<Option<PoolListener>>,
@@ -124,14 +130,17 @@ impl Worker {
     ) -> io::Result<(Worker, Handle)> {
         let poll = Poll::new()?;
         let waker = mio::Waker::new(poll.registry(), WAKER)?;
+        let waker = Waker::from(Arc::new(LoopWaker(waker)));
         let (sender, commands) = mpsc::channel();
         let stats = Arc::<WorkerStats>::default();
-        let handle = Handle::new(sender, waker, Arc::clone(&stats));
+        let handle = Handle::new(sender, waker.clone(), Arc::clone(&stats));
         let worker = Worker {
             poll,
             core: Core::new(Vec::new(), budget, seed, Arc::clone(&stats)),
             clients: Vec::new(),
             upstreams: Vec::new(),
+            dials: HashMap::new(),
+            waker,
             openings: HashMap::new(),
             listeners: Vec::new(),
             lingering: Lingering::default(),
@@ -236,6 +245,7 @@ impl Worker {
             let token = event.token();
             if token == WAKER {
                 self.handle_commands()?;
+                self.poll_lookups();
                 continue;
             }
             let index = token.0 >> 2;
@@ -343,28 +353,32 @@ impl Worker {
                 self.flush_client(index);
             }
 
-            self.resume_clients(&mut list);
+            let resumed_clients = self.resume_clients(&mut list);
             self.core.take_upstreams_to_resume(&mut list);
+            let resumed = resumed_clients + list.len();
             for index in list.drain(..) {
                 self.read_upstream(index);
             }
             self.spare_list = list;
-            if upstream_count == 0 && client_count == 0 {
+            if upstream_count == 0 && client_count == 0 && resumed == 0 {
                 return;
             }
         }
     }
 
     /// Reads from the clients that had to wait and may send requests again. `list` is empty before and afterwards.
+    /// Returns their number.
     #[inline]
-    fn resume_clients(&mut self, list: &mut Vec<u32>) {
+    fn resume_clients(&mut self, list: &mut Vec<u32>) -> usize {
         self.core.take_clients_to_resume(list);
+        let count = list.len();
         for index in list.drain(..) {
             if self.core.has_client(index) {
                 self.core.client_resume(index);
                 self.read_client(index);
             }
         }
+        count
     }
 
     /// Writes the output of a client, and closes the connection if the core has finished with the client.

@@ -110,7 +110,7 @@ impl Workers {
     /// Creates the workers and binds the listeners of all pools. Clients are served when the caller runs the returned
     /// workers ([`Worker::run`]).
     ///
-    /// `prepare` is called for each pool before a worker gets it. `heartbeat` returns the function that the worker with
+    /// `heartbeat` returns the function that the worker with
     /// this number calls regularly.
     ///
     /// # Errors
@@ -118,7 +118,6 @@ impl Workers {
     pub(crate) fn bind(
         config: WorkersConfig,
         pools: Vec<PoolSource>,
-        prepare: impl Fn(&ServedPool),
         heartbeat: impl Fn(usize) -> Box<dyn Fn() + Send>,
     ) -> Result<(Workers, Vec<Worker>), ReloadError> {
         let clock = Instant::now();
@@ -147,7 +146,7 @@ impl Workers {
         };
         let listeners = workers.bind_missing_listeners(&pools, &[])?;
         // The threads do not run yet. They will find the pools in their queues of commands.
-        let _ = workers.send_pools(&mut workers.service.lock(), pools, listeners, prepare);
+        let _ = workers.send_pools(&mut workers.service.lock(), pools, listeners);
         Ok((workers, threads))
     }
 
@@ -176,8 +175,7 @@ impl Workers {
         self.clock.elapsed().as_millis() as u64
     }
 
-    /// Serves these pools and no others, and waits until all workers do so. `prepare` is called for each pool before a
-    /// worker gets it.
+    /// Serves these pools and no others, and waits until all workers do so.
     ///
     /// # Errors
     /// A pool would move a larger share of its keys than `moved_max`, or the address of a new pool cannot be bound. The
@@ -186,7 +184,6 @@ impl Workers {
         &self,
         pools: Vec<PoolSource>,
         moved_max: f64,
-        prepare: impl Fn(&ServedPool),
     ) -> Result<ReloadReport, ReloadError> {
         let old_pools = self.pools();
         let mut report = ReloadReport::default();
@@ -217,7 +214,7 @@ impl Workers {
         }
 
         let listeners = self.bind_missing_listeners(&pools, &old_pools)?;
-        let receivers = self.send_pools(&mut self.service.lock(), pools, listeners, prepare);
+        let receivers = self.send_pools(&mut self.service.lock(), pools, listeners);
         for done in receivers {
             // An error means that the worker has stopped. The process then ends anyway.
             let _ = done.recv();
@@ -226,14 +223,13 @@ impl Workers {
         Ok(report)
     }
 
-    /// Gives the workers the servers that discovery has found. `prepare` is called for each pool before a worker gets
-    /// it. Returns the servers that have left their pools.
-    pub(crate) fn apply_discovery(&self, prepare: impl Fn(&ServedPool)) -> Vec<Arc<Server>> {
+    /// Gives the workers the servers that discovery has found. Returns the servers that have left their pools.
+    pub(crate) fn apply_discovery(&self) -> Vec<Arc<Server>> {
         let mut service = self.service.lock();
         let old_pools = service.pools.clone();
         let sources = old_pools.iter().map(|pool| pool.source.clone()).collect();
         let listeners = old_pools.iter().map(|_| None).collect();
-        let _ = self.send_pools(&mut service, sources, listeners, prepare);
+        let _ = self.send_pools(&mut service, sources, listeners);
 
         let mut removed = Vec::new();
         for (old, new) in old_pools.iter().zip(&service.pools) {
@@ -293,7 +289,6 @@ impl Workers {
         service: &mut Service,
         pools: Vec<PoolSource>,
         listeners: Vec<Option<Vec<Listener>>>,
-        prepare: impl Fn(&ServedPool),
     ) -> Vec<mpsc::Receiver<()>> {
         let old_pools: HashMap<&str, &ServedPool> = service
             .pools
@@ -308,7 +303,6 @@ impl Workers {
             if let Some(listeners) = listeners {
                 pool.bound_address = listeners.first().and_then(Listener::address);
             }
-            prepare(&pool);
             new_pools.push(pool);
         }
 
@@ -448,7 +442,7 @@ impl ServedPool {
             let old_link = previous.and_then(|old| Some(&old.links[old.health.position(server)?]));
             let link = match old_link {
                 Some(link) => Arc::clone(link),
-                None => Arc::new(ServerLink::new(&server.label, &source)),
+                None => Arc::new(ServerLink::new(server, &source)),
             };
             link.set_source(&source);
             links.push(link);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::{LoggedReasons, read_text};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::config::{DiscoveryConfig, PEERS_MAX};
@@ -107,7 +107,9 @@ impl Discovery {
                     let addresses = addresses.into_iter().take(PEERS_MAX);
                     publish(&targets, addresses.map(target).collect());
                 };
-                resolver::follow(&name, LOOKUP_PAUSE, &Notify::new(), publish_addresses).await;
+                resolver::Name::new(&name)
+                    .follow(LOOKUP_PAUSE, publish_addresses)
+                    .await;
             }
             Source::File(path) => follow_file(&path, &targets).await,
         }

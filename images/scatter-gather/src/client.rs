@@ -3,6 +3,7 @@
 //! Not a general client: the caller chooses the address, and hears whether a request was sent at all.
 
 use std::collections::VecDeque;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,12 +15,14 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use management::NamedMutex;
+use resolver::Name;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::config::{Protocol, Target};
 use crate::connection::Connection;
+use crate::service;
 
 /// Connections that are kept while they have nothing to do.
 const IDLE_MAX: usize = 1024;
@@ -52,6 +55,7 @@ pub(crate) struct Peer {
     /// What stands in `Host`.
     pub(crate) host: HeaderValue,
     pub(crate) address: SocketAddr,
+    name: Arc<Name>,
     protocol: Protocol,
     tls: Option<Tls>,
     idle: NamedMutex<VecDeque<IdleConnection>>,
@@ -105,6 +109,21 @@ struct Leased {
     idle_for: Duration,
 }
 
+/// Timeouts for the steps of a new connection.
+#[derive(Clone, Copy)]
+pub(crate) struct ConnectLimits {
+    connect: Duration,
+    lookup: Duration,
+}
+
+impl ConnectLimits {
+    /// If DNS is down, a connection waits for up to three lookups. Together they get half of `time_left`.
+    pub(crate) fn new(connect: Duration, time_left: Duration) -> Self {
+        let lookup = CONNECTED_WITHIN.min(time_left / 6);
+        Self { connect, lookup }
+    }
+}
+
 // === impl Peer ===
 
 impl Peer {
@@ -118,6 +137,7 @@ impl Peer {
         let host = HeaderValue::try_from(target.host());
         Self {
             host: host.unwrap_or_else(|_| HeaderValue::from_static("")),
+            name: service::name(&target.authority),
             target,
             address,
             protocol,
@@ -159,7 +179,7 @@ impl Peer {
         &self,
         make: impl Fn() -> Request<Body>,
         idempotent: bool,
-        connect_within: impl FnOnce() -> Duration,
+        connect_within: impl FnOnce() -> ConnectLimits,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         self.counters.sent.fetch_add(1, Relaxed);
         let sent = match self.protocol {
@@ -187,7 +207,7 @@ impl Peer {
         &self,
         make: impl Fn() -> Request<Body>,
         idempotent: bool,
-        connect_within: impl FnOnce() -> Duration,
+        connect_within: impl FnOnce() -> ConnectLimits,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         // The request is made as late as possible, because its body may be a stream that another leaf must get.
         // An unsent one is boxed, because it is large and seldom needed.
@@ -202,7 +222,10 @@ impl Peer {
                 Ok(answer) => return Ok(leased(answer, sender)),
                 Err(mut error) => match error.take_message() {
                     Some(request) => unsent = Some(Box::new(request)),
-                    None if idempotent => break,
+                    None if idempotent => {
+                        self.name.lose(self.address);
+                        break;
+                    }
                     None => return Err(self.lost(&error.into_error())),
                 },
             }
@@ -223,7 +246,9 @@ impl Peer {
         let now = Instant::now();
         let is_over = |idle: &IdleConnection| idle.sender.is_closed() || idle.until <= now;
         while idle.front().is_some_and(is_over) {
-            idle.pop_front();
+            if idle.pop_front().is_some_and(|closed| now < closed.until) {
+                self.name.lose(self.address);
+            }
         }
         // One whose last answer is still being put away is left for others.
         let is_ready = |idle: &IdleConnection| {
@@ -250,12 +275,13 @@ impl Peer {
     async fn send_shared(
         &self,
         make: impl Fn() -> Request<Body>,
-        connect_within: Duration,
+        connect_within: ConnectLimits,
     ) -> Result<Response<Incoming>, Error> {
         let mut shared = self.shared.lock().await;
         let sender = match shared.as_ref().filter(|sender| !sender.is_closed()) {
             Some(sender) => sender.clone(),
             None => {
+                self.name.lose(self.address);
                 let stream = self.stream(connect_within).await?;
                 let handshake = http2::Builder::new(TokioExecutor::new())
                     .timer(TokioTimer::new())
@@ -279,7 +305,7 @@ impl Peer {
             .map_err(|error| self.lost(&error))
     }
 
-    async fn connect(&self, within: Duration) -> Result<http1::SendRequest<Body>, Error> {
+    async fn connect(&self, within: ConnectLimits) -> Result<http1::SendRequest<Body>, Error> {
         let stream = self.stream(within).await?;
         let handshake = http1::Builder::new()
             .max_buf_size(BUFFER_BYTES)
@@ -294,6 +320,7 @@ impl Peer {
     /// The error that a request was sent, and no answer came back.
     fn lost(&self, error: &hyper::Error) -> Error {
         let address = self.address;
+        self.name.lose(address);
         Error::Lost(format!("no answer from {address}: {}", describe(error)))
     }
 
@@ -302,16 +329,29 @@ impl Peer {
         format!("starting HTTP with {address} failed: {}", describe(error))
     }
 
-    async fn stream(&self, within: Duration) -> Result<Box<dyn Stream>, Error> {
+    /// Opens a TCP connection, if the address still belongs to the leaf's name.
+    pub(crate) async fn open_connection(&self, within: ConnectLimits) -> io::Result<Connection> {
+        if !self.name.is_trusted(self.address) {
+            self.name.resolve(within.lookup).await?;
+        }
+        let connecting = async {
+            let result = tokio::time::timeout(within.connect, Connection::open(self.address)).await;
+            result.map_err(|_| io::ErrorKind::TimedOut)?
+        };
+        self.name
+            .connect(self.address, within.lookup, connecting)
+            .await
+    }
+
+    async fn stream(&self, within: ConnectLimits) -> Result<Box<dyn Stream>, Error> {
         let address = self.address;
-        let connecting = tokio::time::timeout(within, Connection::open(address)).await;
-        let connected = connecting.map_err(|_| {
-            let millis = within.as_millis();
-            Error::Unreached(format!(
-                "connecting to {address} took longer than {millis} ms"
-            ))
-        })?;
-        let connection = connected.map_err(|error| {
+        let connection = self.open_connection(within).await.map_err(|error| {
+            if error.kind() == io::ErrorKind::TimedOut {
+                let millis = within.connect.as_millis();
+                return Error::Unreached(format!(
+                    "connecting to {address} took longer than {millis} ms"
+                ));
+            }
             let has_no_room = error
                 .raw_os_error()
                 .is_some_and(|code| NO_ROOM.contains(&code));
@@ -365,6 +405,9 @@ fn leased(
     answer: Response<Incoming>,
     sender: http1::SendRequest<Body>,
 ) -> (Response<Incoming>, Lease) {
+    if !is_kept_alive(&answer) {
+        return (answer, Lease(None));
+    }
     let told = answer.headers().get(&KEEP_ALIVE);
     let told = told.and_then(|value| value.to_str().ok());
     let seconds = told.and_then(|text| {
@@ -375,6 +418,14 @@ fn leased(
     let told = seconds.map(|seconds| Duration::from_secs(seconds.saturating_sub(1)));
     let idle_for = told.unwrap_or(IDLE_FOR).min(IDLE_FOR);
     (answer, Lease(Some(Leased { sender, idle_for })))
+}
+
+/// Whether the leaf intends to keep the connection open after this response.
+fn is_kept_alive(answer: &Response<Incoming>) -> bool {
+    match answer.headers().get(header::CONNECTION) {
+        Some(value) => !value.as_bytes().eq_ignore_ascii_case(b"close"),
+        None => answer.version() > Version::HTTP_10,
+    }
 }
 
 /// A connection moves its bytes in the background. It ends with its sender, and why is told to whoever waits

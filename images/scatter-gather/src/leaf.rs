@@ -1,7 +1,6 @@
 //! One call to a leaf, and what its answer means.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
@@ -16,7 +15,7 @@ use hyper::body::Incoming;
 use tokio::sync::Semaphore;
 
 use crate::answer_memory::AnswerMemory;
-use crate::client::{Error, Peer, describe, may_be_cut};
+use crate::client::{ConnectLimits, Error, Peer, describe, may_be_cut};
 use crate::coding::{DecodeError, codings, decoded};
 
 /// Bytes of an answer that one turn to read allows.
@@ -123,7 +122,7 @@ pub(crate) async fn ask(
     peer: &Peer,
     make: impl Fn() -> Request<Body>,
     idempotent: bool,
-    connect_within: impl FnOnce() -> Duration,
+    connect_within: impl FnOnce() -> ConnectLimits,
     limits: &Limits<'_>,
 ) -> Reply {
     let (answer, lease) = match peer.send(make, idempotent, connect_within).await {

@@ -1,29 +1,30 @@
 //! The leaves of a route: looks up the addresses of their host names, and keeps the connections to each address.
 //!
-//! If a lookup fails, the addresses of the last successful one stay in use. An endpoint is one address of a leaf.
+//! [`resolver`] decides which addresses belong to a name. An endpoint is one address of a leaf.
 //! Calls refer to endpoints by their places in a list, so an endpoint that has disappeared keeps its place until a
 //! new endpoint needs it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use gathering::balance::{Endpoint, Fleet};
 use gathering::hedge::{HedgeConfig, Hedging};
 use management::{NamedMutex, lock};
+use resolver::Name;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 use tracing::info;
 
 use crate::client::{CONNECTED_WITHIN, Peer, Tls};
 use crate::config::{Leaf, Protocol, Target};
-use name::Name;
+use crate::service;
 
 pub(crate) mod file;
-mod name;
 
+/// Pause between two lookups of a host name while its leaves respond.
+const LOOKUP_EVERY: Duration = Duration::from_secs(30);
 /// Lower limit of [`short_timeout`]. A connection to another continent can take this time (RFC 8305, 5).
 const SHORT_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// Places of disappeared endpoints are reused only when the list is this much longer than twice the configured
@@ -135,15 +136,19 @@ impl Leaves {
     ) {
         let names: Vec<Arc<Name>> = self.state.lock().names_of(shard).cloned().collect();
         if self.has_other(shard, tried) {
-            for name in names {
-                name.lookup_wanted.notify_one();
-            }
-            return;
+            names.iter().for_each(Name::refresh);
+        } else {
+            self.resolve(&names, time_left).await;
         }
-        for name in &names {
-            name.begin_lookup();
+    }
+
+    /// Resolves names, and leaves the request time for its calls. If DNS is slow, the known addresses stay.
+    async fn resolve(&self, names: &[Arc<Name>], time_left: Duration) {
+        let wait_max = short_timeout(time_left).min(time_left / 2);
+        join_all(names.iter().map(|name| name.resolve(wait_max))).await;
+        for name in names {
+            self.update_addresses(name);
         }
-        wait_for_lookups(&names, time_left).await;
     }
 
     /// Waits for the first addresses of shards that have none yet, as after a start or a reload.
@@ -153,12 +158,17 @@ impl Leaves {
             let state = self.state.lock();
             for &shard in shards {
                 if state.fleet.shards[shard].is_empty() {
-                    names.extend(state.names_of(shard).filter(|it| it.is_new()).cloned());
+                    names.extend(
+                        state
+                            .names_of(shard)
+                            .filter(|it| it.is_new() || !it.addresses().is_empty())
+                            .cloned(),
+                    );
                 }
             }
         }
         if !names.is_empty() {
-            wait_for_lookups(&names, time_left).await;
+            self.resolve(&names, time_left).await;
         }
     }
 
@@ -188,14 +198,16 @@ impl Leaves {
         format!("DNS has given no address for {names}; check the host name in the URL")
     }
 
-    /// The shards for which the last call to every leaf has failed, with the addresses of these leaves.
-    pub(crate) fn failing_shards(&self) -> Vec<(usize, Vec<SocketAddr>)> {
+    /// The shards for which the last call to every leaf has failed, with these leaves.
+    pub(crate) fn failing_shards(&self) -> Vec<(usize, Vec<Arc<Peer>>)> {
         let state = self.state.lock();
         let mut failing = Vec::new();
         for (shard, endpoints) in state.fleet.shards.iter().enumerate() {
             if state.fleet.all_failed(endpoints) {
-                let addresses = endpoints.iter().map(|&place| state.peers[place].address);
-                failing.push((shard, addresses.collect()));
+                let peers = endpoints
+                    .iter()
+                    .map(|&place| Arc::clone(&state.peers[place]));
+                failing.push((shard, peers.collect()));
             }
         }
         failing
@@ -210,14 +222,13 @@ impl Leaves {
         self.state.lock().targets = targets;
 
         let mut followers = lock(&self.followers);
-        for name in names {
-            if let Ok(address) = name.parse() {
-                self.set_addresses(&name, vec![address]);
-            } else if !self.state.lock().names.contains_key(&name) {
-                let lookups = Arc::new(Name::default());
-                let following = Arc::clone(&lookups).follow(name.clone(), Arc::downgrade(self));
-                followers.spawn(following);
-                self.state.lock().names.insert(name, lookups);
+        for text in names {
+            let name = service::name(&text);
+            self.update_addresses(&name);
+            let is_host_name = text.parse::<SocketAddr>().is_err();
+            if is_host_name && !self.state.lock().names.contains_key(&text) {
+                followers.spawn(follow(Arc::downgrade(self), Arc::clone(&name)));
+                self.state.lock().names.insert(text, name);
             }
         }
         drop(followers);
@@ -226,12 +237,13 @@ impl Leaves {
             .update_shards(self.protocol, self.tls.as_ref());
     }
 
-    /// Stores the result of a lookup, and calls these addresses from now on.
-    fn set_addresses(&self, name: &str, mut addresses: Vec<SocketAddr>) {
-        addresses.sort_unstable();
-        addresses.dedup();
+    /// Calls the present addresses of a name from now on.
+    fn update_addresses(&self, name: &Name) {
         let mut state = self.state.lock();
-        if state.addresses.get(name) == Some(&addresses) {
+        let mut addresses = name.addresses();
+        addresses.sort_unstable();
+        let name = name.as_str();
+        if state.addresses.get(name).map_or(&[][..], Vec::as_slice) == addresses {
             return;
         }
         let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
@@ -250,11 +262,14 @@ pub(crate) fn short_timeout(time_left: Duration) -> Duration {
     (time_left / 3).clamp(SHORT_TIMEOUT_MIN, CONNECTED_WITHIN)
 }
 
-/// Waits for the lookups that are under way, and leaves the request time for its calls.
-async fn wait_for_lookups(names: &[Arc<Name>], time_left: Duration) {
-    let lookups = join_all(names.iter().map(|name| name.lookup_ended()));
-    // If DNS is slow, the request goes on with the known addresses.
-    let _ = timeout(short_timeout(time_left).min(time_left / 2), lookups).await;
+/// Stores the addresses of a name whenever they change.
+async fn follow(leaves: Weak<Leaves>, name: Arc<Name>) {
+    let changed = |_| {
+        if let Some(leaves) = leaves.upgrade() {
+            leaves.update_addresses(&name);
+        }
+    };
+    name.follow(LOOKUP_EVERY, changed).await;
 }
 
 // === impl State ===

@@ -17,7 +17,7 @@ use hyper::body::Incoming;
 use management::lock;
 use tokio::sync::mpsc;
 
-use crate::client::{CONNECTED_WITHIN, Error, Lease, Peer, may_be_cut};
+use crate::client::{CONNECTED_WITHIN, ConnectLimits, Error, Lease, Peer, may_be_cut};
 use crate::leaves::{Leaves, short_timeout};
 
 /// While more bytes wait until the merge container reads them, no further answers of leaves are read.
@@ -268,7 +268,8 @@ pub(crate) async fn merge(
         } else {
             CONNECTED_WITHIN
         };
-        let sent = peer.send(make_request, false, || connect_within).await;
+        let limits = ConnectLimits::new(connect_within, time_left());
+        let sent = peer.send(make_request, false, || limits).await;
         calls += usize::from(!matches!(sent, Err(Error::Unreached(_))));
         let is_processed = |(answer, _): &(Response<_>, _)| !RETRIED.contains(&answer.status());
         if !sent.as_ref().is_ok_and(is_processed) {

@@ -4,15 +4,12 @@
 //! of a shard only if the last call to each of them has failed. A leaf that answers with an error still accepts
 //! connections, so its shard is not reported.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use crate::client::CONNECTED_WITHIN;
+use crate::client::{CONNECTED_WITHIN, ConnectLimits, Peer};
 use crate::root::ServedRoute;
 
 /// Pause between two checks.
@@ -27,7 +24,7 @@ const SHARDS_MAX: usize = 16;
 struct SuspectShard {
     /// Names the shard and its route in the error.
     name: String,
-    leaves: Vec<SocketAddr>,
+    leaves: Vec<Arc<Peer>>,
 }
 
 /// Checks the shards of all routes.
@@ -79,9 +76,10 @@ fn suspects(served: &ServedRoute) -> Vec<SuspectShard> {
 
 /// Whether no leaf of the shard accepts a connection.
 async fn is_missing(suspect: &SuspectShard) -> bool {
-    let connections = suspect.leaves.iter().map(|&leaf| async move {
-        let connection = timeout(CONNECTED_WITHIN, TcpStream::connect(leaf)).await;
-        matches!(connection, Ok(Ok(_)))
-    });
-    !join_all(connections).await.contains(&true)
+    let limits = ConnectLimits::new(CONNECTED_WITHIN, CHECKED_WITHIN - CONNECTED_WITHIN);
+    let connections = suspect
+        .leaves
+        .iter()
+        .map(|leaf| leaf.open_connection(limits));
+    join_all(connections).await.iter().all(Result::is_err)
 }

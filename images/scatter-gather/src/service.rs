@@ -4,6 +4,7 @@
 //! itself, over TCP, because answers over UDP may be cut.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -22,7 +23,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// No DNS server has SRV records for this name.
-pub(crate) async fn look_up(name: &str) -> Result<Vec<SocketAddr>> {
+async fn look_up(name: &str) -> Result<Vec<SocketAddr>> {
     // The file is read for each lookup, because it may have changed.
     let configuration = std::fs::read_to_string(CONFIGURATION)
         .with_context(|| format!("cannot read the list of DNS servers in {CONFIGURATION}"))?;
@@ -112,4 +113,17 @@ async fn look_up_hosts(hosts: &[String]) -> Result<Vec<SocketAddr>> {
         addresses.extend(found);
     }
     Ok(addresses)
+}
+
+/// The name of a leaf. A name that begins with `_` is resolved by its SRV records.
+pub(crate) fn name(authority: &str) -> Arc<resolver::Name> {
+    if !authority.starts_with('_') {
+        return resolver::Name::new(authority);
+    }
+    resolver::Name::with_lookup(authority, |name| {
+        Box::pin(async move {
+            let addresses = look_up(&name).await;
+            addresses.map_err(|error| std::io::Error::other(format!("{error:#}")))
+        })
+    })
 }

@@ -46,6 +46,8 @@ pub(crate) struct ReplyQueue {
     /// Bytes to send to the client.
     out: Buffer,
     ending: Ending,
+    /// Whether a request was left without a reply. The client would take any later reply for the missing one.
+    has_gap: bool,
     /// Number of the last request after whose failure the connection is closed.
     closes_on_failure: Option<u64>,
     /// Number of the request that `slots` begins with.
@@ -201,6 +203,9 @@ impl ReplyQueue {
 
     /// Replies to a new request without asking a server. Earlier replies are sent first.
     pub(crate) fn answer(&mut self, reply: &[u8]) {
+        if self.has_gap {
+            return;
+        }
         if self.slots.is_empty() {
             self.out.extend(reply);
         } else {
@@ -337,10 +342,16 @@ impl ReplyQueue {
 
         if closes {
             // The connection is closed after this error. Replies behind it that were not sent are discarded.
-            let slots_left = (seq + 1).saturating_sub(self.first_seq);
-            self.slots.truncate(slots_left as usize);
-            self.end(Ending::AfterReplies);
+            self.close_before(seq + 1);
         }
+    }
+
+    /// Closes the connection after the replies to the requests before `seq`. The others get no reply.
+    pub(crate) fn close_before(&mut self, seq: u64) {
+        let slots_left = seq.saturating_sub(self.first_seq);
+        self.slots.truncate(slots_left as usize);
+        self.has_gap = true;
+        self.end(Ending::AfterReplies);
     }
 
     /// Whether a part of the reply to request `seq` was sent to the client already.

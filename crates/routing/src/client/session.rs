@@ -24,6 +24,7 @@ pub(crate) struct Session {
     /// Whether `SELECT` of another database was refused. The commands after it are meant for that database, so they
     /// are refused too, until the client selects the pool's database.
     is_in_other_database: bool,
+    has_selected: bool,
     /// The commands since `MULTI`, until `EXEC` or `DISCARD` follows.
     transaction: Option<Box<Transaction>>,
     /// Set if a `WATCH` has failed since the last transaction.
@@ -103,6 +104,12 @@ impl Session {
     /// Notes a `SELECT`, and whether the pool serves its database.
     pub(crate) fn select(&mut self, is_served: bool) {
         self.is_in_other_database = !is_served;
+        self.has_selected = true;
+    }
+
+    /// Whether the client has sent `SELECT`.
+    pub(crate) fn has_selected(&self) -> bool {
+        self.has_selected
     }
 }
 

@@ -162,12 +162,26 @@ pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
         upstreams.close_own(claim.upstream);
     }
     close_subscriptions(client, upstreams);
+    if let Some(upstream) = (client.passthrough.as_mut()).and_then(|state| state.upstream.take()) {
+        upstreams.close_own(upstream);
+    }
 }
 
-/// Ends the blocking command of a client without a reply, and disconnects the client after its earlier replies.
-pub(crate) fn disconnect_blocked(client: &mut Client, upstreams: &mut Upstreams) {
+/// Closes the dedicated connections of a client, and then the client's, after the replies that can still arrive.
+///
+/// Libraries reconnect after a closed connection, but take an error reply for a wrong command.
+pub(crate) fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
+    let mut first_lost = client.replies.next_seq();
+    let claims = [client.session.blocked(), client.session.watch()];
+    for claim in claims.into_iter().flatten() {
+        for pending in &upstreams.connections[claim.upstream as usize].pending_replies {
+            if let ReplyTarget::Client { seq, .. } = pending.target {
+                first_lost = first_lost.min(seq);
+            }
+        }
+    }
+    client.replies.close_before(first_lost);
     close_all(client, upstreams);
-    client.replies.close_after_partial_reply();
 }
 
 /// Ends all subscriptions of a client by closing their connections. A command that waits for them gets no reply.

@@ -1,4 +1,4 @@
-//! The commands with which each connection to a Redis server begins: the login, the protocol and the database.
+//! The commands with which each connection to a Redis server begins: authentication, protocol, database and role.
 
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp;
@@ -29,13 +29,20 @@ impl Upstream {
             let database = conf.redis_db.to_string();
             self.queue_handshake_command(&[b"SELECT", database.as_bytes()], now_us);
         }
+        if conf.sentinel.is_some() {
+            self.queue_for(ReplyTarget::Role, &[b"ROLE"], now_us);
+        }
         self.handshake_bytes = self.out.len();
     }
 
     fn queue_handshake_command(&mut self, args: &[&[u8]], now_us: u64) {
+        self.queue_for(ReplyTarget::Handshake, args, now_us);
+    }
+
+    fn queue_for(&mut self, target: ReplyTarget, args: &[&[u8]], now_us: u64) {
         resp::push_request(self.out.tail(), args);
         self.pending_replies.push_back(PendingReply {
-            target: ReplyTarget::Handshake,
+            target,
             kind: ReplyKind::Line,
             kept_bytes: 0,
             deadline_us: self.request_deadline_us(now_us),

@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::limits::{BLOCK_US_MAX, NEVER};
 use crate::memory::buffer::Buffer;
 use crate::pool::Pool;
+use crate::state::continuity::RunId;
 use crate::state::ownership::{Owner, Purpose};
 use crate::state::replay_buffer::KeptRequests;
 use crate::state::request::ClientId;
@@ -38,6 +39,10 @@ pub(crate) enum ReplyTarget {
     Question(ClientId),
     /// The proxy itself, which logs in and selects the database on each new connection.
     Handshake,
+    /// The proxy itself, which checks that the server that Sentinel names is a primary.
+    Role,
+    /// The proxy itself, which has to know for this client which process the server is.
+    RunId(ClientId),
     /// No client, because the request has failed before, for example after a timeout.
     Discarded,
     /// No client, because the server sends several replies to the request and only the last one
@@ -67,6 +72,14 @@ pub enum ConnectionState {
     Up,
 }
 
+/// Whether the proxy closes its sending side, so that the server replies to what it has and then disconnects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HalfClose {
+    No,
+    AfterOutput,
+    Done,
+}
+
 #[derive(Debug)]
 pub(crate) struct Upstream {
     /// Index of the pool in `Upstreams::pools`.
@@ -79,7 +92,12 @@ pub(crate) struct Upstream {
     /// Whether the connection speaks RESP3 instead of RESP2.
     pub(crate) resp3: bool,
     pub(crate) state: ConnectionState,
+    /// `None` until a command needs it.
+    pub(crate) run_id: Option<RunId>,
     pub(crate) out: Buffer,
+    pub(crate) half_close: HalfClose,
+    /// Whether the server has a reason to close the connection: `QUIT` or a half-close.
+    pub(crate) expects_close: bool,
     /// Whether the server is a node of a Redis Cluster.
     pub(crate) is_cluster: bool,
     /// The requests that such a node may still refuse with a redirect.
@@ -107,7 +125,8 @@ pub(crate) struct Upstream {
     pub(crate) owner: Option<Owner>,
     /// When the connection is closed unless a client takes it for itself, in µs.
     pub(crate) idle_until_us: u64,
-    /// The first error among the [`ReplyTarget::Unread`] replies to the present request.
+    /// The first error among the [`ReplyTarget::Unread`] replies to the present request, or the error with which the
+    /// server has rejected the connection.
     pub(crate) unread_error: Option<Vec<u8>>,
     /// The server has replied to the large request before all of it was sent. The connection
     /// becomes free when `out` is empty.
@@ -149,7 +168,10 @@ impl Upstream {
             stats: Arc::clone(&pool.plan.counters.servers[server_index]),
             resp3,
             state: ConnectionState::Down,
+            run_id: None,
             out: Buffer::default(),
+            half_close: HalfClose::No,
+            expects_close: false,
             is_cluster: pool.is_cluster(),
             kept: KeptRequests::default(),
             handshake_bytes: 0,
@@ -178,6 +200,18 @@ impl Upstream {
             up.queue_handshake(&pool.plan.conf, now_us);
         }
         up
+    }
+
+    /// Whether the connection is open and its handshake is complete.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.state == ConnectionState::Up && self.handshake_replies == 0 && !self.is_closed
+    }
+
+    /// The client whose bytes pass through this connection unchanged.
+    #[inline]
+    pub(crate) fn passthrough_client(&self) -> Option<ClientId> {
+        let owner = self.owner.as_ref()?;
+        (owner.purpose == Purpose::Passthrough).then_some(owner.client)
     }
 
     /// Whether requests are kept until their replies arrive. A subscriber keeps the names of its channels itself.
@@ -272,8 +306,13 @@ impl Upstream {
         self.pending_replies
             .iter()
             .any(|pending| match pending.target {
-                ReplyTarget::Client { id, .. } | ReplyTarget::Question(id) => id != client,
-                ReplyTarget::Handshake | ReplyTarget::Discarded | ReplyTarget::Unread => false,
+                ReplyTarget::Client { id, .. }
+                | ReplyTarget::Question(id)
+                | ReplyTarget::RunId(id) => id != client,
+                ReplyTarget::Handshake
+                | ReplyTarget::Role
+                | ReplyTarget::Discarded
+                | ReplyTarget::Unread => false,
             })
     }
 

@@ -351,11 +351,18 @@ impl Upstreams {
     /// Removes a connection from its pool. The worker will close the socket.
     pub(crate) fn close_upstream(&mut self, upstream: u32) {
         let up = &mut self.connections[upstream as usize];
+        if up.is_closed {
+            return;
+        }
+        let was_in_use = up.is_ready();
         up.is_closed = true;
         up.kept = KeptRequests::default();
         account(up, &mut self.budget);
         let pool = up.pool;
         if let Some(server) = up.server_index {
+            if was_in_use {
+                self.pool(pool).connections[server].note_end_of(upstream);
+            }
             self.pool(pool).forget_connection(server, upstream);
         }
         self.list_for_flush(upstream);

@@ -9,10 +9,13 @@ use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
 use crate::client::replies::Ending;
 use crate::connection::dedicated;
-use crate::connection::dedicated::disconnect_blocked;
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::limits::OUT_BYTES_LOW;
+use crate::passthrough;
+use crate::redis::answers;
+use crate::refusal::TOO_MANY_CLIENTS;
 use crate::requests::{handle_remainder, handle_requests};
 use crate::state::request::ClientId;
 
@@ -32,7 +35,7 @@ impl Core {
             all_clients.fetch_sub(1, Relaxed);
             self.stats.refused_clients.add(1);
             return Err(match served.protocol {
-                Protocol::Redis => b"-ERR max number of clients reached\r\n",
+                Protocol::Redis => TOO_MANY_CLIENTS,
                 Protocol::Memcache => b"SERVER_ERROR max number of clients reached\r\n",
             });
         }
@@ -48,10 +51,15 @@ impl Core {
             .session
             .set_authenticated(served.plan.conf.redis_auth.is_none());
         client.flow.set_proxy_paused(self.holds_requests);
+        let is_passthrough = served.plan.conf.passthrough;
+        client.passthrough = is_passthrough.then(Box::default);
         entry.insert(client);
         served.clients += 1;
         served.plan.counters.pool.client_connections.add(1);
         self.stats.accepted.add(1);
+        if is_passthrough {
+            self.update_client(id, passthrough::open);
+        }
         Ok(id)
     }
 
@@ -60,12 +68,9 @@ impl Core {
     #[inline]
     pub fn client_wants_read(&mut self, index: u32) -> bool {
         let client = &mut self.clients[index as usize];
-        let has_room = match &client.streaming {
-            Some(streaming) => streaming
-                .upstream
-                .is_none_or(|up| !self.upstreams.streaming_is_full(up)),
-            None => client.takes_requests(),
-        };
+        let is_full = |upstream| self.upstreams.streaming_is_full(upstream);
+        let has_room = (client.streaming.is_some() || client.takes_requests())
+            && !client.streaming_upstream().is_some_and(is_full);
         client.flow.set_paused(!has_room);
         // Only reading shows that a blocked client has disconnected.
         (has_room || client.session.blocked().is_some())
@@ -108,6 +113,10 @@ impl Core {
     #[inline]
     fn after_client_input(&mut self, index: u32, first_new_seq: u64) {
         let client = &mut self.clients[index as usize];
+        if first_new_seq == 0 {
+            answers::note_default_database(client, &self.upstreams.pool(client.pool).plan);
+        }
+
         // A blocking command is always the last request. It waits on purpose, so it is not timed.
         let end_seq = client
             .replies
@@ -141,8 +150,11 @@ impl Core {
             pool.plan.counters.pool.client_eof.add(1);
         }
         client.flow.note_eof();
+        if client.passthrough.is_some() {
+            passthrough::finish(client, &mut self.upstreams);
+        }
         if client.session.blocked().is_some() {
-            disconnect_blocked(client, &mut self.upstreams);
+            disconnect(client, &mut self.upstreams);
             self.upstreams.account_requests(client);
         }
         let streaming = client.streaming.as_ref();
@@ -218,7 +230,8 @@ impl Core {
     /// Whether the connection of a client is closed as soon as its present output was written.
     #[inline]
     pub fn client_ends_with_output(&self, index: u32) -> bool {
-        self.clients[index as usize].replies.ends_with_output()
+        let client = &self.clients[index as usize];
+        client.replies.ends_with_output() && client.passthrough_upstream().is_none()
     }
 
     /// Whether a client that is to be disconnected may still send requests, because it does not know

@@ -2,9 +2,9 @@
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
-use crate::connection::upstream::Upstream;
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
-use crate::failure::Failure;
+use crate::passthrough;
 use crate::pool::Pool;
 use crate::redis::subscriptions;
 use crate::state::ownership::{Owner, Purpose};
@@ -55,43 +55,62 @@ impl Core {
             }
             Purpose::Finishing if is_error => self.upstreams.close_own(upstream),
             Purpose::Finishing => self.upstreams.release_own(upstream),
-            Purpose::Watching | Purpose::Subscribing => {}
+            Purpose::Watching | Purpose::Subscribing | Purpose::Passthrough => {}
         }
     }
 
-    /// Tells a client that its own connection is closed. Requests on that connection have got their errors.
-    pub(super) fn own_connection_lost(&mut self, upstream: u32, owner: &Owner, failure: Failure) {
-        self.update_client(owner.client, |client, upstreams| match owner.purpose {
-            Purpose::Blocking => {
-                client.session.take_blocked();
+    /// Tells a client that its dedicated connection has failed. `error` is `None` if the server is lost.
+    pub(super) fn own_connection_failed(
+        &mut self,
+        upstream: u32,
+        owner: &Owner,
+        error: Option<&[u8]>,
+    ) {
+        self.update_client(owner.client, |client, upstreams| {
+            match (owner.purpose, error) {
+                (Purpose::Finishing, _) => {}
+                (Purpose::Subscribing, None) => subscriptions::disconnect(client, upstreams),
+                (_, None) => disconnect(client, upstreams),
+                (Purpose::Blocking, Some(_)) => {
+                    client.session.take_blocked();
+                }
+                (Purpose::Watching, Some(_)) => {
+                    client.session.take_watch();
+                    client.session.lose_watch();
+                }
+                (Purpose::Subscribing, Some(error)) => {
+                    subscriptions::connection_failed(client, upstreams, upstream, error);
+                }
+                (Purpose::Passthrough, Some(error)) => {
+                    client.replies.answer(error);
+                    disconnect(client, upstreams);
+                }
             }
-            Purpose::Watching => {
-                client.session.take_watch();
-                client.session.lose_watch();
-            }
-            Purpose::Subscribing => {
-                subscriptions::connection_lost(client, upstreams, upstream, failure);
-            }
-            Purpose::Finishing => {}
         });
     }
 
-    /// Ends all own connections that `is_obsolete` chooses, except those that only wait for their last reply.
-    pub(super) fn end_own_connections(&mut self, is_obsolete: impl Fn(&Upstream) -> bool) {
-        let connections = self.upstreams.connections.iter();
-        let obsolete: Vec<usize> = connections
-            .filter_map(|(index, up)| is_obsolete(up).then_some(index))
-            .collect();
-        for upstream in obsolete {
-            self.end_own_connection(upstream as u32);
+    /// Disconnects the clients of a pool that `is_affected` chooses, after the replies that they are owed.
+    pub(super) fn disconnect_clients(
+        &mut self,
+        pool: usize,
+        is_affected: impl Fn(&Client) -> bool,
+    ) {
+        let mut affected = Vec::new();
+        for (_, client) in &self.clients {
+            if client.pool == pool && is_affected(client) {
+                affected.push(client.id);
+            }
+        }
+        for id in affected {
+            self.update_client(id, disconnect_gracefully);
         }
     }
 
-    fn end_own_connection(&mut self, upstream: u32) {
-        let owner = &mut self.upstreams.connections[upstream as usize].owner;
-        if let Some(owner) = owner.take_if(|owner| owner.purpose != Purpose::Finishing) {
-            self.fail_half_request(upstream, Failure::Moved);
-            self.own_connection_lost(upstream, &owner, Failure::Moved);
+    /// Disconnects the client of a dedicated connection, unless that only waits for its last reply.
+    pub(super) fn end_own_connection(&mut self, upstream: u32) {
+        let owner = self.upstreams.connections[upstream as usize].owner.as_ref();
+        if let Some(owner) = owner.filter(|owner| owner.purpose != Purpose::Finishing) {
+            self.update_client(owner.client, disconnect_gracefully);
         }
     }
 
@@ -129,5 +148,15 @@ impl Core {
         for upstream in obsolete {
             self.end_own_connection(upstream);
         }
+    }
+}
+
+fn disconnect_gracefully(client: &mut Client, upstreams: &mut Upstreams) {
+    if client.passthrough.is_some() {
+        passthrough::finish(client, upstreams);
+    } else if client.session.subscriber().is_some() {
+        subscriptions::disconnect(client, upstreams);
+    } else {
+        disconnect(client, upstreams);
     }
 }

@@ -1,30 +1,60 @@
 //! Handles the replies to the commands with which a connection to a Redis server begins.
 
+use cache_protocol::description::elements;
+
 use super::Core;
 use crate::failure::Failure;
 
 impl Core {
-    /// Takes the reply of a server to a command of the handshake. After the last one, requests are sent.
+    /// Handles an error with which a server has rejected a new connection. The clients that wait get this error.
+    pub fn upstream_rejected(&mut self, upstream: u32, error: &[u8]) {
+        self.upstreams.connections[upstream as usize].unread_error = Some(error.to_vec());
+        self.upstream_failed(upstream, Failure::Rejected);
+    }
+
+    /// Takes the reply of a server to `AUTH`, `HELLO` or `SELECT`.
     pub(super) fn take_handshake_reply(
         &mut self,
         upstream: u32,
         reply: &[u8],
     ) -> Result<(), Failure> {
-        let up = &mut self.upstreams.connections[upstream as usize];
-        if reply.starts_with(b"-") {
-            let server = &up.server.label;
-            let reply = reply.trim_ascii_end().escape_ascii().to_string();
-            // Each request to the server tries again.
-            if up.server.login_refused(&reply) {
-                tracing::warn!(target: "ambassador_proxy::routing::upstream_events", %server, %reply, "a server refused the pool's password, user, database or RESP3; requests to it fail");
-            }
-            return Err(Failure::Handshake);
+        if !reply.starts_with(b"-") {
+            self.advance_handshake(upstream);
+            return Ok(());
         }
+
+        let up = &mut self.upstreams.connections[upstream as usize];
+        up.unread_error = Some(reply.to_vec());
+        let failure = Failure::of_handshake(reply);
+        let server = &up.server.label;
+        let reply = reply.trim_ascii_end().escape_ascii().to_string();
+        // Each request to the server tries again.
+        if failure == Failure::Handshake && up.server.login_refused(&reply) {
+            tracing::warn!(target: "ambassador_proxy::routing::upstream_events", %server, %reply, "a server refused the pool's password, user, database or RESP3; requests to it fail");
+        }
+        Err(failure)
+    }
+
+    /// Takes the reply to `ROLE`. If the user may not send this command, the proxy trusts the Sentinels.
+    pub(super) fn take_role(&mut self, upstream: u32, reply: &[u8]) -> Result<(), Failure> {
+        if reply.starts_with(b"-ERR max number of clients") || reply.starts_with(b"-DENIED") {
+            return self.take_handshake_reply(upstream, reply);
+        }
+        let fields = elements(reply).unwrap_or_default();
+        if (fields.first()).is_some_and(|role| !role.ends_with(b"master\r\n")) {
+            return Err(Failure::NotPrimary);
+        }
+        self.advance_handshake(upstream);
+        Ok(())
+    }
+
+    /// Counts a reply. After the last one, requests are sent.
+    fn advance_handshake(&mut self, upstream: u32) {
+        let up = &mut self.upstreams.connections[upstream as usize];
         up.handshake_replies -= 1;
         if up.handshake_replies == 0 {
             up.server.login_accepted();
             self.upstreams.list_for_flush(upstream);
         }
-        Ok(())
     }
 }

@@ -6,12 +6,11 @@
 
 use std::sync::Arc;
 
-use super::{Core, list_for_flush};
-use crate::client::replies::Ending;
+use super::Core;
 use crate::connection::upstream::ConnectionState;
 use crate::counters::ServerStats;
 use crate::ejection::Server;
-use crate::pool::{Pool, PoolPlan};
+use crate::pool::{Generation, Pool, PoolPlan};
 
 impl Core {
     /// Serves the pools in `plans`, and no others. Returns the index that each pool has in the core, in
@@ -68,6 +67,10 @@ impl Core {
         let keeps_connections = has_same_login(&old_pool.plan, &plan);
         let keeps_database = old_pool.plan.conf.redis_db == plan.conf.redis_db;
         let old_servers = old_pool.plan.health.servers.clone();
+        let keeps_server = position_of(&plan.health.servers, &old_servers[0]).is_some();
+        let keeps_passthrough = keeps_server && plan.conf.passthrough;
+        let had_primary =
+            old_pool.plan.conf.sentinel.is_some() && !old_servers[0].address.is_unknown_primary();
         let old_connections: Vec<_> = (0..old_servers.len())
             .map(|server| old_pool.take_connections(server))
             .collect();
@@ -100,34 +103,56 @@ impl Core {
         self.upstreams.pools[index] = Some(pool);
         self.wait_for_earlier_replies(index);
         self.abandon_connections(index, &abandoned, keeps_connections);
-        if keeps_database {
-            self.check_own_connections(index);
-        } else {
-            self.end_own_connections(|up| up.pool == index);
+        self.disconnect_clients(index, |client| {
+            (had_primary && !keeps_server)
+                || (client.passthrough.is_some() && !keeps_passthrough)
+                || (client.has_dedicated_connection() && !keeps_database)
+        });
+        self.check_own_connections(index);
+    }
+
+    /// Moves the requests for a server whose address has changed to new connections. `is_old` says whether a connection
+    /// leads to the old address. Those finish the requests that were sent, and close.
+    pub fn leave_address(&mut self, server: &Arc<Server>, is_old: impl Fn(u32) -> bool) {
+        for pool in self.upstreams.pools.iter_mut().flatten() {
+            if let Some(index) = position_of(&pool.plan.health.servers, server) {
+                // The new address is tried without a pause.
+                pool.connected(index);
+            }
+        }
+        for upstream in self.retire_connections(server, is_old) {
+            self.end_own_connection(upstream);
         }
     }
 
-    /// Moves the requests for a server whose address has changed to new connections. The old ones finish
-    /// the requests that were sent, and close.
-    pub fn leave_address(&mut self, server: &Arc<Server>) {
-        let mut abandoned = Vec::new();
+    /// Sends no further requests on the chosen connections to a server, and closes them when they are idle. Returns
+    /// these connections.
+    pub(super) fn retire_connections(
+        &mut self,
+        server: &Arc<Server>,
+        is_chosen: impl Fn(u32) -> bool,
+    ) -> Vec<u32> {
+        let mut retired = Vec::new();
         for (upstream, up) in &self.upstreams.connections {
-            if Arc::ptr_eq(&up.server, server) {
-                abandoned.push(upstream as u32);
+            if Arc::ptr_eq(&up.server, server) && !up.is_closed && is_chosen(upstream as u32) {
+                retired.push(upstream as u32);
             }
         }
-        for index in 0..self.upstreams.pools.len() {
-            let Some(pool) = &mut self.upstreams.pools[index] else {
-                continue;
-            };
-            let Some(server_index) = position_of(&pool.plan.health.servers, server) else {
-                continue;
-            };
-            pool.take_connections(server_index);
-            self.wait_for_earlier_replies(index);
-            self.abandon_connections(index, &abandoned, true);
+        let Some(&first) = retired.first() else {
+            return retired;
+        };
+
+        let index = self.upstreams.connections[first as usize].pool;
+        let pool = self.upstreams.pool(index);
+        if let Some(server) = position_of(&pool.plan.health.servers, server) {
+            pool.connections[server].generation = Generation::default();
+            for &upstream in &retired {
+                pool.forget_connection(server, upstream);
+            }
         }
-        self.end_own_connections(|up| Arc::ptr_eq(&up.server, server));
+        self.wait_for_earlier_replies(index);
+        self.abandon_connections(index, &retired, true);
+        retired
     }
 
     /// Lets each client of a pool wait for the replies to its earlier requests before the next request is
@@ -168,12 +193,7 @@ impl Core {
     /// Removes a pool that is not in the configuration any more. Its clients get the replies to the
     /// requests that they have sent, and are disconnected.
     fn remove_pool(&mut self, index: usize) {
-        for (_, client) in &mut self.clients {
-            if client.pool == index {
-                client.replies.end(Ending::AfterReplies);
-                list_for_flush(client, &mut self.clients_to_flush);
-            }
-        }
+        self.disconnect_clients(index, |_| true);
 
         let pool = self.upstreams.pool(index);
         pool.is_removed = true;
@@ -181,7 +201,6 @@ impl Core {
             pool.take_connections(server);
         }
         self.abandon_connections(index, &[], false);
-        self.end_own_connections(|up| up.pool == index);
         self.drop_pool_if_unused(index);
     }
 
@@ -211,6 +230,7 @@ fn has_same_login(old: &PoolPlan, new: &PoolPlan) -> bool {
         && old.conf.server_password_file.is_some() == new.conf.server_password_file.is_some()
         && old.conf.tls == new.conf.tls
         && old.conf.cluster == new.conf.cluster
+        && old.conf.sentinel == new.conf.sentinel
         && old.conf.resp3 == new.conf.resp3
         && old.connections_per_server == new.connections_per_server
 }

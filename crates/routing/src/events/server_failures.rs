@@ -1,12 +1,13 @@
-//! Handles failures and timeouts of connections to servers, which become errors for the clients that wait.
+//! Handles failures and timeouts of connections to servers. The clients that wait get an error or are disconnected.
 
-use super::{Core, list_for_flush, list_for_resume};
-use crate::client::Client;
+use super::{Core, list_for_resume};
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::failure::Failure;
+use crate::forward::{fail_by_closing, fail_with};
 use crate::limits::NEVER;
-use crate::redis::command_discovery;
-use crate::state::request::{ClientId, WHOLE};
+use crate::redis::{command_discovery, continuity};
+use crate::state::request::{ClientId, ExpectedReply};
 
 impl Core {
     /// Counts a failure of a server, unless a reload has removed it from the pool.
@@ -17,81 +18,126 @@ impl Core {
         }
     }
 
-    /// Handles a connection that has failed or was closed by the server. Clients that wait for a reply
-    /// get an error.
+    /// Handles a connection that has failed or was closed by the server.
     pub fn upstream_failed(&mut self, upstream: u32, failure: Failure) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &self.upstreams.connections[upstream as usize];
         if up.is_closed {
             return;
         }
+        let is_expected = up.expects_close && up.is_ready();
+        if let Some(id) = up.passthrough_client().filter(|_| is_expected) {
+            return self.update_client(id, disconnect);
+        }
+
+        let error = self.error_for_clients(upstream, failure);
+        self.record_failure(upstream, failure);
+        if error.is_none() {
+            self.disconnect_sharing_clients(upstream);
+        }
+
+        let up = &mut self.upstreams.connections[upstream as usize];
+        let owner = up.owner.take();
+        self.close_and_fail(upstream, failure, error.as_deref());
+        if let Some(owner) = owner {
+            self.own_connection_failed(upstream, &owner, error.as_deref());
+        }
+    }
+
+    /// The error reply for the clients of a connection. `None` if they are disconnected instead.
+    fn error_for_clients(&mut self, upstream: u32, failure: Failure) -> Option<Vec<u8>> {
+        let up = &self.upstreams.connections[upstream as usize];
+        if failure == Failure::Rejected {
+            return up.unread_error.clone();
+        }
+        // An error could land in the middle of a reply that is passing through.
+        let is_passing_through = up.passthrough_client().is_some() && up.is_ready();
+        if is_passing_through || (up.owner.is_some() && failure.is_lost_server()) {
+            return None;
+        }
+        let pool = self.upstreams.pool(up.pool);
+        (!pool.disconnects_after(failure)).then(|| failure.reply(pool.protocol).into_bytes())
+    }
+
+    /// Updates the statistics and the health of a server whose connection has failed.
+    fn record_failure(&mut self, upstream: u32, failure: Failure) {
+        let up = &self.upstreams.connections[upstream as usize];
         match failure {
             Failure::Closed => up.stats.server_eof.add(1),
             Failure::TimedOut => up.stats.server_timedout.add(1),
             _ => up.stats.server_err.add(1),
         }
+        let Some(server) = up.server_index else {
+            return;
+        };
 
-        let pool = up.pool;
-        let server = up.server_index;
+        // Servers may close idle connections. Only nutcracker counts that as a failure.
         let was_up = up.state == ConnectionState::Up;
-        let was_idle = up.pending_replies.is_empty() && up.out.is_empty();
-        let pending_replies = std::mem::take(&mut up.pending_replies);
-        let streaming_client = up.streaming_client.take();
-        let owner = up.owner.take();
-        up.remainder = Vec::new();
-        up.out.clear(0);
-        // A refused login has a log line of its own.
-        if server.is_some() && (!was_idle || !was_up) && failure != Failure::Handshake {
-            up.server.hooks.failed(&failure);
+        let was_idle = was_up && up.pending_replies.is_empty() && up.out.is_empty();
+        match (failure, &up.unread_error) {
+            // A refused password has a log line of its own.
+            (Failure::Handshake, _) => {}
+            (Failure::Rejected, Some(error)) => {
+                let reason = error[1..].trim_ascii_end().escape_ascii();
+                up.server.hooks.failed(&reason);
+            }
+            _ if was_idle => up.server.hooks.ask_for_discovery(),
+            _ => up.server.hooks.failed(&failure),
         }
-        if server.is_some() && !was_up {
-            // The server may have another address now.
-            up.server.hooks.ask_for_lookup();
-        }
-        self.upstreams.account_upstream(upstream);
-        self.upstreams.close_upstream(upstream);
+        up.server.hooks.connection_lost();
 
         let now_us = self.upstreams.now_us;
-        if let Some(server) = server
-            && !was_up
-        {
-            self.upstreams
-                .pool(pool)
-                .connect_failed(server, failure, now_us);
+        let pool = self.upstreams.pool(up.pool);
+        if (!was_up && failure != Failure::Rejected) || failure == Failure::NotPrimary {
+            pool.connect_failed(server, failure, now_us);
         }
-        // Servers may close idle connections. Only nutcracker counts that as a failure.
-        if !was_idle || !was_up || self.upstreams.pool(pool).strict {
-            self.count_failure(pool, server);
+        if !was_idle || pool.strict {
+            pool.count_failure(server, now_us);
         }
-        if let Some(id) = streaming_client {
-            self.stop_streaming_request(id, upstream);
-        }
-        for pending in pending_replies {
-            self.fail_pending_reply(pool, pending, failure);
-        }
-        if let Some(owner) = owner {
-            self.own_connection_lost(upstream, &owner, failure);
-        }
+    }
+
+    /// Disconnects the clients that share a connection to a lost primary. Blocked clients and subscribers stay as long
+    /// as their dedicated connections do, because the server may only have closed an idle one.
+    fn disconnect_sharing_clients(&mut self, upstream: u32) {
+        let up = &self.upstreams.connections[upstream as usize];
+        let (Some(server), None) = (up.server_index, &up.owner) else {
+            return;
+        };
+        let pool_index = up.pool;
+        let resp3 = up.resp3;
+        let pool = self.upstreams.pool(pool_index);
+        let count = pool.plan.connections_per_server as u32;
+        let place = (0..count).find(|&it| pool.connection(server, resp3, it) == Some(upstream));
+
+        self.disconnect_clients(pool_index, |client| {
+            let is_sharing =
+                client.session.resp3() == resp3 && Some(client.id.index % count) == place;
+            is_sharing && !client.has_dedicated_connection()
+        });
     }
 
     /// Closes a connection on which the server has received half a request, because the rest will not follow. The
     /// client gets `failure` if it is still connected. This is not a failure of the server.
     pub(super) fn fail_half_request(&mut self, upstream: u32, failure: Failure) {
+        let error = self.error_for_clients(upstream, failure);
+        self.close_and_fail(upstream, failure, error.as_deref());
+    }
+
+    /// Closes a connection, and fails the requests that have no reply.
+    fn close_and_fail(&mut self, upstream: u32, failure: Failure, error: Option<&[u8]>) {
         let up = &mut self.upstreams.connections[upstream as usize];
-        let pool = up.pool;
         let streaming_client = up.streaming_client.take();
         let pending_replies = std::mem::take(&mut up.pending_replies);
         up.timed_out_replies = 0;
+        up.remainder = Vec::new();
         up.out.clear(0);
-        if !up.is_closed {
-            self.upstreams.close_upstream(upstream);
-        }
+        self.upstreams.close_upstream(upstream);
         self.upstreams.account_upstream(upstream);
 
         if let Some(id) = streaming_client {
             self.stop_streaming_request(id, upstream);
         }
         for pending in pending_replies {
-            self.fail_pending_reply(pool, pending, failure);
+            self.fail_pending_reply(pending, failure, error);
         }
     }
 
@@ -109,27 +155,33 @@ impl Core {
         list_for_resume(client, &mut self.clients_to_resume);
     }
 
-    /// Gives the client that waits for a reply an error instead.
-    fn fail_pending_reply(&mut self, pool: usize, pending: PendingReply, failure: Failure) {
-        if let ReplyTarget::Question(id) = pending.target {
-            return self.update_client(id, |client, _| {
-                command_discovery::take_failure(client, failure)
-            });
-        }
-        let ReplyTarget::Client { id, seq, fragment } = pending.target else {
-            return;
-        };
-        let client = self.clients.get_mut(id.index as usize);
-        let Some(client) = client.filter(|client| client.id == id) else {
-            return;
-        };
-        let counters = &self.upstreams.pool(pool).plan.counters;
-        counters.pool.forward_error.add(1);
-        fail_request(client, seq, fragment, failure);
-        self.upstreams.account_client(client);
-        list_for_flush(client, &mut self.clients_to_flush);
-        if client.flow.is_paused() && client.takes_requests() {
-            list_for_resume(client, &mut self.clients_to_resume);
+    /// Sends `error` to the client that waits for a reply. Without an error, the client is disconnected.
+    fn fail_pending_reply(
+        &mut self,
+        pending: PendingReply,
+        failure: Failure,
+        error: Option<&[u8]>,
+    ) {
+        match pending.target {
+            ReplyTarget::Question(id) => self.update_client(id, |client, _| {
+                command_discovery::take_failure(client, failure);
+            }),
+            ReplyTarget::RunId(id) => self.update_client(id, |client, _| {
+                continuity::take_failure(client, failure);
+            }),
+            ReplyTarget::Client { id, seq, fragment } => {
+                let kind = pending.kind;
+                let expected = ExpectedReply {
+                    seq,
+                    fragment,
+                    kind,
+                };
+                self.update_client(id, |client, upstreams| match error {
+                    Some(error) => fail_with(client, upstreams, expected, error),
+                    None => fail_by_closing(client, upstreams, seq),
+                });
+            }
+            _ => {}
         }
     }
 
@@ -176,7 +228,7 @@ impl Core {
             // The timeout of another connection has ended all subscriptions of the client.
             return;
         }
-        if up.idle_until_us <= now_us {
+        if up.idle_until_us <= now_us && up.owner.is_none() {
             return self.upstreams.close_upstream(upstream);
         }
         // After a timeout, the state of an own connection is unknown.
@@ -214,24 +266,10 @@ impl Core {
         }
         up.stats.server_timedout.add(1);
         up.server.hooks.failed(&Failure::TimedOut);
+        let error = self.error_for_clients(upstream, Failure::TimedOut);
         for pending in late {
-            self.fail_pending_reply(pool, pending, Failure::TimedOut);
+            self.fail_pending_reply(pending, Failure::TimedOut, error.as_deref());
         }
         self.count_failure(pool, server);
-    }
-}
-
-/// Gives a client an error as the reply to its request, or to a fragment of it. If a part of the reply
-/// was sent already, the connection of the client is closed.
-fn fail_request(client: &mut Client, seq: u64, fragment: u16, failure: Failure) {
-    let reply = failure.reply(client.protocol);
-    if fragment != WHOLE {
-        client
-            .replies
-            .fragment_failed(seq, fragment, reply.as_bytes());
-    } else if client.replies.has_started(seq) {
-        client.replies.close_after_partial_reply();
-    } else {
-        client.replies.fail(seq, reply.as_bytes());
     }
 }

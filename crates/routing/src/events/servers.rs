@@ -10,9 +10,10 @@ use super::{Core, list_for_flush, list_for_resume};
 use crate::client::replies::Ending;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::ejection::Server;
-use crate::failure::{Failure, is_error_of_former_primary, is_overload_error};
-use crate::limits::{OUT_BYTES_HIGH, REPLY_PIECE_BYTES};
+use crate::failure::Failure;
+use crate::limits::{OUT_BYTES_HIGH, OUT_BYTES_LOW, REPLY_PIECE_BYTES};
 use crate::redis::command_discovery;
+use crate::state::continuity::RunId;
 use crate::state::ownership::Purpose;
 use crate::state::request::{ClientId, WHOLE};
 
@@ -149,7 +150,7 @@ impl Core {
     pub fn upstream_sent(&mut self, upstream: u32, bytes: usize) {
         let up = &mut self.upstreams.connections[upstream as usize];
         up.sent(bytes);
-        let streaming_client = up.streaming_client;
+        let streaming_client = up.streaming_client.or(up.passthrough_client());
         let can_release = up.release_when_sent && up.out.is_empty();
         self.upstreams.account_upstream(upstream);
         if let Some(id) = streaming_client {
@@ -230,6 +231,10 @@ impl Core {
             let rest = &bytes[used..];
             let is_push = up.resp3 && rest[0] == b'>' && !up.streams_reply;
             let owner = up.owner.as_ref().filter(|_| up.handshake_replies == 0);
+            if let Some(owner) = owner.filter(|owner| owner.purpose == Purpose::Passthrough) {
+                let id = owner.client;
+                return Ok(used + self.pass_replies(upstream, id, rest)?);
+            }
             let subscriber = owner.filter(|owner| owner.purpose == Purpose::Subscribing);
             if is_push || subscriber.is_some() {
                 let length = match subscriber.map(|owner| owner.client) {
@@ -381,6 +386,12 @@ impl Core {
         let (id, seq, fragment) = match pending.target {
             ReplyTarget::Client { id, seq, fragment } => (id, seq, fragment),
             ReplyTarget::Handshake => return self.take_handshake_reply(upstream, piece.bytes),
+            ReplyTarget::Role | ReplyTarget::RunId(_) if !piece.last => return Ok(()),
+            ReplyTarget::Role => return self.take_role(upstream, piece.bytes),
+            ReplyTarget::RunId(id) => {
+                self.take_run_id(upstream, id, RunId::read(piece.bytes));
+                return Ok(());
+            }
             ReplyTarget::Question(id) => {
                 self.update_client(id, |client, _| {
                     command_discovery::take_answer(client, piece.bytes, piece.last);
@@ -468,7 +479,10 @@ impl Core {
             self.stats.over_memory.add(1);
             client.replies.end(Ending::Now);
         }
-        if client.replies.output().len() > OUT_BYTES_HIGH
+        let output_bytes = client.replies.output().len();
+        // A passthrough client must stay readable, so that it can finish writing a long pipeline.
+        if output_bytes > OUT_BYTES_LOW
+            && (output_bytes > OUT_BYTES_HIGH || client.passthrough.is_some())
             && client.flow.block_upstream(upstream, self.upstreams.now_us)
         {
             let up = &mut self.upstreams.connections[upstream as usize];
@@ -503,27 +517,5 @@ impl Core {
         } else {
             up.release_when_sent = true;
         }
-    }
-
-    /// Counts a failure of the server if it replies that it cannot serve any request at present. Any
-    /// other reply ends a row of failures.
-    #[inline]
-    fn check_server_health(&mut self, upstream: u32, reply: &[u8]) -> Result<(), Failure> {
-        let up = &self.upstreams.connections[upstream as usize];
-        if reply.first() == Some(&b'-') && is_error_of_former_primary(reply) {
-            up.server.hooks.ask_for_discovery();
-        }
-        if !is_overload_error(reply) {
-            up.server.answered();
-            return Ok(());
-        }
-        let pool = up.pool;
-        let server = up.server_index;
-        if self.upstreams.pool(pool).strict {
-            // nutcracker discards this reply and closes the connection.
-            return Err(Failure::Invalid);
-        }
-        self.count_failure(pool, server);
-        Ok(())
     }
 }

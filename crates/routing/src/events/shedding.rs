@@ -10,6 +10,7 @@
 //! | requests that wait until earlier ones have their replies | the connection is closed after these replies |
 //! | replies that it has not read | the connection is closed |
 //! | subscriptions, watched keys, or requests behind a blocking command | the connection is closed |
+//! | bytes that pass through | the connection is closed |
 
 use std::cmp::Reverse;
 
@@ -104,8 +105,9 @@ impl Core {
         let streaming = client.streaming.as_ref();
         let streaming_upstream = streaming.and_then(|streaming| streaming.upstream);
 
-        let holds_own_connections =
-            client.session.blocked().is_some() || client.session.own_bytes() > holding.requests / 2;
+        let holds_own_connections = client.session.blocked().is_some()
+            || client.passthrough.is_some()
+            || client.session.own_bytes() > holding.requests / 2;
         if holding.replies > holding.requests || holds_own_connections {
             dedicated::close_all(client, &mut self.upstreams);
             client.discard_everything();
@@ -128,9 +130,7 @@ impl Core {
 }
 
 fn holding(client: &Client, upstreams: &Upstreams) -> ReclaimableBytes {
-    let streaming = client.streaming.as_ref();
-    let upstream = streaming.and_then(|streaming| streaming.upstream);
-    let streamed_bytes = upstream.map_or(0, |upstream| {
+    let streamed_bytes = client.streaming_upstream().map_or(0, |upstream| {
         upstreams.connections[upstream as usize].out.held_bytes()
     });
     ReclaimableBytes {

@@ -16,7 +16,6 @@ mod transactions;
 mod upstreams;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,12 +88,6 @@ impl Rng {
 struct NoHooks;
 
 impl ServerHooks for NoHooks {
-    fn resolved(&self) -> Option<SocketAddr> {
-        None
-    }
-
-    fn ask_for_lookup(&self) {}
-
     fn ejected(&self) {}
 
     fn login_refused(&self, _reply: &str) -> bool {

@@ -19,6 +19,8 @@ fn scenarios() {
         include_str!("testdata/commands.txt"),
         include_str!("testdata/memory.txt"),
         include_str!("testdata/latency.txt"),
+        include_str!("testdata/failover.txt"),
+        include_str!("testdata/passthrough.txt"),
     );
     let mut broken = Vec::new();
     for scenario in text.split("=== ").skip(1) {

@@ -14,6 +14,7 @@ use crate::connection::dedicated::close_subscriptions;
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::forward::{Handled, close_after_error};
+use crate::passthrough;
 use crate::pool::PoolPlan;
 
 /// Handles a command to which the proxy replies itself.
@@ -67,7 +68,8 @@ fn answer(
                 Ok(()) => "+OK\r\n",
                 Err(error) => error,
             };
-            out.extend_from_slice(reply.as_bytes());
+            client.replies.answer(reply.as_bytes());
+            return passthrough::open(client, upstreams);
         }
         Local::Hello => {
             let words: Vec<&[u8]> = args[1..].iter().map(|span| span.of(frame)).collect();
@@ -78,11 +80,18 @@ fn answer(
                 client.flow.await_replies();
             }
             match result {
+                Ok(()) if client.passthrough.is_some() => {
+                    return passthrough::open_with_hello(client, upstreams);
+                }
                 Ok(()) => {
                     let version = upstreams.pool(client.pool).plan.health.version();
                     push_hello(&mut out, client, version);
                 }
-                Err(error) => out.extend_from_slice(error.as_bytes()),
+                Err(error) => {
+                    client.replies.answer(error.as_bytes());
+                    // The error may be in an option after a correct password.
+                    return passthrough::open(client, upstreams);
+                }
             }
         }
         Local::Client => {
@@ -94,19 +103,8 @@ fn answer(
             }
         }
         Local::Select => {
-            let database = upstreams.pool(client.pool).plan.conf.redis_db;
-            let requested = arg(1).and_then(decimal);
-            // Clients use the only database of a pool as number 0.
-            let is_served = requested == Some(0) || requested == Some(u64::from(database));
-            // The next commands are meant for the other database, so they are refused too. To close the connection
-            // would not be enough: some libraries connect again and continue in database 0.
-            client.session.select(is_served);
-            let reply = if is_served {
-                "+OK\r\n"
-            } else {
-                "-ERR DB index is out of range\r\n"
-            };
-            out.extend_from_slice(reply.as_bytes());
+            let plan = &upstreams.pool(client.pool).plan;
+            out.extend_from_slice(select(client, plan, arg(1).and_then(decimal)).as_bytes());
         }
         Local::Info => push_bulk(&mut out, info(upstreams, client.pool).as_bytes()),
         Local::Time => {
@@ -131,6 +129,35 @@ fn answer(
         }
     }
     client.replies.answer(&out);
+}
+
+/// Handles `SELECT`, and returns the reply.
+fn select(client: &mut Client, plan: &PoolPlan, requested: Option<u64>) -> &'static str {
+    note_default_database(client, plan);
+    // Clients use the only database of a pool as number 0.
+    let served = requested.filter(|&it| it == 0 || it == u64::from(plan.conf.redis_db));
+    // The next commands are meant for the other database, so they are refused too. To close the connection
+    // would not be enough: some libraries connect again and continue in database 0.
+    client.session.select(served.is_some());
+    let Some(number) = served else {
+        return "-ERR DB index is out of range: this pool of the proxy has one database; \
+                with one server or Sentinel, set passthrough: true\r\n";
+    };
+    note_database(plan, number);
+    "+OK\r\n"
+}
+
+/// Notes the use of database 0 if a client has sent a request to a server without `SELECT`.
+pub(crate) fn note_default_database(client: &Client, plan: &PoolPlan) {
+    if client.replies.next_seq() > 0 && !client.session.has_selected() {
+        note_database(plan, 0);
+    }
+}
+
+fn note_database(plan: &PoolPlan, number: u64) {
+    if let Some(warning) = plan.health.databases.note(number) {
+        tracing::warn!(target: "ambassador_proxy::routing::pool", pool = plan.conf.name, "{warning}");
+    }
 }
 
 /// Checks the password of a client, and the user if one is given.
@@ -221,7 +248,7 @@ fn hello(
 
 /// Whether clients of a pool may use RESP3. Servers before Redis 6 only have RESP2.
 fn grants_resp3(plan: &PoolPlan) -> bool {
-    plan.conf.resp3 && plan.health.version() >= Version::new(6, 0, 0)
+    plan.conf.passthrough || (plan.conf.resp3 && plan.health.version() >= Version::new(6, 0, 0))
 }
 
 /// Appends the reply to `HELLO`: seven pairs of names and values.
@@ -296,9 +323,10 @@ fn client_command(
         (b"setinfo", Some(_)) | (b"no-evict" | b"no-touch", Some(_)) => {
             out.extend_from_slice(b"+OK\r\n");
         }
-        _ => {
-            out.extend_from_slice(b"-ERR this CLIENT subcommand is not supported by the proxy\r\n")
-        }
+        _ => out.extend_from_slice(
+            b"-ERR this CLIENT subcommand is not supported by the proxy; \
+                  with one server or Sentinel, set passthrough: true\r\n",
+        ),
     }
 }
 

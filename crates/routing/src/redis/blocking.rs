@@ -6,15 +6,16 @@
 use cache_protocol::keys::Key;
 use cache_protocol::resp::push_request;
 
+use super::continuity;
 use super::multi_key::Server;
 use crate::client::Client;
 use crate::connection::dedicated;
-use crate::connection::dedicated::disconnect_blocked;
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::failure::Failure;
-use crate::forward::{Handled, fail, sender};
+use crate::forward::{Handled, fail_dedicated, sender};
 use crate::limits::NEVER;
 use crate::state::ownership::{Claim, Purpose};
 use crate::state::redirects::{Attempt, Refused};
@@ -38,12 +39,28 @@ pub(super) fn send(
 ///
 /// These commands wait for the earlier writes of their connection, but the client's writes took other connections.
 /// So a command that replicas get too is sent first. A replica that has this command has all writes before it.
+/// The client is disconnected if another server may have received them.
 pub(super) fn send_wait(
     client: &mut Client,
     upstreams: &mut Upstreams,
     server: Server,
     frame: &[u8],
 ) -> Handled {
+    if client.replies.in_flight() > 0 {
+        return Handled::Later;
+    }
+    let is_unbroken = continuity::is_unbroken(client, upstreams.pool(client.pool));
+    let server = if is_unbroken {
+        server
+    } else {
+        Err(Failure::Replaced)
+    };
+    match server.and_then(|server| continuity::run_id(client, upstreams, server)) {
+        Ok(None) => return Handled::Later,
+        Ok(run_id) => client.continuity.written_to = run_id,
+        Err(failure) => return send(client, upstreams, Err(failure), frame, &[]),
+    }
+
     // No pattern matches a sharded channel, so no subscriber sees this message. Before Redis 7, any command will do.
     let version = upstreams.pool(client.pool).plan.health.version();
     let marker: &[&[u8]] = if version >= Version::new(7, 0, 0) {
@@ -67,7 +84,7 @@ fn send_after(
         return Handled::Later;
     }
     if client.flow.has_eof() {
-        disconnect_blocked(client, upstreams);
+        disconnect(client, upstreams);
         return Handled::Done;
     }
 
@@ -77,12 +94,15 @@ fn send_after(
         Ok(upstream) => upstream,
         Err(failure) => {
             let seq = client.replies.expect_reply();
-            fail(client, upstreams, seq, failure);
+            fail_dedicated(client, upstreams, seq, failure);
             return Handled::Done;
         }
     };
 
     if let Some(marker) = marker {
+        if upstreams.connections[upstream as usize].run_id != client.continuity.written_to {
+            continuity::request_run_id(client, upstreams, upstream);
+        }
         upstreams.send_own(upstream, sender, [ReplyTarget::Unread], |out| {
             push_request(out, marker);
         });
@@ -104,7 +124,7 @@ pub(super) fn send_again(
     refused: &Refused,
 ) -> Result<(), Failure> {
     if client.flow.has_eof() {
-        disconnect_blocked(client, upstreams);
+        disconnect(client, upstreams);
         return Ok(());
     }
     let upstream = upstreams.open_own(sender(client, 0), attempt.server, Purpose::Blocking)?;

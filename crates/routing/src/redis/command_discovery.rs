@@ -34,6 +34,8 @@ enum Obstacle {
     Asked,
     /// The client gets this error.
     Refused(String),
+    /// The server could not be asked.
+    Failed(Failure),
 }
 
 /// Handles a request whose command is not in the table.
@@ -48,6 +50,11 @@ pub(super) fn handle(
     let (keys, blocks) = match find_keys(client, upstreams, &name, args) {
         Ok(found) => found,
         Err(Obstacle::Asked) => return Handled::Later,
+        Err(Obstacle::Failed(failure)) => {
+            client.session.note_refusal(&name);
+            forward_to(client, upstreams, Err(failure), args.frame, ReplyKind::Line);
+            return Handled::Done;
+        }
         Err(Obstacle::Refused(error)) => {
             client.session.note_refusal(&name);
             client.replies.answer(error.as_bytes());
@@ -90,7 +97,7 @@ fn find_keys(
             failure: Some(failure),
             ..
         }) => {
-            return Err(Obstacle::Refused(failure.reply(client.protocol)));
+            return Err(Obstacle::Failed(failure));
         }
         Some(Answers {
             description: Some(description),
@@ -189,7 +196,7 @@ fn ask(
     });
     match sent {
         Ok(upstream) => upstreams.expect_replies(upstream, [ReplyTarget::Question(client.id)]),
-        Err(failure) => return Obstacle::Refused(failure.reply(client.protocol)),
+        Err(failure) => return Obstacle::Failed(failure),
     }
     client.session.expect_answers(description);
     client.flow.hold();

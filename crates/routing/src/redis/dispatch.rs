@@ -8,7 +8,7 @@ use cache_protocol::{Span, is_http};
 
 use super::admission::{admit, can_be_learnt, leaves_error_unread, refuse};
 use super::multi_key::locate_command;
-use super::scan::scan;
+use super::scan::{scan, scan_key};
 use super::{
     answers, blocking, busy_slots, command_discovery, keyless, subscriptions, transaction, watch,
 };
@@ -119,13 +119,7 @@ fn handle_args(
         }
         Ok(command) => match command.route {
             Route::Key(at) => forward(client, upstreams, args[usize::from(at)].of(frame), frame),
-            Route::Scan => {
-                // Some clients do not read an error of this command, and take it for the next reply.
-                if !upstreams.pool(client.pool).strict {
-                    client.replies.close_if_next_fails();
-                }
-                forward(client, upstreams, args[1].of(frame), frame);
-            }
+            Route::Scan => scan_key(client, upstreams, arguments),
             Route::Keys(layout) | Route::Blocking(layout) => {
                 return forward_by_keys(client, upstreams, command, layout, arguments);
             }
@@ -141,7 +135,7 @@ fn handle_args(
             Route::Keyless(kind) => {
                 return keyless::handle(client, upstreams, command, kind, arguments);
             }
-            Route::ScanServers => scan(client, upstreams, frame, args),
+            Route::ScanServers => return scan(client, upstreams, arguments),
             Route::Transaction => transaction::begin_or_end(client, command),
             Route::Refused(reason) => refuse(
                 client,

@@ -9,11 +9,11 @@ use super::{blocking, subscriptions, watch};
 use crate::client::Client;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
-use crate::forward::{fail, fail_fragment, sender};
+use crate::forward::{fail_dedicated, fail_fragment, sender};
 use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 use crate::state::replay_buffer::KeptRequest;
-use crate::state::request::{ExpectedReply, WHOLE};
+use crate::state::request::ExpectedReply;
 
 /// How long redirects are followed in a pool without a timeout, in µs.
 const FOLLOW_US_MAX: u64 = 30_000_000;
@@ -68,7 +68,9 @@ impl Refused {
             Some(Purpose::Subscribing) => {
                 return subscriptions::subscribe_again(client, upstreams, &self);
             }
-            Some(Purpose::Finishing) | None => self.send_shared(client, upstreams, attempt),
+            Some(Purpose::Finishing | Purpose::Passthrough) | None => {
+                self.send_shared(client, upstreams, attempt)
+            }
         };
         if let Err(failure) = sent {
             self.fail(client, upstreams, failure);
@@ -91,8 +93,8 @@ impl Refused {
         if self.purpose == Some(Purpose::Watching) {
             client.session.lose_watch();
         }
-        if self.expected.fragment == WHOLE {
-            fail(client, upstreams, self.expected.seq, failure);
+        if self.purpose.is_some() {
+            fail_dedicated(client, upstreams, self.expected.seq, failure);
         } else {
             fail_fragment(client, upstreams, self.expected, failure);
         }

@@ -1,74 +1,93 @@
-//! `SCAN` over all servers of a pool, one after the other.
+//! `SCAN` over all servers of a pool, one after the other, and the scans of a single key.
 //!
-//! The cursor that a client gets contains the server to ask next and the cursor of that server:
-//! `cursor of the server * number of servers + index of the server`. So the client can continue a scan through any
-//! connection, and also through another proxy with the same configuration.
-//!
-//! The primaries of a cluster change by themselves. So there the cursor also contains a checksum of their names, and a
-//! scan begins again if they have changed. `SCAN` may return a key twice, but must not miss one.
+//! A cursor of `SCAN` names the next server, and has a checksum of the list of servers and of that server's run ID.
+//! If either has changed, the scan starts over: it may return a key twice, but must not miss one.
 //!
 //! Keys that a server stores but does not own are left out, because no command can reach them.
 
+use cache_pools::cursors::Cursor;
+use cache_protocol::decimal;
+use cache_protocol::keys::Arguments;
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::push_request;
-use cache_protocol::{Span, decimal};
 
+use super::continuity;
 use crate::client::Client;
 use crate::connection::upstreams::Upstreams;
-use crate::failure::Failure;
-use crate::forward::{close_after_error, fail_fragment, sender};
-use crate::placement::crc16;
-use crate::pool::Pool;
-use crate::state::cursor::{CHECKSUMS, Position};
+use crate::forward::{Handled, close_after_error, fail_by_closing, forward_to, send_merged};
+use crate::state::cursor::Position;
 use crate::state::fragments::{Merge, MergedReply};
-use crate::state::request::ExpectedReply;
 
 /// Sends `SCAN` to the server that its cursor names.
-pub(super) fn scan(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8], args: &[Span]) {
-    let servers = upstreams.pool(client.pool).server_count() as u64;
-    let Some(cursor) = decimal(args[1].of(frame)) else {
+pub(super) fn scan(client: &mut Client, upstreams: &mut Upstreams, args: Arguments<'_>) -> Handled {
+    let pool = upstreams.pool(client.pool);
+    let servers = pool.server_count() as u64;
+    let number = decimal(args.spans[1].of(args.frame));
+    let Some(cursor) = number.and_then(|it| pool.plan.health.cursors.decode(it, servers)) else {
         client.replies.answer(b"-ERR invalid cursor\r\n");
         // Some clients do not read this error, and take it for the reply to their next request.
-        return close_after_error(client, upstreams);
+        close_after_error(client, upstreams);
+        return Handled::Done;
     };
-    let checksum = checksum_of(upstreams.pool(client.pool));
-    let cursor = match checksum {
-        Some(checksum) if cursor % CHECKSUMS == checksum => cursor / CHECKSUMS,
-        Some(_) => 0,
-        None => cursor,
-    };
-    let position = Position {
-        server: cursor % servers,
-        servers,
-        checksum,
-    };
-
-    let merged = MergedReply::new(Merge::Scan(position), false, 1, Vec::new());
-    let pool = upstreams.pool(client.pool);
-    let owners = pool.owners(vec![position.server as usize]);
-    let seq = client.replies.expect_merged(merged.with_owners(owners));
-    let expected = ExpectedReply {
-        seq,
-        fragment: 0,
-        kind: ReplyKind::Line,
-    };
-    let server_cursor = (cursor / servers).to_string();
-    let mut server_args: Vec<&[u8]> = args.iter().map(|arg| arg.of(frame)).collect();
-    server_args[1] = server_cursor.as_bytes();
-    let sent: Result<u32, Failure> = upstreams.check_memory_budget().and_then(|()| {
-        let server = position.server as usize;
-        upstreams.send(sender(client, frame.len()), server, Some(expected), |out| {
-            push_request(out, &server_args);
-        })
-    });
-    if let Err(failure) = sent {
-        fail_fragment(client, upstreams, expected, failure);
-    }
+    scan_from(client, upstreams, args, cursor)
 }
 
-/// The checksum of the primaries of a cluster. `None` for any other pool.
-fn checksum_of(pool: &Pool) -> Option<u64> {
-    let servers = pool.is_cluster().then_some(&pool.plan.health.servers)?;
-    let labels: String = servers.iter().map(|server| server.label.as_str()).collect();
-    Some(u64::from(crc16(labels.as_bytes())) % CHECKSUMS)
+fn scan_from(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    args: Arguments<'_>,
+    cursor: Cursor,
+) -> Handled {
+    let server = cursor.server as usize;
+    let run_id = match continuity::run_id(client, upstreams, server) {
+        Ok(Some(run_id)) => run_id,
+        Ok(None) => return Handled::Later,
+        Err(failure) => {
+            client.replies.close_if_next_fails();
+            forward_to(client, upstreams, Err(failure), args.frame, ReplyKind::Line);
+            return Handled::Done;
+        }
+    };
+
+    let pool = upstreams.pool(client.pool);
+    let position = Position::new(pool, cursor.server, run_id);
+    let is_valid = match cursor.checksum {
+        // `SCAN` in a transaction or a script returns the server's own cursor.
+        0 => cursor == Cursor::default() || !pool.is_cluster(),
+        checksum => checksum == position.checksum(cursor.server_cursor),
+    };
+    if !is_valid {
+        return scan_from(client, upstreams, args, Cursor::default());
+    }
+
+    let merged = MergedReply::new(Merge::Scan, false, 1, Vec::new())
+        .with_position(position)
+        .with_owners(pool.owners(vec![server]));
+    let seq = client.replies.expect_merged(merged);
+
+    let server_cursor = cursor.server_cursor.to_string();
+    let mut words: Vec<&[u8]> = args.words(0).collect();
+    words[1] = server_cursor.as_bytes();
+    let mut request = Vec::new();
+    push_request(&mut request, &words);
+    send_merged(client, upstreams, &[server], &request, Some(seq));
+    Handled::Done
+}
+
+/// Sends `HSCAN`, `SSCAN` or `ZSCAN`. Their cursors pass unchanged, so a client is disconnected if its server may have
+/// changed since the previous call.
+pub(super) fn scan_key(client: &mut Client, upstreams: &mut Upstreams, args: Arguments<'_>) {
+    let key = args.spans[1].of(args.frame);
+    let is_continued = args.words(2).next() != Some(b"0");
+    let now_us = upstreams.now_us;
+    let pool = upstreams.pool(client.pool);
+    let server = pool.locate(key, now_us);
+    if !pool.strict {
+        if server.is_ok_and(|it| continuity::note_key_scan(client, pool, it, key)) && is_continued {
+            return fail_by_closing(client, upstreams, client.replies.next_seq());
+        }
+        // Some clients do not read an error of this command, and take it for the next reply.
+        client.replies.close_if_next_fails();
+    }
+    forward_to(client, upstreams, server, args.frame, ReplyKind::Line);
 }

@@ -14,12 +14,11 @@ use cache_protocol::resp::{push_bulk, push_header, push_request};
 
 use super::redirects;
 use crate::client::Client;
-use crate::client::replies::Ending;
-use crate::connection::dedicated::{close_subscriptions, disconnect_blocked};
+use crate::connection::dedicated::{self, close_subscriptions};
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
-use crate::forward::{Handled, sender};
+use crate::forward::{Handled, fail_by_closing, sender};
 use crate::pool::Pool;
 use crate::state::ownership::Purpose;
 use crate::state::redirects::Refused;
@@ -157,6 +156,10 @@ fn send_subscriptions(
     let subscriber = client.session.subscriptions();
     match subscriber.link_all(upstreams, sender, kind, names) {
         Ok(names) => new.names = names,
+        Err(failure) if failure.is_lost_server() => {
+            fail_by_closing(client, upstreams, seq);
+            return Handled::Done;
+        }
         Err(failure) => {
             let counters = &upstreams.pool(sender.pool).plan.counters;
             counters.pool.forward_error.add(1);
@@ -404,12 +407,12 @@ fn push_confirmation(
 
 // === The end of subscriptions ===
 
-/// Handles the failure of a connection of a subscriber.
-pub(crate) fn connection_lost(
+/// Handles a connection of a subscriber that has failed although its server is reachable.
+pub(crate) fn connection_failed(
     client: &mut Client,
     upstreams: &mut Upstreams,
     upstream: u32,
-    failure: Failure,
+    error: &[u8],
 ) {
     let Some(subscriber) = client.session.subscriber_mut() else {
         return;
@@ -428,7 +431,7 @@ pub(crate) fn connection_lost(
     // The connection was opened for the command that waits.
     let counters = &upstreams.pool(client.pool).plan.counters;
     counters.pool.forward_error.add(1);
-    take_reply(client, upstreams, failure.reply(client.protocol).as_bytes());
+    take_reply(client, upstreams, error);
 }
 
 /// The connections of a subscriber if one of its channels has moved to another server, and otherwise none.
@@ -469,12 +472,8 @@ pub(crate) fn obsolete_connections(client: &Client, upstreams: &mut Upstreams) -
 }
 
 /// Ends all subscriptions of a client, and disconnects it after the messages that have arrived.
-fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
+pub(crate) fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
     let pool = upstreams.pool(client.pool);
     pool.plan.counters.pool.client_err.add(1);
-    close_subscriptions(client, upstreams);
-    if client.session.blocked().is_some() {
-        disconnect_blocked(client, upstreams);
-    }
-    client.replies.end(Ending::AfterReplies);
+    dedicated::disconnect(client, upstreams);
 }

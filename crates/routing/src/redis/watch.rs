@@ -15,7 +15,7 @@ use crate::connection::dedicated;
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
-use crate::forward::{Handled, fail, sender};
+use crate::forward::{Handled, fail_dedicated, sender};
 use crate::refusal::Refusal;
 use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
@@ -67,7 +67,7 @@ pub(super) fn watch(
         Err(failure) => {
             client.session.lose_watch();
             let seq = client.replies.expect_reply();
-            fail(client, upstreams, seq, failure);
+            fail_dedicated(client, upstreams, seq, failure);
         }
     }
     Handled::Done

@@ -1,43 +1,58 @@
-//! The cursor of a `SCAN` over several servers.
+//! Computes the cursor with which a client continues a `SCAN` over several servers.
 
-/// Number of different checksums of the primaries of a cluster.
-pub(crate) const CHECKSUMS: u64 = 1024;
+use std::sync::Arc;
+
+use cache_pools::cursors::{Cursor, Cursors, checksum, fingerprint};
+
+use super::continuity::RunId;
+use crate::pool::Pool;
 
 /// The server that a call of `SCAN` goes to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Position {
     /// Index of the server in the configuration.
-    pub(crate) server: u64,
+    server: u64,
+    run_id: RunId,
     /// Number of servers in the configuration.
-    pub(crate) servers: u64,
-    /// The checksum of the servers, if they are the primaries of a cluster.
-    pub(crate) checksum: Option<u64>,
+    servers: u64,
+    /// A hash of the names of all servers.
+    labels_hash: u64,
+    cursors: Arc<Cursors>,
 }
 
 impl Position {
-    /// The cursor for the client when this server has replied with `cursor`. `None` if the result has more than
-    /// 64 bits.
-    pub(crate) fn next_cursor(self, cursor: u64) -> Option<u64> {
-        let next_cursor = self.next_cursor_without_checksum(cursor)?;
-        match self.checksum {
-            Some(checksum) if next_cursor > 0 => {
-                Some(next_cursor.checked_mul(CHECKSUMS)? + checksum)
-            }
-            _ => Some(next_cursor),
+    pub(crate) fn new(pool: &Pool, server: u64, run_id: RunId) -> Position {
+        let health = &pool.plan.health;
+        let labels: String = health.servers.iter().map(|it| it.label.as_str()).collect();
+        Position {
+            server,
+            run_id,
+            servers: health.servers.len() as u64,
+            labels_hash: fingerprint(labels.as_bytes()),
+            cursors: Arc::clone(&health.cursors),
         }
     }
 
-    fn next_cursor_without_checksum(self, cursor: u64) -> Option<u64> {
-        if cursor > 0 {
-            return cursor.checked_mul(self.servers)?.checked_add(self.server);
+    /// The checksum that belongs to a cursor of this server. The cursor 0 is valid for any process.
+    pub(crate) fn checksum(&self, server_cursor: u64) -> u64 {
+        match server_cursor {
+            0 => checksum(self.labels_hash),
+            _ => checksum(self.labels_hash ^ self.run_id.0),
         }
-        // The client has all keys of this server, so the scan continues with the next one.
-        // The cursor 0 ends the scan.
-        let next_server = self.server + 1;
-        if next_server < self.servers {
-            Some(next_server)
-        } else {
-            Some(0)
+    }
+
+    /// The cursor for the client when this server has replied with `server_cursor`.
+    pub(crate) fn next_cursor(&self, server_cursor: u64) -> u64 {
+        // After the last key of a server, the scan continues with the next one.
+        let server = self.server + u64::from(server_cursor == 0);
+        if server == self.servers {
+            return 0;
         }
+        let cursor = Cursor {
+            server,
+            server_cursor,
+            checksum: self.checksum(server_cursor),
+        };
+        self.cursors.encode(cursor, self.servers)
     }
 }

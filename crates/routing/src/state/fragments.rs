@@ -23,7 +23,7 @@ pub(crate) enum Merge {
     /// except that `SCRIPT EXISTS` gets a `0` from servers without the script. The `0` then wins.
     Least,
     /// Takes the reply of one server to `SCAN`, and replaces the cursor by that for the next call.
-    Scan(Position),
+    Scan,
     /// Like [`Merge::Least`], but leaves out servers that have failed, unless all have.
     LeastOfWorking,
     /// Joins Redis arrays with names of keys or channels.
@@ -73,6 +73,8 @@ pub(crate) struct MergedReply {
     key_spans: Vec<Span>,
     /// Which names each server owns, for [`Merge::Names`] and [`Merge::Scan`]. `None` if all names count.
     owners: Option<Owners>,
+    /// For [`Merge::Scan`].
+    position: Option<Box<Position>>,
     /// The commands, for [`Merge::Transaction`].
     steps: Vec<Step>,
     /// Memory for `steps`, in bytes.
@@ -102,6 +104,7 @@ impl MergedReply {
             keys: Vec::new(),
             key_spans: Vec::new(),
             owners: None,
+            position: None,
             steps: Vec::new(),
             step_bytes: 0,
             error: None,
@@ -121,6 +124,12 @@ impl MergedReply {
     /// Leaves out the names that the server of their fragment does not own.
     pub(crate) fn with_owners(mut self, owners: Option<Owners>) -> MergedReply {
         self.owners = owners;
+        self
+    }
+
+    /// Stores the server, which [`Merge::Scan`] needs.
+    pub(crate) fn with_position(mut self, position: Position) -> MergedReply {
+        self.position = Some(Box::new(position));
         self
     }
 
@@ -203,7 +212,7 @@ impl MergedReply {
                     self.merge_least(out);
                     Some(())
                 }
-                Merge::Scan(position) => self.merge_scan(position, out),
+                Merge::Scan => self.merge_scan(out),
             };
             if merged.is_some() {
                 return false;
@@ -216,7 +225,7 @@ impl MergedReply {
         match self.merge {
             Merge::Array | Merge::Values => self.strict,
             // Some clients leave the error unread, and take it for the reply to their next request.
-            Merge::Scan(_) => true,
+            Merge::Scan => true,
             _ => false,
         }
     }
@@ -232,7 +241,7 @@ impl MergedReply {
     /// The error for the client if one of the servers has not replied with what the merge needs.
     fn server_error(&self) -> Option<Vec<u8>> {
         let is_expected = |bytes: &[u8]| match self.merge {
-            Merge::Array | Merge::Names | Merge::Scan(_) => bytes.first() == Some(&b'*'),
+            Merge::Array | Merge::Names | Merge::Scan => bytes.first() == Some(&b'*'),
             Merge::Sum => bytes.first() == Some(&b':'),
             Merge::AllOk => bytes.first() == Some(&b'+'),
             Merge::Values => bytes.ends_with(b"END\r\n"),
@@ -289,12 +298,12 @@ impl MergedReply {
         }
     }
 
-    fn merge_scan(&self, position: Position, out: &mut Vec<u8>) -> Option<()> {
+    fn merge_scan(&self, out: &mut Vec<u8>) -> Option<()> {
         let reply = self.fragments.first()?.bytes.strip_prefix(b"*2\r\n")?;
         let (cursor, keys) = reply.split_at(element_length(reply)?);
         // The cursor is a bulk string, such as `$2\r\n17\r\n`.
         let digits = cursor.split(|&byte| byte == b'\n').nth(1)?.trim_ascii_end();
-        let next_cursor = position.next_cursor(decimal(digits)?)?;
+        let next_cursor = self.position.as_ref()?.next_cursor(decimal(digits)?);
         push_header(out, b'*', 2);
         push_bulk(out, next_cursor.to_string().as_bytes());
         push_names(out, &self.owned_names(0, keys)?);

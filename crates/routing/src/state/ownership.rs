@@ -25,6 +25,7 @@ pub(crate) enum Purpose {
     Blocking,
     Watching,
     Subscribing,
+    Passthrough,
     /// The client has given the connection up. It becomes free with the last reply.
     Finishing,
 }

@@ -7,7 +7,6 @@ use routing::counters::ServerStats;
 use routing::ejection::Server;
 
 use crate::server_link::ServerLink;
-use crate::topology::is_unknown_primary;
 use crate::workers::ServedPool;
 
 /// Adds the facts of these pools. Only counters are read, so no worker is asked.
@@ -42,6 +41,10 @@ pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
             );
             facts.add(Level::Trouble, "discovery", &text);
         }
+        if let Some(warning) = pool.health.databases.warning() {
+            let text = format!("pool {}: {warning}", pool.conf.name);
+            facts.add(Level::Warning, "databases", &text);
+        }
     }
     facts.add(Level::Ok, "clients", &clients.to_string());
     facts.add_table(servers);
@@ -68,7 +71,7 @@ fn add_servers(pool: &ServedPool, table: &mut Table) {
             &pool.links[index],
             sum(|stats| stats.responses.get()),
         );
-        let address = if is_unknown_primary(&server.address) {
+        let address = if server.address.is_unknown_primary() {
             "unknown".to_owned()
         } else {
             server.address.to_string()
@@ -89,7 +92,7 @@ fn add_servers(pool: &ServedPool, table: &mut Table) {
 }
 
 fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
-    if is_unknown_primary(&server.address) {
+    if server.address.is_unknown_primary() {
         return (Level::Trouble, "not named by any Sentinel yet".to_owned());
     }
     if server.refuses_login() {

@@ -1,4 +1,4 @@
-//! Finds keys of a pool that contradict TLS, a login, Sentinel or a cluster, or have no effect with them.
+//! Finds keys of a pool that contradict TLS, a login, passthrough, Sentinel or a cluster, or have no effect with them.
 
 use cache_protocol::Protocol;
 use management::ConfigError;
@@ -7,6 +7,15 @@ use routing::config::{Address, Compat, PoolConfig};
 
 /// The keys that decide which server gets a key, unless Sentinel or a cluster does.
 const PLACEMENT_KEYS: [&str; 4] = ["hash", "hash_tag", "distribution", "key_bytes"];
+/// The keys for requests that the proxy interprets, and for connections that clients share.
+const ROUTING_KEYS: [&str; 6] = [
+    "keyspace_commands",
+    "preconnect",
+    "request_max",
+    "resp3",
+    "server_connections",
+    "split_transactions",
+];
 
 /// The keys that contradict others. `body` is the pool in the file.
 pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
@@ -17,6 +26,7 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
 
     let redis_keys = [
         ("cluster", pool.cluster),
+        ("passthrough", pool.passthrough),
         ("sentinel", pool.sentinel.is_some()),
         ("server_password_file", pool.server_password_file.is_some()),
     ];
@@ -76,6 +86,20 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         }
     }
 
+    if pool.passthrough && (pool.cluster || (pool.servers.len() > 1 && pool.sentinel.is_none())) {
+        let found = "\"passthrough: true\" with several servers or a cluster";
+        let expected = "one server or \"sentinel: NAME\", because each client gets one connection";
+        refuse("passthrough", found, expected);
+    }
+    if pool.passthrough && pool.compat == Compat::Strict {
+        let expected = "\"compat: friendly\", because nutcracker has no such pools";
+        refuse(
+            "compat",
+            "\"compat: strict\" with \"passthrough\"",
+            expected,
+        );
+    }
+
     let has_unix_socket = pool
         .servers
         .iter()
@@ -92,20 +116,30 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
     errors
 }
 
-/// The keys that have no effect, because Sentinel or a cluster says which server has a key.
+/// The keys that have no effect in this kind of pool.
 pub(super) fn warnings(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
-    if !pool.has_discovery() {
-        return Vec::new();
-    }
-    let expected = if pool.cluster {
-        "no such key, because a cluster places keys by their slots, with the hash tag {}"
-    } else {
-        "no such key, because the primary has all keys"
-    };
     let mut warnings = Vec::new();
-    for key in PLACEMENT_KEYS {
-        let found = format!("{key:?}, which has no effect in this pool");
-        warnings.extend(body.member(key).map(|value| value.odd(found, expected)));
+    let mut warn = |keys: &[&str], reason: &str| {
+        for key in keys {
+            let found = format!("{key:?}, which has no effect in this pool");
+            let expected = format!("no such key, because {reason}");
+            warnings.extend(body.member(key).map(|value| value.odd(found, expected)));
+        }
+    };
+
+    if pool.cluster {
+        warn(
+            &PLACEMENT_KEYS,
+            "a cluster places keys by their slots, with the hash tag {}",
+        );
+    } else if pool.sentinel.is_some() {
+        warn(&PLACEMENT_KEYS, "the primary has all keys");
+    }
+    if pool.passthrough {
+        warn(
+            &ROUTING_KEYS,
+            "passthrough sends every command unchanged on the client's dedicated connection",
+        );
     }
     warnings
 }

@@ -92,8 +92,8 @@ pub(super) struct PoolKeys {
     /// Largest request of a client, in bytes or with a unit (`K`, `M`, `G`). The connection is closed after a larger
     /// one. Not in nutcracker.
     request_max: Bytes<REQUEST_MAX_MIN, { u64::MAX }>,
-    /// Most connections to servers that Redis clients have for themselves, for `WATCH`, blocking commands and
-    /// subscriptions. Further such commands get an error. Not in nutcracker.
+    /// Maximum number of dedicated connections to servers, for `WATCH`, blocking commands, subscriptions and
+    /// `passthrough`. Further such commands or clients get an error. Not in nutcracker.
     own_connections: Count,
     /// Run a transaction whose keys are on several servers as one transaction on each, which is not atomic. For clients
     /// that use `MULTI` only as a pipeline. If `false`, it is refused. Not in nutcracker.
@@ -101,6 +101,9 @@ pub(super) struct PoolKeys {
     /// Send the Redis commands `KEYS`, `DBSIZE` and `FLUSHDB` to all servers. If `false`, `FLUSHDB` gets an error, and
     /// so do the others if the pool has several servers. Not in nutcracker.
     keyspace_commands: Flag,
+    /// Give each client a dedicated connection to the server, and pass all commands through unchanged. For Redis pools
+    /// with one server or with `sentinel`. Not in nutcracker.
+    passthrough: Flag,
     /// The `servers` are nodes of a Redis Cluster, which the proxy asks for all other nodes. Not in nutcracker.
     cluster: Flag,
     /// The `servers` are Sentinels, and the proxy follows the primary that they know under this name. Not in
@@ -200,6 +203,7 @@ impl Default for PoolKeys {
             own_connections: Count(pool.own_connections),
             split_transactions: Flag(pool.split_transactions),
             keyspace_commands: Flag(pool.keyspace_commands),
+            passthrough: Flag(pool.passthrough),
             cluster: Flag(pool.cluster),
             sentinel: None,
             sentinel_user: None,
@@ -252,6 +256,7 @@ impl PoolKeys {
             own_connections: self.own_connections.0,
             split_transactions: self.split_transactions.0,
             keyspace_commands: self.keyspace_commands.0,
+            passthrough: self.passthrough.0,
             cluster: self.cluster.0,
             slots: Vec::new(),
             sentinel: self.sentinel,

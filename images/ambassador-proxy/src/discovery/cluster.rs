@@ -67,7 +67,7 @@ async fn ask_and_log(
 ) -> Result<View, ServerError> {
     let target = Target {
         address: &address,
-        resolved: None,
+        only_first_address: false,
         access: &source.access,
         timeout: TIMEOUT,
     };

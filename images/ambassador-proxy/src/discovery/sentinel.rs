@@ -3,17 +3,20 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use routing::Failure;
 use routing::config::Address;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access::ServerError;
-use crate::session::{Reply, Session, Target};
+use crate::session::{Reply, Role, Session, Target};
 use crate::source::PoolSource;
 use crate::topology::{Promotion, Topology};
 
 /// Longest time to connect to a Sentinel or a primary, and to wait for each reply.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the present primary, which must not delay the news of a failover if it hangs.
+const RECHECK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long the other Sentinels may take after the first one has named a primary.
 const OTHERS_WITHIN: Duration = Duration::from_millis(200);
 /// Shortest and longest pause before subscribing again.
@@ -39,17 +42,7 @@ struct Answer {
     epoch: u64,
 }
 
-/// The role that a Redis server reports for itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
-    Primary,
-    /// A replica or a Sentinel.
-    Other,
-    /// The server does not answer, or the user may not ask.
-    Unknown,
-}
-
-/// Asks all Sentinels, and returns the most recent primary that does not deny being one.
+/// Asks all Sentinels, and returns the most recent primary that `ROLE` confirms.
 pub(super) async fn find(
     source: &PoolSource,
     name: &str,
@@ -63,7 +56,7 @@ pub(super) async fn find(
     let promotion = promotion.filter(|it| it.announced_at.elapsed() < PROMOTION_COUNTS_FOR);
     if let (Some(promotion), Some(known)) = (&promotion, &known)
         && promotion.former_primary == known.primary
-        && role(source, &promotion.replica).await == Role::Primary
+        && role(target(source, &promotion.replica)).await == Role::Primary
     {
         let primary = promotion.replica.clone();
         let epoch = known.epoch.saturating_add(1);
@@ -71,41 +64,41 @@ pub(super) async fn find(
     }
 
     let mut answers = ask_all(source, name).await?;
-    if promotion.is_some() || answers.len() < source.configured.servers.len() {
+    if promotion.is_some() {
         // The Sentinels that have answered may not know of the last failover yet.
         answers.extend(known.clone());
     }
     answers.sort_by_key(|answer| Reverse(answer.epoch));
     answers.dedup_by(|a, b| a.primary == b.primary);
-    if let ([only], Some(known)) = (&answers[..], &known)
-        && only.primary == known.primary
-    {
-        return Ok(only.clone().into());
+
+    let is_known = |answer: &Answer| {
+        known
+            .as_ref()
+            .is_some_and(|it| it.primary == answer.primary)
+    };
+    let mut unconfirmed = None;
+    for answer in &answers {
+        let mut target = target(source, &answer.primary);
+        if answers.len() == 1 && is_known(answer) {
+            target.timeout = RECHECK_TIMEOUT;
+        }
+        match role(target).await {
+            Role::Primary => return Ok(answer.clone().into()),
+            Role::Unknown => unconfirmed = unconfirmed.or(Some(answer)),
+            Role::Other => {}
+        }
+    }
+    if let Some(answer) = unconfirmed {
+        // Each connection checks the role before its first request.
+        return Ok(answer.clone().into());
     }
 
-    let mut unconfirmed: Option<Answer> = None;
-    let newest = answers[0].clone();
-    for answer in answers {
-        // A former primary may not know of the failover yet, so it is no substitute for a newer one that is silent.
-        if unconfirmed
-            .as_ref()
-            .is_some_and(|it| answer.epoch < it.epoch)
-        {
-            break;
-        }
-        match role(source, &answer.primary).await {
-            Role::Primary => return Ok(answer.into()),
-            Role::Unknown if unconfirmed.is_none() => unconfirmed = Some(answer),
-            Role::Unknown | Role::Other => {}
-        }
+    let primary = &answers[0].primary;
+    let detail = format!("Sentinel names {primary}, which says that it is not a primary");
+    if answers.iter().any(is_known) {
+        return Err(ServerError::new(Failure::NotPrimary, detail));
     }
-    // If the primary cannot be reached, clients get the reason as their error.
-    unconfirmed.map(Topology::from).ok_or_else(|| {
-        let primary = newest.primary;
-        ServerError::unusable(format!(
-            "Sentinel names {primary}, which says that it is not a primary"
-        ))
-    })
+    Err(ServerError::unusable(detail))
 }
 
 /// Returns at least one answer, or else the error of the Sentinel that has failed last.
@@ -207,17 +200,10 @@ async fn open_and_ask<const N: usize>(
     Ok((session, replies))
 }
 
-async fn role(source: &PoolSource, address: &Address) -> Role {
-    let Ok(mut session) = target(source, address).open_and_log_in().await else {
-        return Role::Unknown;
-    };
-    let Ok([reply]) = session.ask([&["ROLE"]]).await else {
-        return Role::Unknown;
-    };
-    match reply.items().first().map(Reply::text) {
-        Some("master") => Role::Primary,
-        Some(_) => Role::Other,
-        None => Role::Unknown,
+async fn role(target: Target<'_>) -> Role {
+    match target.open_and_log_in().await {
+        Ok(mut session) => session.role().await,
+        Err(_) => Role::Unknown,
     }
 }
 
@@ -281,7 +267,7 @@ fn address_of(host: &str, port: &str) -> Option<Address> {
 fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
     Target {
         address,
-        resolved: None,
+        only_first_address: false,
         access: &source.access,
         timeout: TIMEOUT,
     }

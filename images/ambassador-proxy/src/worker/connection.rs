@@ -4,6 +4,7 @@
 //! taken everything, and that it is writable until a write was incomplete.
 
 use std::io::{self, ErrorKind, Write};
+use std::net::SocketAddr;
 
 use routing::Failure;
 
@@ -24,6 +25,8 @@ pub(super) struct Connection {
     peer_has_closed: bool,
     /// `None` for clients, and for servers without TLS.
     pub(super) tls: Option<Box<Tls>>,
+    /// The confirmed address of a server. Boxed, because clients have none.
+    pub(super) address: Option<Box<SocketAddr>>,
 }
 
 impl Connection {
@@ -36,6 +39,7 @@ impl Connection {
             is_listed: false,
             peer_has_closed: false,
             tls: None,
+            address: None,
         }
     }
 
@@ -127,6 +131,15 @@ impl Connection {
             return alert;
         }
         error.into()
+    }
+
+    /// Tells a server that no further request follows.
+    pub(super) fn half_close(&mut self) {
+        if let Some(tls) = &mut self.tls {
+            tls.close(&mut self.socket);
+        }
+        // If the connection has failed, the next read reports that.
+        let _ = self.socket.shut_down_write();
     }
 
     /// Closes a connection to a server.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::{Arc, mpsc};
+use std::task::Waker;
 
 use mio::Token;
 use routing::PoolPlan;
@@ -51,7 +52,7 @@ pub(crate) enum Command {
 #[derive(Debug)]
 pub(crate) struct Handle {
     commands: mpsc::Sender<Command>,
-    waker: mio::Waker,
+    waker: Waker,
     pub stats: Arc<WorkerStats>,
 }
 
@@ -60,7 +61,7 @@ pub(crate) struct Handle {
 impl Handle {
     pub(super) fn new(
         commands: mpsc::Sender<Command>,
-        waker: mio::Waker,
+        waker: Waker,
         stats: Arc<WorkerStats>,
     ) -> Handle {
         Handle {
@@ -73,7 +74,7 @@ impl Handle {
     /// Sends a command. Does nothing if the worker has stopped.
     pub(crate) fn send(&self, command: Command) {
         let _ = self.commands.send(command);
-        let _ = self.waker.wake();
+        self.waker.wake_by_ref();
     }
 }
 
@@ -87,14 +88,10 @@ impl Worker {
                     self.reload(pools)?;
                     let _ = done.send(());
                 }
-                Command::LeaveAddress(server) => self.core.leave_address(&server),
+                Command::LeaveAddress(server) => self.leave_address(&server),
                 Command::Disconnect(server) => self.disconnect(&server),
                 Command::Pause => self.core.hold_requests(),
-                Command::Resume => {
-                    self.core.release_requests();
-                    // `flush` would read these clients too, but would send their requests only in the next turn.
-                    self.resume_clients(&mut Vec::new());
-                }
+                Command::Resume => self.core.release_requests(),
                 Command::Drain => {
                     self.phase = self.phase.max(Phase::Draining);
                     self.accept_waiting();

@@ -1,4 +1,4 @@
-//! Takes a new connection to a server through the steps before the core uses it: TCP, TLS and the login with
+//! Takes a new connection to a server through the steps before the core uses it: TLS, and authentication with
 //! `server_password_file`.
 
 use std::io::ErrorKind;
@@ -18,8 +18,6 @@ const REPLY_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(super) struct Opening {
     access: Arc<Access>,
-    /// Whether the server has accepted the TCP connection.
-    is_connected: bool,
     attempt: LoginAttempt,
     /// The part of the command `AUTH` that is not written yet.
     unsent: Vec<u8>,
@@ -30,12 +28,14 @@ pub(super) struct Opening {
 }
 
 /// How far a connection has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum Progress {
     /// The server has to answer. If it does not, clients get this error.
     WaitsForServer(Failure),
     /// The server refuses all known passwords, and the file may be about to get the new one.
     WaitsForPassword,
+    /// The server has sent this error, which is not about the password.
+    Rejected(Vec<u8>),
     Ready,
 }
 
@@ -43,7 +43,6 @@ impl Opening {
     pub(super) fn new(access: Arc<Access>) -> Opening {
         Opening {
             access,
-            is_connected: false,
             attempt: LoginAttempt::default(),
             unsent: Vec::new(),
             awaits_reply: false,
@@ -58,10 +57,6 @@ impl Opening {
         server: &Server,
         buffer: &mut [u8],
     ) -> Result<Progress, ServerError> {
-        if !self.is_connected && !connection.socket.connected()? {
-            return Ok(Progress::WaitsForServer(Failure::TimedOut));
-        }
-        self.is_connected = true;
         if !shake_hands(connection, buffer)? {
             // Redis takes the handshake for the beginning of a command, and waits for the rest.
             return Ok(Progress::WaitsForServer(Failure::TlsMissing));
@@ -101,7 +96,8 @@ impl Opening {
                     server.login_accepted();
                     return Ok(Progress::Ready);
                 }
-                Some(b'-') => {}
+                Some(b'-') if Failure::of_handshake(&self.reply) == Failure::Handshake => {}
+                Some(b'-') => return Ok(Progress::Rejected(std::mem::take(&mut self.reply))),
                 _ => return Err(Failure::Invalid.into()),
             }
         }

@@ -2,19 +2,14 @@
 
 use std::sync::Arc;
 
-use mio::{Interest, Token};
-use routing::config::Address;
 use routing::ejection::Server;
 use routing::{ConnectionState, Failure};
 
-use super::connection::{Connection, insert, list_if_readable};
-use super::opening::{Opening, Progress};
-use super::socket::Socket;
-use super::tls::Tls;
-use super::{KIND_UPSTREAM, READS_PER_TURN, Worker};
+use super::connection::list_if_readable;
+use super::opening::Progress;
+use super::{READS_PER_TURN, Worker};
 use crate::access::ServerError;
-use crate::server_link::{ServerLink, is_about_tls};
-use crate::topology::is_unknown_primary;
+use crate::server_link::ServerLink;
 
 impl Worker {
     pub(super) fn upstream_event(&mut self, index: u32, event: &mio::event::Event) {
@@ -72,9 +67,10 @@ impl Worker {
                     connection.close();
                 }
                 self.openings.remove(&index);
+                self.dials.remove(&index);
                 return self.core.remove_upstream(index);
             }
-            Some(ConnectionState::Down) => return self.connect(index),
+            Some(ConnectionState::Down) => return self.dial(index),
             Some(ConnectionState::Connecting) => return,
             Some(ConnectionState::Up) => {}
         }
@@ -87,6 +83,9 @@ impl Worker {
                 Ok(None) => return,
                 Err(error) => return self.fail_upstream(index, &error),
             }
+        }
+        if self.core.take_half_close(index) {
+            connection.half_close();
         }
     }
 
@@ -110,57 +109,23 @@ impl Worker {
         }
     }
 
-    /// Begins to connect to a server.
-    fn connect(&mut self, index: u32) {
-        match self.open_connection(index) {
-            Ok((connection, opening)) => {
-                self.openings.insert(index, opening);
-                insert(&mut self.upstreams, index, connection);
-                self.core.upstream_connecting(index);
-            }
-            Err(error) => self.fail_upstream(index, &error),
-        }
-    }
-
-    fn open_connection(&self, index: u32) -> Result<(Connection, Opening), ServerError> {
-        let server = self.core.server(index);
-        let link = ServerLink::of(server);
-        if is_unknown_primary(&server.address) {
-            let tls_error = link.discovery_error().filter(|it| is_about_tls(it.failure));
-            return Err(tls_error.unwrap_or(Failure::NoPrimary.into()));
-        }
-        let mut socket = match &server.address {
-            Address::Unix(path) => Socket::connect_unix(path)?,
-            Address::Tcp { .. } => {
-                Socket::connect_tcp(server.hooks.resolved().ok_or(Failure::HostDown)?)?
-            }
-        };
-        if !socket.is_spare() {
-            return Err(ServerError::new(
-                Failure::Refused,
-                "the proxy has too many open files",
-            ));
-        }
-        let token = Token((index as usize) << 2 | KIND_UPSTREAM);
-        let interest = Interest::READABLE | Interest::WRITABLE;
-        self.poll
-            .registry()
-            .register(&mut socket, token, interest)?;
-
-        let access = link.access();
-        let mut connection = Connection::new(socket, false);
-        if let Some(connector) = &access.tls {
-            connection.tls = Some(Box::new(Tls::new(
-                connector,
-                &server.address,
-                link.protocol(),
-            )?));
-        }
-        Ok((connection, Opening::new(access)))
+    /// Retires the connections to a server that lead to another address than its present one.
+    pub(super) fn leave_address(&mut self, server: &Arc<Server>) {
+        let present = ServerLink::of(server).resolved();
+        self.core.leave_address(server, |index| {
+            let connection = self.upstreams.get(index as usize).and_then(Option::as_ref);
+            let address = connection.and_then(|it| it.address.as_deref());
+            address.is_some_and(|&address| Some(address) != present)
+        });
     }
 
     /// Goes on with a new connection, and gives it to the core when it is ready for requests.
-    fn continue_opening(&mut self, index: u32) {
+    pub(super) fn continue_opening(&mut self, index: u32) {
+        match self.advance_dial(index) {
+            Ok(true) => {}
+            Ok(false) => return,
+            Err(error) => return self.fail_upstream(index, &error),
+        }
         let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
             return;
         };
@@ -180,6 +145,7 @@ impl Worker {
                 self.read_upstream(index);
             }
             Ok(Progress::WaitsForServer(failure)) => self.core.set_connect_failure(index, failure),
+            Ok(Progress::Rejected(error)) => self.core.upstream_rejected(index, &error),
             Ok(Progress::WaitsForPassword) => {
                 self.core.set_connect_failure(index, Failure::Handshake);
                 if !self.waiting_logins.contains(&index) {
@@ -191,7 +157,7 @@ impl Worker {
     }
 
     #[cold]
-    fn fail_upstream(&mut self, index: u32, error: &ServerError) {
+    pub(super) fn fail_upstream(&mut self, index: u32, error: &ServerError) {
         let link = ServerLink::of(self.core.server(index));
         if error.detail.is_some() {
             link.note_error(error);

@@ -10,21 +10,28 @@ use testing::redis::{GROUP, Redis};
 use crate::sentinel::LoneSentinel;
 use crate::support::{Authority, Cluster, Proxy, free_port};
 
-/// Runs these functions of `applications.py` with the pool on `port`.
-fn run(proxy: &Proxy, port: u16, hash_tag: &str, uses: &[&str]) {
-    let Some(programs) = programs(REDIS_APPLICATIONS) else {
-        return;
-    };
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/testdata/applications.py");
+/// A command for a script in `testdata`. `None` if its packages cannot be installed.
+pub(crate) fn python(script: &str) -> Option<Command> {
+    let programs = programs(REDIS_APPLICATIONS)?;
+    let testdata = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/testdata");
     let mut python = Command::new(programs.join("python"));
     python
-        .arg(script)
-        .args(uses)
-        .env("REDIS_URL", format!("redis://127.0.0.1:{port}"))
-        .env("HASH_TAG", hash_tag)
+        .arg(testdata.join(script))
         // Compiled modules let the workers start faster, but must stay out of the source tree.
         .env_remove("PYTHONDONTWRITEBYTECODE")
         .env("PYTHONPYCACHEPREFIX", programs.with_file_name("compiled"));
+    Some(python)
+}
+
+/// Runs these functions of `applications.py` with the pool on `port`.
+fn run(proxy: &Proxy, port: u16, hash_tag: &str, uses: &[&str]) {
+    let Some(mut python) = python("applications.py") else {
+        return;
+    };
+    python
+        .args(uses)
+        .env("REDIS_URL", format!("redis://127.0.0.1:{port}"))
+        .env("HASH_TAG", hash_tag);
 
     let output = checked(&mut python).unwrap_or_else(|error| panic!("{error}\n{}", proxy.log()));
     let printed = String::from_utf8_lossy(&output.stdout);

@@ -100,9 +100,11 @@ fn keys_that_a_server_does_not_own_are_not_listed_but_flushed() {
     let mut client = setting.client();
     let list = format!("*1\r\n${}\r\n{key}\r\n", key.len());
     assert_eq!(ask(&mut client, "KEYS *"), list);
-    assert_eq!(ask(&mut client, "SCAN 0"), "*2\r\n$1\r\n1\r\n*0\r\n");
+    let first_page = ask(&mut client, "SCAN 0");
+    assert!(first_page.ends_with("\r\n*0\r\n"), "{first_page}");
+    let cursor = first_page.lines().nth(2).unwrap();
     assert_eq!(
-        ask(&mut client, "SCAN 1"),
+        ask(&mut client, &format!("SCAN {cursor}")),
         format!("*2\r\n$1\r\n0\r\n{list}")
     );
     assert_eq!(ask(&mut client, "DBSIZE"), ":2\r\n");

@@ -6,15 +6,15 @@ use std::process::Command;
 
 use testing::dns::NameServer;
 
-use crate::support::{Client, PROGRAM, Proxy, Random, Server, free_port, wait_until};
+use crate::support::{Client, PROGRAM, Proxy, Random, Server, free_port, keys_of, wait_until};
 
 /// Starts the proxy with the name server of the test.
-fn start(names: &NameServer, config: &str) -> Proxy {
+fn start(names: &NameServer, config: &str, interval: &str) -> Proxy {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("nutcracker.yml");
     fs::write(&file, config).unwrap();
     let command = names.asked_by(&Command::new(PROGRAM));
-    Proxy::start_as(command, dir, file, &["--dns-interval", "1s"])
+    Proxy::start_as(command, dir, file, &["--dns-interval", interval])
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn connections_follow_a_dns_change_without_failed_requests() {
         server.port
     );
     names.set_addresses(&[old]);
-    let _proxy = start(&names, &config);
+    let _proxy = start(&names, &config, "1s");
     let mut clients: Vec<Client> = (0..10).map(|_| Client::connect(port)).collect();
     let mut ask = || {
         for client in &mut clients {
@@ -71,4 +71,47 @@ fn connections_follow_a_dns_change_without_failed_requests() {
         ask();
         connections().iter().all(|(_, is_new)| *is_new)
     });
+}
+
+#[test]
+fn a_key_never_goes_to_an_address_that_another_server_has_taken() {
+    let Some(names) = NameServer::start(&mut Random::from_environment()) else {
+        return;
+    };
+    let [first, second] = [1, 2].map(|host| Ipv4Addr::new(127, 0, 0, host));
+    let mut server = Server::redis(&["--bind", "127.0.0.1", "127.0.0.2"]);
+    let port = free_port();
+    let config = format!(
+        "p:\n  listen: 127.0.0.1:{port}\n  redis: true\n  timeout: 5000\n  \
+         servers: [a.test:{0}:1 a, b.test:{0}:1 b]\n",
+        server.port
+    );
+    let key = &keys_of(&config, "p", "a")[0];
+    names.set_records(&[("a.test", first), ("b.test", second)]);
+    let proxy = start(&names, &config, "1h");
+    let mut client = Client::connect(port);
+    assert_eq!(client.ask(&["SET", key, "1"]), "+OK\r\n");
+
+    // The addresses are swapped. Then DNS is down. Then only `b` is back, at the address of `a`.
+    for (records, expected) in [
+        (&[("a.test", second), ("b.test", first)][..], Some(second)),
+        (&[], Some(second)),
+        (&[("b.test", second)], None),
+    ] {
+        server.kill();
+        proxy.wait_for_no_connections();
+        names.set_records(records);
+        server.revive();
+
+        let reply = client.ask(&["SET", key, "1"]);
+        let list = server.client().ask(&["CLIENT", "LIST"]);
+        let writer = list.lines().find(|line| line.contains(" cmd=set "));
+        let is_used =
+            |it: &Ipv4Addr| writer.is_some_and(|line| line.contains(&format!("laddr={it}:")));
+        assert_eq!(
+            [first, second].into_iter().find(is_used),
+            expected,
+            "{records:?}: {reply}"
+        );
+    }
 }

@@ -111,3 +111,19 @@ fn clients_and_servers_have_different_passwords() {
     setup.write_file("one");
     wait_until("the login works", || client.ask(&["SET", "key", "1"]) == OK);
 }
+
+#[test]
+fn a_full_server_is_not_reported_as_a_wrong_password() {
+    let setup = Setup::start("one", "");
+    let mut operator = Client::connect(setup.redis.port);
+    assert_eq!(operator.ask(&["CONFIG", "SET", "maxclients", "1"]), OK);
+
+    let reply = Client::ask_once(setup.port, &["SUBSCRIBE", "news"]);
+    assert_eq!(reply, "-ERR max number of clients reached\r\n");
+    wait_until("the health check has the reason", || {
+        setup
+            .proxy
+            .servers_error()
+            .contains("max number of clients")
+    });
+}

@@ -93,7 +93,6 @@ fn charts_locks_and_state_are_described() {
 
     let locks = http::get(proxy.admin, "/mgmt/v1/locks").unwrap().text();
     assert!(locks.contains("\"pools\""), "{locks}");
-    assert!(locks.contains("\"server addresses\""), "{locks}");
 
     let state = http::get(proxy.admin, "/mgmt/v1/state").unwrap();
     assert_eq!(state.status, 501);

@@ -89,11 +89,9 @@ fn a_transaction_does_not_run_after_the_server_has_closed_the_connection_of_its_
     assert_eq!(ask(&mut client, "WATCH k"), "+OK\r\n");
     ask(&mut server, "CLIENT KILL TYPE normal");
 
-    ask(&mut client, "MULTI");
-    ask(&mut client, "SET k unchecked");
-    let reply = ask(&mut client, "EXEC");
-    // The client gets an error if the proxy sends the transaction before it notices the closed connection.
-    assert!(reply == "*-1\r\n" || reply.starts_with("-ERR"), "{reply}");
+    client.send(b"MULTI\r\nSET k unchecked\r\nEXEC\r\n");
+    assert!(b"+OK\r\n+QUEUED\r\n".starts_with(&client.rest()));
+    assert!(client.is_closed());
     assert_eq!(ask(&mut server, "DBSIZE"), ":0\r\n");
 }
 

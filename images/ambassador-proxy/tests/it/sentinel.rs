@@ -65,7 +65,7 @@ fn assert_first_request_works(proxy: &Proxy, client: &mut Client) {
 }
 
 #[test]
-fn a_client_that_waits_for_a_frozen_primary_goes_on_with_the_new_one() {
+fn a_client_that_waits_for_a_frozen_primary_is_disconnected_at_the_failover() {
     let group = Sentinel::start(None);
     let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
     let sentinels = [
@@ -92,9 +92,9 @@ fn a_client_that_waits_for_a_frozen_primary_goes_on_with_the_new_one() {
     wait_until("the failover has begun", || {
         group.replica.is_primary() || group.fail_over()
     });
-    let reply = String::from_utf8(client.resp().unwrap()).unwrap();
-    assert!(reply.contains("replaced by another primary"), "{reply}");
+    assert!(client.is_closed());
 
+    let mut client = Client::connect(port);
     assert_eq!(client.ask(&["SET", "second", "2"]), "+OK\r\n");
     assert_eq!(group.replica.ask(&["get", "second"]), "2");
     assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);
@@ -126,7 +126,7 @@ fn a_promoted_replica_gets_the_writes_before_sentinel_names_it() {
     sentinel.process.freeze();
 
     wait_until("writes reach the new primary", || {
-        client.ask(&["SET", "second", "2"]);
+        Client::ask_once(port, &["SET", "second", "2"]);
         replica.ask(&["get", "second"]) == "2"
     });
 }
@@ -178,9 +178,8 @@ fn the_most_recent_failover_counts_if_two_servers_claim_to_be_the_primary() {
     let port = free_port();
     let _proxy = Proxy::start(&pool(port, &[stale.port, recent.port], ""), &[]);
 
-    let mut client = Client::connect(port);
     wait_until("writes reach the present primary", || {
-        client.ask(&["SET", "key", "1"]);
+        Client::ask_once(port, &["SET", "key", "1"]);
         present.ask(&["get", "key"]) == "1"
     });
 }
@@ -213,4 +212,45 @@ fn sentinel_and_primary_work_with_tls_a_host_name_and_one_password() {
     let proxy = Proxy::start(&pool(port, &[sentinel_port], &keys), &[]);
 
     assert_first_request_works(&proxy, &mut Client::connect(port));
+}
+
+#[test]
+fn a_sentinel_with_a_lower_epoch_is_believed_when_the_known_primary_is_gone() {
+    let [mut former, present] = [(); 2].map(|()| Redis::start(&[]));
+    let old = LoneSentinel::start(GROUP, &local(&former), 5, "");
+    let new = LoneSentinel::start(GROUP, &local(&present), 0, "");
+    new.process.freeze();
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &[old.port, new.port], ""), &[]);
+    assert_first_request_works(&proxy, &mut Client::connect(port));
+
+    drop(old);
+    former.kill();
+    new.process.signal(testing::Signal::SIGCONT);
+    wait_until("writes reach the present primary", || {
+        Client::ask_once(port, &["SET", "key", "1"]) == "+OK\r\n"
+    });
+}
+
+#[test]
+fn a_primary_that_has_become_a_replica_gets_no_requests() {
+    let primary = Redis::start(&[]);
+    let sentinel = LoneSentinel::start(GROUP, &local(&primary), 0, "");
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &[sentinel.port], ""), &[]);
+    let mut client = Client::connect(port);
+    assert_first_request_works(&proxy, &mut client);
+
+    primary.ask(&["replicaof", "127.0.0.1", &free_port().to_string()]);
+    assert_eq!(Client::ask_once(port, &["SET", "first", "2"]), "");
+    assert!(client.is_closed());
+    assert_eq!(Client::ask_once(port, &["GET", "first"]), "");
+    wait_until("the health check has the reason", || {
+        proxy.servers_error().contains("not a primary")
+    });
+
+    primary.ask(&["replicaof", "no", "one"]);
+    wait_until("the server gets requests again", || {
+        Client::ask_once(port, &["GET", "first"]) == "$1\r\n1\r\n"
+    });
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use management::LoggedReasons;
 use raft_leases::bootstrap::Hello;
 use raft_leases::wire::FRAME_BYTES_MAX;
+use resolver::{LOOKUP_WITHIN, Name};
 use retry_policy::RetryPolicy;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -41,11 +42,12 @@ enum End {
 
 /// Keeps a connection to the member that answers at `address`.
 pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
+    let name = Name::new(&address);
     let mut backoff = RETRY.backoff();
     let mut logged_reasons = LoggedReasons::default();
     loop {
         let start = Instant::now();
-        let result = connect(&shared, &address).await;
+        let result = connect(&shared, &address, &name).await;
         shared.set_obstacle(&address, result.as_ref().err().and_then(obstacle));
         let wait = match result {
             Ok(End::Own) => OWN_ADDRESS_PAUSE,
@@ -100,8 +102,8 @@ fn jitter(pause: Duration) -> Duration {
     pause / 2 + (pause / 2).mul_f64(f64::from(random) / f64::from(u32::MAX))
 }
 
-async fn connect(shared: &Arc<Shared>, address: &str) -> Result<End, Failure> {
-    let stream = connect_to_any(address).await?;
+async fn connect(shared: &Arc<Shared>, address: &str, name: &Arc<Name>) -> Result<End, Failure> {
+    let stream = connect_to_any(name).await?;
     set_socket_options(&stream)?;
     let peer = stream.peer_addr()?;
     let secret_expiry = shared.credentials.expiry();
@@ -153,18 +155,17 @@ async fn connect(shared: &Arc<Shared>, address: &str) -> Result<End, Failure> {
 }
 
 /// Opens a TCP connection to the first address of a host that answers.
-async fn connect_to_any(address: &str) -> Result<TcpStream, Failure> {
+async fn connect_to_any(name: &Arc<Name>) -> Result<TcpStream, Failure> {
     let mut last_error = io::ErrorKind::NotFound.into();
-    for address in resolver::look_up(address).await.map_err(Failure::Lookup)? {
-        match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => last_error = error,
-            Err(_) => {
-                last_error = io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    "the connection was not accepted within 2 seconds",
-                )
-            }
+    for address in name.resolve(LOOKUP_WITHIN).await.map_err(Failure::Lookup)? {
+        let connecting = async {
+            let result = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+            let message = "the connection was not accepted within 2 seconds";
+            result.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, message))?
+        };
+        match name.connect(address, CONNECT_TIMEOUT, connecting).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last_error = error,
         }
     }
     Err(Failure::Io(last_error))

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use super::Root;
 use super::leaf_request::{CallId, Plan};
-use crate::client::{CONNECTED_WITHIN, Peer};
+use crate::client::{CONNECTED_WITHIN, ConnectLimits, Peer};
 use crate::config::{MergeConfig, micros};
 use crate::leaf::{self, Limits, Reply};
 use crate::leaves::short_timeout;
@@ -114,7 +114,8 @@ impl Caller<'_> {
             // Most calls find an open connection, so the timeout is chosen only when it is needed.
             let timeout = OnceLock::new();
             let choose_timeout = || self.connect_timeout(attempt, is_first_try);
-            let connect_within = || timeout.get_or_init(choose_timeout).length;
+            let connect_within =
+                || ConnectLimits::new(timeout.get_or_init(choose_timeout).length, self.time_left());
             let reply = self.send(attempt, uri, connect_within).await;
             if !reply.answer.is_failure() {
                 return reply;
@@ -160,7 +161,7 @@ impl Caller<'_> {
         &self,
         attempt: &Attempt<'_>,
         uri: &Uri,
-        connect_within: impl FnOnce() -> Duration,
+        connect_within: impl FnOnce() -> ConnectLimits,
     ) -> impl Future<Output = Reply> {
         let &Attempt {
             peer,

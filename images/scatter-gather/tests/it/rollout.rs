@@ -1,10 +1,12 @@
 //! Leaves and merge containers that a rolling update replaces.
 
+use std::io::Write;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
 use testing::dns::NameServer;
+use testing::server::Server;
 use testing::{Rng, free_port, wait};
 
 use crate::harness::{Root, leaf};
@@ -30,12 +32,12 @@ fn the_first_request_after_a_move_reaches_the_new_address() {
     names.set_hosts(&[("refusing.test", free_port()), ("silent.test", silent_port)]);
 
     let server = leaf();
-    let moved = "url: 'http://_moved._tcp.test/'";
+    let [first, second, third] = [1, 2, 3].map(|it| format!("url: 'http://_moved{it}._tcp.test/'"));
     let fixed = format!("url: 'http://{}/'", server.address);
     let routes = [
-        format!("path: /leaf, shards: 2, leaf: {{{moved}}}, merge: first"),
-        format!("path: /merge, shards: 1, leaf: {{{fixed}}}, merge: {{{moved}}}"),
-        format!("path: /stream, shards: 1, leaf: {{{fixed}}}, merge: {{{moved}, format: ndjson}}"),
+        format!("path: /leaf, shards: 2, leaf: {{{first}}}, merge: first"),
+        format!("path: /merge, shards: 1, leaf: {{{fixed}}}, merge: {{{second}}}"),
+        format!("path: /stream, shards: 1, leaf: {{{fixed}}}, merge: {{{third}, format: ndjson}}"),
     ];
     let routes = routes.each_ref().map(String::as_str);
     let root = Root::start_as(&routes, &[], |command| names.asked_by(&command));
@@ -54,4 +56,35 @@ fn the_first_request_after_a_move_reaches_the_new_address() {
         let answer = root.get(path);
         assert_eq!(answer.status, 200, "{path}: {}", answer.text());
     }
+}
+
+#[test]
+fn a_leaf_that_takes_the_address_of_another_shard_does_not_count_twice() {
+    let Some(names) = NameServer::start(&mut Rng::from_environment()) else {
+        return;
+    };
+    let server = Server::streaming(|_, stream| {
+        stream.write_all(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+    });
+    let unused = Ipv4Addr::new(127, 0, 0, 2);
+    names.set_records(&[
+        ("leaf-0.test", Ipv4Addr::LOCALHOST),
+        ("leaf-1.test", unused),
+    ]);
+    let url = format!("http://leaf-{{shard}}.test:{}/", server.address.port());
+    let route = format!("path: /s, shards: 2, timeout: 5s, leaf: {{url: '{url}'}}, merge: first");
+    let root = Root::start_as(&[&route], &[], |command| names.asked_by(&command));
+    let working_shards = || root.get("/s").json()["coverage"]["ok"].as_u64();
+    wait::until("shard 0 responds", || working_shards() == Some(1));
+
+    names.set_records(&[("leaf-1.test", Ipv4Addr::LOCALHOST)]);
+    let moved = format!(
+        r#""leaf-1.test:{}","addresses":"127.0.0.1"#,
+        server.address.port()
+    );
+    wait::until("the move is known", || {
+        root.get("/s");
+        root.child.log().iter().any(|line| line.contains(&moved))
+    });
+    assert_eq!(working_shards(), Some(1));
 }

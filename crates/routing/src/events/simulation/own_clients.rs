@@ -5,6 +5,7 @@
 //!
 //! - no command is executed twice, and without faults each server executes a client's commands in their order;
 //! - a subscriber that stays connected gets each message of its subscriptions exactly once, and no other;
+//! - a dedicated connection that loses its server never causes an error reply;
 //! - no command waits at a server for a client that is gone.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -54,6 +55,8 @@ pub(super) struct OwnClient {
 #[derive(Debug)]
 enum Expected {
     Text(String),
+    /// The reply to a blocking command or to `WATCH`.
+    Dedicated(String),
     /// The reply to `EXEC`, with these tokens.
     Tokens(Vec<String>),
     Subscribed(&'static str),
@@ -96,7 +99,7 @@ impl OwnClient {
         let token = self.next_token();
         match rng.below(7) {
             0 => self.send_for_text(&["INCRBY", &tag, &token], &token),
-            1 => self.send_for_text(&["BLPOP", &tag, &token], &token),
+            1 => self.send(&["BLPOP", &tag, &token], Expected::Dedicated(token.clone())),
             2 | 3 => self.send_for_text(&["PUBLISH", &format!("{tag}c"), &token], &token),
             4 if self.conf.split_transactions => {
                 let keys = [0, 1, 2].map(|_| format!("{{t{}}}", rng.below(4)));
@@ -105,7 +108,7 @@ impl OwnClient {
             4 => self.send_transaction(&[tag]),
             _ => {
                 let key = format!("{tag}{token}");
-                self.send_for_text(&["WATCH", &key], "+OK");
+                self.send(&["WATCH", &key], Expected::Dedicated("+OK".to_owned()));
                 if rng.once_in(2) {
                     let token = self.next_token();
                     self.send_for_text(&["INCRBY", &tag, &token], &token);
@@ -166,11 +169,20 @@ impl OwnClient {
         assert!(!reply.contains(ABORTED_WITHOUT_REASON), "an error is lost");
         let has_failed = |reply: &str| faults && reply.starts_with('-');
         if has_failed(reply) {
+            let is_dedicated = matches!(expected, Expected::Dedicated(_) | Expected::Subscribed(_));
+            let is_lost_server =
+                reply.starts_with("-ERR Connection") || reply == "-ERR unknown\r\n";
+            assert!(
+                !(is_dedicated && is_lost_server),
+                "{expected:?} gets {reply}"
+            );
             return;
         }
 
         let is_right = match &expected {
-            Expected::Text(text) => reply.ends_with(&format!("{text}\r\n")),
+            Expected::Text(text) | Expected::Dedicated(text) => {
+                reply.ends_with(&format!("{text}\r\n"))
+            }
             Expected::Tokens(_) if reply == "*-1\r\n" || reply == "_\r\n" => {
                 summary.lost_watches += 1;
                 faults

@@ -225,7 +225,7 @@ impl World {
                 let pool = self.rng.below(self.plans.len());
                 let servers = &self.plans[pool].health.servers;
                 self.core
-                    .leave_address(&servers[self.rng.below(servers.len())]);
+                    .leave_address(&servers[self.rng.below(servers.len())], |_| true);
             }
             _ => {
                 let at = self.rng.below(self.servers.len());

@@ -419,7 +419,7 @@ impl Harness {
             ("taken back", ..) => health.take_back(place.unwrap()),
             ("moves", ..) => {
                 let server = Arc::clone(&health.servers[place.unwrap()]);
-                self.core.leave_address(&server);
+                self.core.leave_address(&server, |_| true);
             }
             ("silent", _, None) => return Ok(()),
             ("silent", _, Some(connection)) => {

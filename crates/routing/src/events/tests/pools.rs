@@ -52,6 +52,8 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         ("eject_mode", "fail_fast") => pool.eject_mode = EjectMode::FailFast,
         ("keyspace_commands", _) => pool.keyspace_commands = value.parse().unwrap(),
         ("own_connections", _) => pool.own_connections = value.parse().unwrap(),
+        ("passthrough", _) => pool.passthrough = value.parse().unwrap(),
+        ("sentinel", _) => pool.sentinel = Some(value.to_owned()),
         ("redis", "true") => pool.protocol = Protocol::Redis,
         ("redis_auth", _) => pool.redis_auth = Some(Password::from(value.to_owned())),
         ("redis_db", _) => pool.redis_db = value.parse().unwrap(),

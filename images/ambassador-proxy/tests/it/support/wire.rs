@@ -80,6 +80,13 @@ impl Client {
         String::from_utf8_lossy(&reply).into_owned()
     }
 
+    /// Sends a command on a new connection. The reply is empty if the connection is closed instead.
+    pub(crate) fn ask_once(port: u16, words: &[&str]) -> String {
+        let mut client = Client::connect(port);
+        client.send(&request(words));
+        String::from_utf8_lossy(&client.resp().unwrap_or_default()).into_owned()
+    }
+
     /// Sends lines of memcached and takes one reply, as text.
     pub(crate) fn ask_memcache(&mut self, lines: &str) -> String {
         self.send(lines.as_bytes());

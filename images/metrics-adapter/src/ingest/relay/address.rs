@@ -1,12 +1,14 @@
 //! Addresses of relay targets. Host names are resolved on a thread of their own, so that the reader does not wait.
 
+use std::collections::HashMap;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
 use anyhow::Context;
 use mio::Waker;
+use resolver::Name;
 
 /// Where lines go.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +24,8 @@ pub(super) enum Address {
 /// Resolves names on threads of their own.
 #[derive(Debug)]
 pub(super) struct Resolver {
+    /// The name of each target, which remembers its last addresses.
+    names: HashMap<usize, Arc<Name>>,
     waker: Arc<Waker>,
     sender: mpsc::Sender<(usize, Answer)>,
     receiver: mpsc::Receiver<(usize, Answer)>,
@@ -65,6 +69,7 @@ impl Resolver {
     pub(super) fn new(waker: Arc<Waker>) -> Self {
         let (sender, receiver) = mpsc::channel();
         Self {
+            names: HashMap::new(),
             waker,
             sender,
             receiver,
@@ -73,15 +78,16 @@ impl Resolver {
 
     /// Returns the addresses at once if `address` has no host name. Otherwise [`Resolver::answer`] returns them later,
     /// after the waker was called.
-    pub(super) fn ask(&self, index: usize, address: &str) -> Option<Answer> {
+    pub(super) fn ask(&mut self, index: usize, address: &str) -> Option<Answer> {
         if let Ok(address) = address.parse() {
             return Some(Ok(vec![address]));
         }
         let sender = self.sender.clone();
         let waker = Arc::clone(&self.waker);
-        let address = address.to_owned();
+        let name = Name::new(address);
+        self.names.insert(index, Arc::clone(&name));
         let resolve = move || {
-            let answer = address.to_socket_addrs().map(Iterator::collect);
+            let answer = name.resolve_blocking();
             // Sending and waking can fail only while the process shuts down.
             let _ = sender.send((index, answer));
             let _ = waker.wake();

@@ -1,0 +1,57 @@
+//! Calls the system's resolver without blocking the caller.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+/// Timeout of a lookup.
+pub const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
+
+/// Limits the threads for lookups. The lookup of a stopped container can hang for many seconds, and a few of those
+/// would fill the small blocking pool of a runtime.
+static THREADS: Semaphore = Semaphore::const_new(64);
+
+/// Resolves a name once. The name has the form `host:port`, and an IPv6 address is in brackets.
+///
+/// # Errors
+/// The lookup failed, took longer than 5 seconds, or found no address.
+pub async fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = name.parse() {
+        return Ok(vec![address]);
+    }
+    let Ok(result) = timeout(LOOKUP_WITHIN, look_up_on_thread(name.to_owned())).await else {
+        let message = "looking up the host name took longer than 5 seconds";
+        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+    };
+    result
+}
+
+async fn look_up_on_thread(name: String) -> io::Result<Vec<SocketAddr>> {
+    let permit = THREADS.acquire().await.map_err(io::Error::other)?;
+    let (sender, receiver) = oneshot::channel();
+    let thread_name = name.clone();
+    let builder = thread::Builder::new().name("resolver".to_owned());
+    let spawned = builder.spawn(move || {
+        // The caller may have timed out.
+        let _ = sender.send(look_up_blocking(&thread_name));
+        drop(permit);
+    });
+
+    match spawned {
+        Ok(_) => receiver.await.map_err(io::Error::other)?,
+        // The container has reached its limit of processes, but each runtime keeps a thread.
+        Err(_) => tokio::task::spawn_blocking(move || look_up_blocking(&name)).await?,
+    }
+}
+
+pub(crate) fn look_up_blocking(name: &str) -> io::Result<Vec<SocketAddr>> {
+    let addresses: Vec<SocketAddr> = name.to_socket_addrs()?.collect();
+    if addresses.is_empty() {
+        let message = "the host name has no address";
+        return Err(io::Error::new(io::ErrorKind::NotFound, message));
+    }
+    Ok(addresses)
+}

@@ -1,0 +1,120 @@
+//! Passes the bytes of a server unchanged to the client of a pool with `passthrough: true`.
+
+use cache_protocol::Scan;
+use cache_protocol::memcache::ReplyKind;
+
+use super::Core;
+use crate::client::Client;
+use crate::client::session::Session;
+use crate::connection::dedicated::close_all;
+use crate::connection::upstream::{HalfClose, Upstream};
+use crate::connection::upstreams::Upstreams;
+use crate::failure::{Failure, is_demotion};
+use crate::passthrough::{self, CLOSING_US_MAX};
+use crate::state::passthrough::Passthrough;
+use crate::state::request::ClientId;
+
+impl Core {
+    /// Whether the worker has to close the sending side of a connection now. Returns `true` at most once.
+    #[inline]
+    pub fn take_half_close(&mut self, upstream: u32) -> bool {
+        let up = &mut self.upstreams.connections[upstream as usize];
+        let is_due = up.half_close == HalfClose::AfterOutput && up.out.is_empty();
+        if is_due {
+            up.half_close = HalfClose::Done;
+        }
+        is_due
+    }
+
+    /// Sends `bytes` to the client `id`. Returns how many were used; the others are an incomplete line.
+    pub(super) fn pass_replies(
+        &mut self,
+        upstream: u32,
+        id: ClientId,
+        bytes: &[u8],
+    ) -> Result<usize, Failure> {
+        let client = &mut self.clients[id.index as usize];
+        let state = client.passthrough.as_mut().ok_or(Failure::Invalid)?;
+        let needs_primary = self
+            .upstreams
+            .pool(client.pool)
+            .plan
+            .conf
+            .sentinel
+            .is_some();
+        let up = &mut self.upstreams.connections[upstream as usize];
+        let (used, result) = frame_replies(state, up, bytes, needs_primary);
+        up.stats.response_bytes.add(used as u64);
+        up.server.answered();
+        if up.half_close != HalfClose::No {
+            up.idle_until_us = self.upstreams.now_us + CLOSING_US_MAX;
+        }
+
+        let replies = &bytes[..used];
+        client.replies.push(replies);
+        if client.flow.is_held() && !up.streams_reply {
+            continue_after_reset(client, &mut self.upstreams, replies);
+        }
+        self.after_reply(upstream, id.index);
+        result.map(|()| used)
+    }
+}
+
+/// Counts the replies in `bytes`. Returns how many bytes can be passed on, and whether the connection fails after them.
+fn frame_replies(
+    state: &mut Passthrough,
+    up: &mut Upstream,
+    bytes: &[u8],
+    needs_primary: bool,
+) -> (usize, Result<(), Failure>) {
+    let mut used = 0;
+    while used < bytes.len() && !state.is_opaque {
+        let reply = &bytes[used..];
+        match up.scanner.scan(reply, ReplyKind::Line) {
+            Ok(Scan::Done(length)) => {
+                up.scanner.reset();
+                let is_whole = !std::mem::take(&mut up.streams_reply);
+                let kind = is_whole.then_some(reply[0]);
+                if kind == Some(b'-') && needs_primary && is_demotion(&reply[..length]) {
+                    return (used, Err(Failure::NotPrimary));
+                }
+                if kind != Some(b'>') {
+                    state.owed_replies = state.owed_replies.saturating_sub(1);
+                }
+                up.stats.responses.add(1);
+                used += length;
+            }
+            Ok(Scan::More { .. }) => {
+                let length = up.scanner.passable(reply.len());
+                up.scanner.took(length);
+                up.streams_reply |= length > 0;
+                return (used + length, Ok(()));
+            }
+            Err(_) => state.is_opaque = true,
+        }
+    }
+    (bytes.len(), Ok(()))
+}
+
+/// Lets a client continue if `replies` end with the reply to its `RESET`.
+fn continue_after_reset(client: &mut Client, upstreams: &mut Upstreams, replies: &[u8]) {
+    let mut lines = replies.trim_ascii_end().rsplit(|&byte| byte == b'\n');
+    let last_line = lines.next().unwrap_or_default();
+    if last_line.starts_with(b"-") && passthrough::is_idle(client, upstreams) {
+        // Redis before 6.2 lacks the command.
+        return client.flow.release();
+    }
+    if last_line != b"+RESET" {
+        return;
+    }
+
+    client.flow.release();
+    let conf = &upstreams.pool(client.pool).plan.conf;
+    if conf.redis_auth.is_some() || conf.server_password_file.is_some() {
+        client.session = Session::new(conf.redis_auth.is_none());
+        client.scanner.reset();
+        close_all(client, upstreams);
+        client.passthrough = Some(Box::default());
+        passthrough::open(client, upstreams);
+    }
+}

@@ -1,0 +1,99 @@
+//! Reacts to replies that describe the server itself: it is overloaded, has become a replica, or is another process.
+
+use std::sync::Arc;
+
+use super::Core;
+use crate::connection::dedicated::disconnect;
+use crate::failure::{Failure, is_demotion, is_forced_unblock, is_overload_error};
+use crate::state::continuity::RunId;
+use crate::state::request::ClientId;
+
+/// Minimum time between two reconnections after `READONLY`, in µs. The address may lead to a replica for a long time.
+const RECONNECT_INTERVAL_US: u64 = 100_000;
+
+impl Core {
+    /// Checks the beginning of a reply.
+    ///
+    /// # Errors
+    /// The connection has to fail, and the client must not get this reply.
+    #[inline]
+    pub(super) fn check_server_health(
+        &mut self,
+        upstream: u32,
+        reply: &[u8],
+    ) -> Result<(), Failure> {
+        if reply.first() == Some(&b'-') {
+            return self.check_error(upstream, reply);
+        }
+        self.upstreams.connections[upstream as usize]
+            .server
+            .answered();
+        Ok(())
+    }
+
+    #[cold]
+    fn check_error(&mut self, upstream: u32, error: &[u8]) -> Result<(), Failure> {
+        let up = &self.upstreams.connections[upstream as usize];
+        if is_overload_error(error) {
+            let pool = up.pool;
+            let server = up.server_index;
+            if self.upstreams.pool(pool).strict {
+                // nutcracker discards this reply and closes the connection.
+                return Err(Failure::Invalid);
+            }
+            self.count_failure(pool, server);
+            return Ok(());
+        }
+
+        up.server.answered();
+        if error.starts_with(b"-CLUSTERDOWN ") {
+            up.server.hooks.ask_for_discovery();
+        }
+        if is_demotion(error) {
+            return self.leave_replica(upstream, error);
+        }
+        Ok(())
+    }
+
+    /// Stops using a server that has become a replica. A new connection to its address may reach the new primary.
+    fn leave_replica(&mut self, upstream: u32, error: &[u8]) -> Result<(), Failure> {
+        let now_us = self.upstreams.now_us;
+        let up = &self.upstreams.connections[upstream as usize];
+        let server = Arc::clone(&up.server);
+        let server_index = up.server_index;
+        let is_unblocked = up.owner.is_some() && is_forced_unblock(error);
+        let pool = self.upstreams.pool(up.pool);
+        server.hooks.ask_for_discovery();
+        if pool.disconnects_after(Failure::NotPrimary) {
+            return Err(Failure::NotPrimary);
+        }
+
+        if let Some(index) = server_index
+            && now_us >= pool.connections[index].reconnect_at_us
+        {
+            pool.connections[index].reconnect_at_us = now_us + RECONNECT_INTERVAL_US;
+            server.hooks.connection_lost();
+            self.retire_connections(&server, |_| true);
+        }
+        if is_unblocked {
+            return Err(Failure::Closed);
+        }
+        Ok(())
+    }
+
+    /// Takes the run ID that the client `id` needs for `SCAN` or `WAIT`.
+    pub(super) fn take_run_id(&mut self, upstream: u32, id: ClientId, run_id: RunId) {
+        let up = &mut self.upstreams.connections[upstream as usize];
+        up.run_id = Some(run_id);
+        if up.owner.is_none() {
+            return self.update_client(id, |client, _| client.flow.release());
+        }
+
+        // This is the connection of `WAIT`.
+        if self.clients[id.index as usize].continuity.written_to != Some(run_id) {
+            let server = Arc::clone(&up.server);
+            self.update_client(id, disconnect);
+            self.retire_connections(&server, |_| true);
+        }
+    }
+}

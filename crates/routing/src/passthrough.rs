@@ -1,0 +1,194 @@
+//! Passes the requests of a client unchanged to a connection that opens and closes together with the client's.
+//!
+//! The proxy finds the end of each request only to count it, to shut down between two requests, and to notice `QUIT`
+//! and `RESET`. The server decides what is valid.
+
+use cache_protocol::resp::{RequestTail, push_request};
+use cache_protocol::{ProtocolError, Scan};
+
+use crate::client::Client;
+use crate::client::replies::Ending;
+use crate::connection::dedicated::disconnect;
+use crate::connection::upstream::HalfClose;
+use crate::connection::upstreams::Upstreams;
+use crate::failure::Failure;
+use crate::forward::sender;
+use crate::limits::STREAMING_BYTES;
+use crate::pool::PLACEHOLDER;
+use crate::refusal::TOO_MANY_CLIENTS;
+use crate::state::ownership::Purpose;
+use crate::state::passthrough::Passthrough;
+use crate::state::request::Sender;
+use crate::state::scanner::Scanner;
+
+/// How long a server may stay silent after a half-close, in µs.
+pub(crate) const CLOSING_US_MAX: u64 = 30_000_000;
+
+/// A command after which no further request is passed on.
+#[derive(Clone, Copy)]
+enum LastCommand {
+    Quit,
+    Reset,
+}
+
+/// Opens the connection of a client as soon as the client is authenticated. Does nothing in other pools.
+pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
+    // The client chooses its protocol with the server.
+    let sender = Sender {
+        resp3: false,
+        ..sender(client, 0)
+    };
+    let is_ready = client.session.is_authenticated() && client.replies.ending() == Ending::Open;
+    let Some(state) = client.passthrough.as_mut().filter(|_| is_ready) else {
+        return;
+    };
+
+    let now_us = upstreams.now_us;
+    let server = upstreams.pool(client.pool).locate(PLACEHOLDER, now_us);
+    match server.and_then(|server| upstreams.open_own(sender, server, Purpose::Passthrough)) {
+        Ok(upstream) => {
+            state.upstream = Some(upstream);
+            return;
+        }
+        Err(Failure::NoOwnConnection) => {
+            upstreams.stats.refused_clients.add(1);
+            client.replies.answer(TOO_MANY_CLIENTS);
+        }
+        Err(failure) if failure.is_lost_server() => {}
+        Err(failure) => client
+            .replies
+            .answer(failure.reply(client.protocol).as_bytes()),
+    }
+    disconnect(client, upstreams);
+}
+
+/// Opens the connection of a client that has authenticated with `HELLO`, and sends that command without the password.
+pub(crate) fn open_with_hello(client: &mut Client, upstreams: &mut Upstreams) {
+    open(client, upstreams);
+
+    let version = if client.session.resp3() { b"3" } else { b"2" };
+    let mut words: Vec<&[u8]> = vec![b"HELLO", version];
+    if !client.session.name().is_empty() {
+        words.extend([b"SETNAME", client.session.name()]);
+    }
+    let mut request = Vec::new();
+    push_request(&mut request, &words);
+    pass_requests(client, upstreams, &request);
+}
+
+/// Sends `bytes` to the server. Returns how many were used; the caller passes the others again.
+pub(crate) fn pass_requests(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]) -> usize {
+    if !client.takes_requests() {
+        client.flow.set_paused(true);
+        return 0;
+    }
+    let (Some(upstream), Some(state)) = (client.passthrough_upstream(), &mut client.passthrough)
+    else {
+        return 0;
+    };
+
+    let previously_owed = state.owed_replies;
+    let framed = frame_requests(state, &mut client.scanner, bytes);
+    state.is_opaque |= framed.is_err();
+    let (used, last_command) = framed.unwrap_or((bytes.len(), None));
+
+    let up = &mut upstreams.connections[upstream as usize];
+    up.out.extend(&bytes[..used]);
+    up.stats.requests.add(state.owed_replies - previously_owed);
+    up.stats.request_bytes.add(used as u64);
+    upstreams.account_upstream(upstream);
+    upstreams.list_for_flush(upstream);
+
+    match last_command {
+        Some(LastCommand::Quit) => {
+            // The server disconnects by itself after its last reply, which is not a failure.
+            upstreams.connections[upstream as usize].expects_close = true;
+            return bytes.len();
+        }
+        Some(LastCommand::Reset) => {
+            // `RESET` undoes the proxy's authentication, so later requests wait for a new connection.
+            client.flow.hold();
+            client.flow.set_paused(true);
+        }
+        None => {}
+    }
+    used
+}
+
+/// Counts the requests in `bytes`. Returns how many bytes can be passed on.
+fn frame_requests(
+    state: &mut Passthrough,
+    scanner: &mut Scanner,
+    bytes: &[u8],
+) -> Result<(usize, Option<LastCommand>), ProtocolError> {
+    let (Scanner::Redis(scanner), false) = (scanner, state.is_opaque) else {
+        return Ok((bytes.len(), None));
+    };
+    let mut used = 0;
+    loop {
+        if let Some(tail) = &mut state.tail {
+            used += tail.pass(&bytes[used..])?;
+            if !tail.is_done() {
+                return Ok((used, None));
+            }
+            state.tail = None;
+        }
+
+        let request = &bytes[used..];
+        scanner.reset();
+        match scanner.scan(request)? {
+            Scan::Done(length) => {
+                used += length;
+                state.owed_replies += 1;
+                let name = match scanner.args[..] {
+                    [] => request[..length].trim_ascii(),
+                    [name] => name.of(request),
+                    _ => continue,
+                };
+                if name.eq_ignore_ascii_case(b"quit") {
+                    return Ok((used, Some(LastCommand::Quit)));
+                }
+                if name.eq_ignore_ascii_case(b"reset") {
+                    return Ok((used, Some(LastCommand::Reset)));
+                }
+            }
+            Scan::More { need } if scanner.args.is_empty() && need <= STREAMING_BYTES => {
+                return Ok((used, None));
+            }
+            Scan::More { .. } => {
+                used += scanner.place();
+                state.owed_replies += 1;
+                state.tail = Some(RequestTail::new(scanner.args_left()));
+            }
+        }
+    }
+}
+
+/// Whether the server has replied to all requests of a client.
+pub(crate) fn is_idle(client: &Client, upstreams: &Upstreams) -> bool {
+    let (Some(upstream), Some(state)) = (client.passthrough_upstream(), &client.passthrough) else {
+        return true;
+    };
+    let up = &upstreams.connections[upstream as usize];
+    let has_output = up.out.len() > up.handshake_bytes;
+    state.owed_replies == 0 && !state.is_opaque && !has_output && !up.streams_reply
+}
+
+/// Passes no further request on. Both connections close when the server has sent its last reply.
+pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
+    let upstream = client.passthrough_upstream();
+    let Some(upstream) = upstream.filter(|_| !is_idle(client, upstreams)) else {
+        return disconnect(client, upstreams);
+    };
+    client.replies.end(Ending::AfterReplies);
+
+    // Only the server knows whether a command is slow or blocked. The end of the stream cancels a blocked one.
+    let up = &mut upstreams.connections[upstream as usize];
+    if up.half_close == HalfClose::No {
+        up.half_close = HalfClose::AfterOutput;
+        up.expects_close = true;
+        up.idle_until_us = upstreams.now_us + CLOSING_US_MAX;
+        upstreams.next_deadline_us = upstreams.next_deadline_us.min(up.idle_until_us);
+        upstreams.list_for_flush(upstream);
+    }
+}

@@ -1,0 +1,16 @@
+//! Follows the requests and replies of a client whose bytes pass through unchanged.
+
+use cache_protocol::resp::RequestTail;
+
+/// The state of a client in a pool with `passthrough: true`.
+#[derive(Debug, Default)]
+pub(crate) struct Passthrough {
+    /// `None` until the client has sent the password of `redis_auth`, and after the connection has closed.
+    pub(crate) upstream: Option<u32>,
+    /// The rest of a request whose beginning was passed on.
+    pub(crate) tail: Option<RequestTail>,
+    /// An estimate of the number of requests without a reply. Subscriptions and `CLIENT REPLY` make it inexact.
+    pub(crate) owed_replies: u64,
+    /// Whether either side has sent bytes that are not RESP. All further bytes pass without being counted.
+    pub(crate) is_opaque: bool,
+}

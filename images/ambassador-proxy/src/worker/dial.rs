@@ -1,0 +1,158 @@
+//! Opens the socket of a connection to a server, at an address that [`resolver`] has confirmed.
+//!
+//! A worker has no runtime, so it polls the lookups itself. They wake it in the same way as commands do.
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake};
+
+use mio::{Interest, Token};
+use routing::config::Address;
+use routing::{ConnectionState, Failure};
+
+use super::connection::{Connection, insert};
+use super::opening::Opening;
+use super::socket::Socket;
+use super::tls::Tls;
+use super::{KIND_UPSTREAM, Worker};
+use crate::access::ServerError;
+use crate::server_link::{ServerLink, is_about_tls};
+
+type Lookup<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The step at which a new connection waits.
+pub(super) enum Dial {
+    Resolving(Lookup<Option<SocketAddr>>),
+    /// The address is `None` for a Unix socket.
+    Connecting(Option<SocketAddr>),
+    Confirming(SocketAddr, Lookup<bool>),
+}
+
+/// Wakes the event loop of a worker.
+pub(super) struct LoopWaker(pub(super) mio::Waker);
+
+impl Wake for LoopWaker {
+    fn wake(self: Arc<Self>) {
+        // This fails only if the worker has stopped.
+        let _ = self.0.wake();
+    }
+}
+
+impl Worker {
+    /// Begins to connect to a server.
+    pub(super) fn dial(&mut self, index: u32) {
+        self.core.upstream_connecting(index);
+        match self.first_step(index) {
+            Ok(step) => {
+                self.dials.insert(index, step);
+                self.continue_opening(index);
+            }
+            Err(error) => self.fail_upstream(index, &error),
+        }
+    }
+
+    /// Continues the connections that may have been waiting for a lookup.
+    pub(super) fn poll_lookups(&mut self) {
+        for index in self.dials.keys().copied().collect::<Vec<_>>() {
+            if self.core.upstream_state(index) == Some(ConnectionState::Connecting) {
+                self.continue_opening(index);
+            }
+        }
+    }
+
+    /// Takes all steps that need no waiting. Returns whether the socket is connected to the right server.
+    pub(super) fn advance_dial(&mut self, index: u32) -> Result<bool, ServerError> {
+        while let Some(step) = self.dials.get_mut(&index) {
+            let mut context = Context::from_waker(&self.waker);
+            let next = match step {
+                Dial::Resolving(lookup) => match lookup.as_mut().poll(&mut context) {
+                    Poll::Pending => return Ok(false),
+                    Poll::Ready(address) => {
+                        self.connect_tcp(index, address.ok_or(Failure::HostDown)?)?
+                    }
+                },
+                &mut Dial::Connecting(address) => {
+                    if !self.connection(index)?.socket.connected()? {
+                        return Ok(false);
+                    }
+                    let link = ServerLink::of(self.core.server(index));
+                    let Some((name, address)) = link.name.clone().zip(address) else {
+                        break;
+                    };
+                    let wait_max = link.lookup_wait_max();
+                    let lookup = async move { name.confirm(address, wait_max).await };
+                    Dial::Confirming(address, Box::pin(lookup))
+                }
+                Dial::Confirming(address, lookup) => match lookup.as_mut().poll(&mut context) {
+                    Poll::Pending => return Ok(false),
+                    Poll::Ready(false) => self.first_step(index)?,
+                    Poll::Ready(true) => {
+                        self.connection(index)?.address = Some(Box::new(*address));
+                        break;
+                    }
+                },
+            };
+            self.dials.insert(index, next);
+        }
+        self.dials.remove(&index);
+        Ok(true)
+    }
+
+    fn first_step(&mut self, index: u32) -> Result<Dial, ServerError> {
+        let server = self.core.server(index);
+        if let Address::Unix(path) = &server.address {
+            self.add_socket(index, Socket::connect_unix(path)?)?;
+            return Ok(Dial::Connecting(None));
+        }
+
+        let link = ServerLink::of(server);
+        let Some(name) = link.name.clone() else {
+            let tls_error = link.discovery_error().filter(|it| is_about_tls(it.failure));
+            return Err(tls_error.unwrap_or(Failure::NoPrimary.into()));
+        };
+        if let Some(address) = link.resolved().filter(|&it| name.is_trusted(it)) {
+            return self.connect_tcp(index, address);
+        }
+        let wait_max = link.lookup_wait_max();
+        let lookup = async move { Some(name.resolve(wait_max).await.ok()?[0]) };
+        Ok(Dial::Resolving(Box::pin(lookup)))
+    }
+
+    fn connect_tcp(&mut self, index: u32, address: SocketAddr) -> Result<Dial, ServerError> {
+        self.add_socket(index, Socket::connect_tcp(address)?)?;
+        Ok(Dial::Connecting(Some(address)))
+    }
+
+    fn add_socket(&mut self, index: u32, mut socket: Socket) -> Result<(), ServerError> {
+        if !socket.is_spare() {
+            return Err(ServerError::new(
+                Failure::Refused,
+                "the proxy has too many open files",
+            ));
+        }
+        let token = Token((index as usize) << 2 | KIND_UPSTREAM);
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        self.poll
+            .registry()
+            .register(&mut socket, token, interest)?;
+
+        let server = self.core.server(index);
+        let link = ServerLink::of(server);
+        let access = link.access();
+        let mut connection = Connection::new(socket, false);
+        if let Some(connector) = &access.tls {
+            let tls = Tls::new(connector, &server.address, link.protocol())?;
+            connection.tls = Some(Box::new(tls));
+        }
+        self.openings.insert(index, Opening::new(access));
+        insert(&mut self.upstreams, index, connection);
+        Ok(())
+    }
+
+    fn connection(&mut self, index: u32) -> Result<&mut Connection, Failure> {
+        self.upstreams[index as usize]
+            .as_mut()
+            .ok_or(Failure::Closed)
+    }
+}
