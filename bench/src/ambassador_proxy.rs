@@ -1,10 +1,12 @@
-//! Compares `ambassador-proxy` with twemproxy, whose program is called nutcracker.
+//! Compares `ambassador-proxy` with twemproxy, whose program is called nutcracker, and with Envoy and HAProxy.
 //!
 //! In reading order: `servers` starts the servers and the proxies in front of them, and `workload`
 //! has the requests with their exact replies. The groups of measurements are `requests` (CPU time
-//! and throughput) and `memory`. `soak` runs on its own.
+//! and throughput), `cluster`, `tls`, `passthrough` and `memory`. `soak` runs on its own.
 
+mod cluster;
 mod memory;
+mod passthrough;
 mod requests;
 mod servers;
 mod soak;
@@ -21,14 +23,22 @@ pub(crate) const IMAGE: Image = Image {
         ("nutcracker", "-V"),
         ("redis-server", "--version"),
         ("memcached", "-V"),
+        ("haproxy", "-v"),
+        ("openssl", ""),
     ],
-    packages: &[],
+    packages: &[cluster::ENVOY_PACKAGE],
     pinned: true,
     ordinary: "CPU time per request: GET without pipelining",
     method: "Each proxy has one thread on a core of its own, in front of two servers unless the \
-             case names more. The load comes from 50 clients on loopback, which check every reply. \
+             case says otherwise. The load comes from 50 clients on loopback, which check every reply. \
              Debian's package of twemproxy is called nutcracker.",
     size_goal: 8.0,
-    groups: &[("requests", requests::run), ("memory", memory::run)],
+    groups: &[
+        ("requests", requests::run),
+        ("cluster", cluster::run),
+        ("tls", cluster::run_with_tls),
+        ("passthrough", passthrough::run),
+        ("memory", memory::run),
+    ],
     soak: Some(soak::run),
 };

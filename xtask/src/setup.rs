@@ -166,7 +166,7 @@ const PEERS: [Need; 19] = [
 
 /// Packages that also start a service when they are installed. Only their programs are needed, and
 /// the services would occupy well-known ports.
-const PROGRAMS: [Need; 7] = [
+const PROGRAMS: [Need; 8] = [
     Need {
         package: VALKEY,
         purpose: "a store of workqueue-worker that has the command WAITAOF",
@@ -196,6 +196,11 @@ const PROGRAMS: [Need; 7] = [
         package: "rsyslog",
         purpose: "the peer of log-sidecar",
         is_installed: || on_path("rsyslogd"),
+    },
+    Need {
+        package: "haproxy",
+        purpose: "a peer of ambassador-proxy",
+        is_installed: || on_path("haproxy"),
     },
     Need {
         package: "libnginx-mod-http-js",

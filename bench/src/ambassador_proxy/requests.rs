@@ -2,13 +2,12 @@
 
 use anyhow::{Context, Result};
 
-use super::TWEMPROXY;
 use super::servers::{Proxy, Servers};
 use super::workload::{
     GET_1, GET_16, MEMCACHED_GET_1, MEMCACHED_GET_16, MGET, SET_16, Workload, write_keys,
 };
 use crate::comparison::Case;
-use crate::figures::{Figures, measure_in_turn};
+use crate::figures::{Figures, Subject, measure_in_turn};
 use crate::{Bench, Report, load, usage};
 
 /// Number of clients in every workload.
@@ -50,14 +49,29 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         }
         write_keys(proxies[0].port, &servers)?;
 
-        let results = measure_in_turn(bench.scaled(ROUNDS), &mut proxies, |proxy, _, figures| {
-            measure(bench, proxy, &workload, figures).with_context(|| proxy.failed_at(&label))
-        })?;
-        let cpu = Case::cost(format!("CPU time per request: {label}"), "µs");
-        report.record(cpu.ratio_goal(TWEMPROXY, goal), &results, "cpu");
-        let rate = Case::rate(format!("Throughput: {label}"), "requests/s");
-        report.record(rate, &results, "rate");
+        compare(bench, report, &mut proxies, &workload, &label, goal)?;
     }
+    Ok(())
+}
+
+/// Measures a workload with the proxies in turn. `goal` is for the ratio of CPU times to the last of them.
+pub(super) fn compare(
+    bench: &Bench,
+    report: &mut Report,
+    proxies: &mut [Proxy],
+    workload: &Workload,
+    label: &str,
+    goal: Option<f64>,
+) -> Result<()> {
+    let peer = proxies[proxies.len() - 1].name();
+    let goal = goal.filter(|_| !bench.has_older_binary());
+    let results = measure_in_turn(bench.scaled(ROUNDS), proxies, |proxy, _, figures| {
+        measure(bench, proxy, workload, figures).with_context(|| proxy.failed_at(label))
+    })?;
+    let cpu = Case::cost(format!("CPU time per request: {label}"), "µs");
+    report.record(cpu.ratio_goal(peer, goal), &results, "cpu");
+    let rate = Case::rate(format!("Throughput: {label}"), "requests/s");
+    report.record(rate, &results, "rate");
     Ok(())
 }
 

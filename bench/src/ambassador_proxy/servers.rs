@@ -69,6 +69,38 @@ impl Proxy {
         })
     }
 
+    /// Starts a binary of the image with a Redis pool that has these keys.
+    pub(super) fn with_keys(bench: &Bench, program: &Program, keys: &str) -> Result<Self> {
+        let port = free_port();
+        let pool = format!("bench: {{listen: '127.0.0.1:{port}', redis: true, {keys}}}");
+        Ok(Self {
+            name: program.name,
+            port,
+            child: start_proxy(bench, program, &pool, &[port])?,
+        })
+    }
+
+    /// Starts another tool that listens on `port`.
+    pub(super) fn peer(
+        bench: &Bench,
+        program: &Program,
+        arguments: &str,
+        port: u16,
+    ) -> Result<Self> {
+        let mut child = child::start(
+            &program.path,
+            arguments,
+            &bench.layout.tested,
+            bench.folder(),
+        );
+        child::await_listening(&mut child, port)?;
+        Ok(Self {
+            name: program.name,
+            port,
+            child,
+        })
+    }
+
     /// Describes a failure: the workload, the proxy and the end of its log.
     pub(super) fn failed_at(&self, label: &str) -> String {
         format!(
