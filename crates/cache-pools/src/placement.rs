@@ -12,6 +12,7 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use hash::CRC16_TABLE;
 pub use hash::crc16;
 pub use hash::{Hash, KeyBytes, UnknownName};
 pub use ring::{Distribution, Ring, Slot};

@@ -1,7 +1,7 @@
 //! Finds the slot of a key in a Redis Cluster, and the server that has this slot.
 
 use crate::config::SlotRange;
-use crate::placement::crc16;
+use crate::placement::CRC16_TABLE;
 
 /// Number of slots in every cluster.
 pub const SLOTS: usize = 16_384;
@@ -15,13 +15,41 @@ pub struct SlotTable {
 /// The slot of a key. If the key has text between its first `{` and the next `}`, only this text counts.
 #[inline]
 pub fn slot_of(key: &[u8]) -> u16 {
-    (crc16(hash_tag(key).unwrap_or(key)) as usize % SLOTS) as u16
+    checksum(hash_tag(key).unwrap_or(key)) % SLOTS as u16
 }
+
+/// CRC-16/XMODEM. Eight bytes are looked up at once, because these lookups do not depend on each other.
+#[inline]
+fn checksum(bytes: &[u8]) -> u16 {
+    let (blocks, rest) = bytes.as_chunks::<8>();
+    let mut crc = 0;
+    for block in blocks {
+        let word = u64::from_be_bytes(*block) ^ (u64::from(crc) << 48);
+        let lookups = TABLES.iter().zip(word.to_le_bytes());
+        crc = lookups.fold(0, |sum, (table, byte)| sum ^ table[usize::from(byte)]);
+    }
+    for &byte in rest {
+        crc = (crc << 8) ^ TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
+    }
+    crc
+}
+
+/// Table `n` has the checksum of each byte that is followed by `n` zero bytes.
+static TABLES: [[u16; 256]; 8] = {
+    let mut tables = [CRC16_TABLE; 8];
+    let mut entry = 256;
+    while entry < 8 * 256 {
+        let previous = tables[entry / 256 - 1][entry % 256];
+        tables[entry / 256][entry % 256] = (previous << 8) ^ CRC16_TABLE[(previous >> 8) as usize];
+        entry += 1;
+    }
+    tables
+};
 
 /// The text between the first `{` of a key and the next `}`, unless it is empty.
 #[inline]
 pub fn hash_tag(key: &[u8]) -> Option<&[u8]> {
-    let start = key.iter().position(|&byte| byte == b'{')? + 1;
+    let start = memchr::memchr(b'{', key)? + 1;
     let length = key[start..].iter().position(|&byte| byte == b'}')?;
     (length > 0).then(|| &key[start..start + length])
 }
@@ -63,5 +91,14 @@ mod tests {
         assert_eq!(slot_of(b"a{foo}b{bar}"), slot_of(b"foo"));
         assert_eq!(slot_of(b"a{{foo}}"), slot_of(b"{foo"));
         assert_ne!(slot_of(b"a{}{foo}"), slot_of(b"foo"));
+    }
+
+    #[test]
+    fn the_checksum_equals_the_bytewise_one_for_every_length() {
+        let bytes: Vec<u8> = (0..=255).rev().collect();
+        for length in 0..bytes.len() {
+            let key = &bytes[..length];
+            assert_eq!(super::checksum(key), crate::placement::crc16(key) as u16);
+        }
     }
 }

@@ -9,6 +9,7 @@ mod functions;
 use std::fmt;
 use std::str::FromStr;
 
+pub(crate) use functions::CRC16_TABLE;
 pub use functions::crc16;
 pub(super) use functions::md5_points;
 use functions::{

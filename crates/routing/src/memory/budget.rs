@@ -20,6 +20,8 @@ use crate::limits::SPARE_BYTES_MAX;
 
 /// A worker borrows so many bytes more than it needs, so that it seldom touches the reserve.
 const BORROW_EXTRA_BYTES: usize = 256 * 1024;
+/// Maximum capacity that an empty buffer of a shared connection keeps.
+const BUSY_BUFFER_BYTES_MAX: usize = 1280 * 1024;
 /// Longest request that may use the memory which larger requests have to leave free.
 const SMALL_REQUEST_BYTES: usize = 4 * 1024;
 
@@ -107,6 +109,11 @@ impl Budget {
     #[inline]
     pub(crate) fn is_crowded(&self, clients: usize) -> bool {
         clients * SPARE_BYTES_MAX > self.own_bytes
+    }
+
+    /// The capacity that each of so many busy buffers may keep while it is empty. The budget does not count it.
+    pub(crate) fn spare_bytes_for(&self, buffers: usize) -> usize {
+        (self.own_bytes / 16 / buffers).min(BUSY_BUFFER_BYTES_MAX)
     }
 
     /// Whether the worker has to take memory away from clients.

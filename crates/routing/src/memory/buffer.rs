@@ -11,9 +11,16 @@ pub(crate) struct Buffer {
     bytes: Vec<u8>,
     /// How many of the `bytes` were written.
     sent: usize,
+    /// Capacity that is kept if it is more than [`KEEP_BYTES`].
+    keep_bytes: usize,
 }
 
 impl Buffer {
+    /// Lets the buffer keep up to so much capacity for later bytes.
+    pub(crate) fn keep_capacity(&mut self, bytes: usize) {
+        self.keep_bytes = bytes;
+    }
+
     /// Number of bytes that were not written.
     #[inline]
     pub(crate) fn len(&self) -> usize {
@@ -55,9 +62,13 @@ impl Buffer {
     pub(crate) fn consume(&mut self, sent: usize) {
         self.sent += sent;
         if self.sent == self.bytes.len() {
-            self.clear(KEEP_BYTES);
+            self.clear(KEEP_BYTES.max(self.keep_bytes));
         } else if self.sent >= COMPACT_BYTES && self.sent >= self.bytes.len() / 2 {
-            remove_front(&mut self.bytes, self.sent);
+            if self.bytes.capacity() <= self.keep_bytes {
+                self.bytes.drain(..self.sent);
+            } else {
+                remove_front(&mut self.bytes, self.sent);
+            }
             self.sent = 0;
         }
     }

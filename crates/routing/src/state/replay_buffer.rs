@@ -26,6 +26,11 @@ pub(crate) struct KeptRequest {
 // === impl KeptRequests ===
 
 impl KeptRequests {
+    /// See [`Buffer::keep_capacity`].
+    pub(crate) fn keep_capacity(&mut self, bytes: usize) {
+        self.bytes.keep_capacity(bytes);
+    }
+
     /// Adds a request.
     #[inline]
     pub(crate) fn add(&mut self, request: &[u8]) {

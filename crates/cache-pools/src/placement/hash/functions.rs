@@ -15,7 +15,7 @@ pub(super) const FNV_64_PRIME_LOW: u32 = 0x1b3;
 const CRC32_POLYNOMIAL: u32 = 0xedb8_8320;
 const CRC16_POLYNOMIAL: u16 = 0x1021;
 static CRC32_TABLE: [u32; 256] = crc32_table();
-static CRC16_TABLE: [u16; 256] = crc16_table();
+pub(crate) static CRC16_TABLE: [u16; 256] = crc16_table();
 
 /// Calculates four points on the ring of `ketama` from a text. They are the four little-endian words of its MD5 digest.
 pub(in crate::placement) fn md5_points(text: &[u8]) -> [u32; 4] {
