@@ -3,6 +3,8 @@
 //! The proxy finds the end of each request only to count it, to shut down between two requests, and to notice `QUIT`
 //! and `RESET`. The server decides what is valid.
 
+use cache_protocol::commands::{Keyless, Route, lookup};
+use cache_protocol::keys::Layout;
 use cache_protocol::resp::{RequestTail, push_request};
 use cache_protocol::{ProtocolError, Scan};
 
@@ -21,7 +23,7 @@ use crate::state::passthrough::Passthrough;
 use crate::state::request::Sender;
 use crate::state::scanner::Scanner;
 
-/// How long a server may stay silent after a half-close, in µs.
+/// How long a server may stay silent while its connection is closing, in µs.
 pub(crate) const CLOSING_US_MAX: u64 = 30_000_000;
 
 /// A command after which no further request is passed on.
@@ -88,6 +90,7 @@ pub(crate) fn pass_requests(client: &mut Client, upstreams: &mut Upstreams, byte
     };
 
     let previously_owed = state.owed_replies;
+    state.may_block &= previously_owed > 0;
     let framed = frame_requests(state, &mut client.scanner, bytes);
     state.is_opaque |= framed.is_err();
     let (used, last_command) = framed.unwrap_or((bytes.len(), None));
@@ -136,7 +139,11 @@ fn frame_requests(
 
         let request = &bytes[used..];
         scanner.reset();
-        match scanner.scan(request)? {
+        let scanned = scanner.scan(request)?;
+        if let Some(name) = scanner.args.first() {
+            state.may_block |= may_block(name.of(request));
+        }
+        match scanned {
             Scan::Done(length) => {
                 used += length;
                 state.owed_replies += 1;
@@ -145,6 +152,12 @@ fn frame_requests(
                     [name] => name.of(request),
                     _ => continue,
                 };
+                // An inline command has its arguments on the same line, and an empty line gets no reply.
+                state.may_block |= name
+                    .split(|&byte| byte == b' ')
+                    .next()
+                    .is_some_and(may_block);
+                state.owed_replies -= u64::from(name.is_empty());
                 if name.eq_ignore_ascii_case(b"quit") {
                     return Ok((used, Some(LastCommand::Quit)));
                 }
@@ -162,6 +175,18 @@ fn frame_requests(
             }
         }
     }
+}
+
+#[inline]
+fn may_block(name: &[u8]) -> bool {
+    let first_letter = name.first().map(u8::to_ascii_lowercase);
+    matches!(first_letter, Some(b'b' | b'w' | b'x'))
+        && lookup(name).is_some_and(|command| {
+            matches!(
+                command.route,
+                Route::Blocking(_) | Route::Keys(Layout::Streams) | Route::Keyless(Keyless::Wait)
+            )
+        })
 }
 
 /// Whether the server has replied to all requests of a client.
@@ -182,13 +207,17 @@ pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     };
     client.replies.end(Ending::AfterReplies);
 
-    // Only the server knows whether a command is slow or blocked. The end of the stream cancels a blocked one.
     let up = &mut upstreams.connections[upstream as usize];
-    if up.half_close == HalfClose::No {
+    up.idle_until_us = up.idle_until_us.min(upstreams.now_us + CLOSING_US_MAX);
+    upstreams.next_deadline_us = upstreams.next_deadline_us.min(up.idle_until_us);
+
+    // At the end of the stream, Redis drops all that it has not sent. That is only right if a reply may never come.
+    let state = client.passthrough.as_deref();
+    let may_hang = state.is_some_and(|it| it.may_block || it.is_opaque || it.tail.is_some());
+    if up.half_close == HalfClose::No && (client.flow.has_eof() || (may_hang && !up.streams_reply))
+    {
         up.half_close = HalfClose::AfterOutput;
         up.expects_close = true;
-        up.idle_until_us = upstreams.now_us + CLOSING_US_MAX;
-        upstreams.next_deadline_us = upstreams.next_deadline_us.min(up.idle_until_us);
         upstreams.list_for_flush(upstream);
     }
 }

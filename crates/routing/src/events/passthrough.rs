@@ -5,6 +5,7 @@ use cache_protocol::memcache::ReplyKind;
 
 use super::Core;
 use crate::client::Client;
+use crate::client::replies::Ending;
 use crate::client::session::Session;
 use crate::connection::dedicated::close_all;
 use crate::connection::upstream::{HalfClose, Upstream};
@@ -46,7 +47,8 @@ impl Core {
         let (used, result) = frame_replies(state, up, bytes, needs_primary);
         up.stats.response_bytes.add(used as u64);
         up.server.answered();
-        if up.half_close != HalfClose::No {
+        let is_closing = client.replies.ending() != Ending::Open;
+        if is_closing {
             up.idle_until_us = self.upstreams.now_us + CLOSING_US_MAX;
         }
 
@@ -54,6 +56,9 @@ impl Core {
         client.replies.push(replies);
         if client.flow.is_held() && !up.streams_reply {
             continue_after_reset(client, &mut self.upstreams, replies);
+        }
+        if is_closing {
+            passthrough::finish(client, &mut self.upstreams);
         }
         self.after_reply(upstream, id.index);
         result.map(|()| used)

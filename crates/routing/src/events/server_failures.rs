@@ -99,7 +99,8 @@ impl Core {
     /// as their dedicated connections do, because the server may only have closed an idle one.
     fn disconnect_sharing_clients(&mut self, upstream: u32) {
         let up = &self.upstreams.connections[upstream as usize];
-        let (Some(server), None) = (up.server_index, &up.owner) else {
+        let is_shared = up.is_ready() && up.owner.is_none();
+        let Some(server) = up.server_index.filter(|_| is_shared) else {
             return;
         };
         let pool_index = up.pool;

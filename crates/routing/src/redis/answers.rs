@@ -5,12 +5,12 @@ use cache_protocol::keys::Arguments;
 use cache_protocol::resp::{push_bulk, push_header};
 use cache_protocol::{Span, decimal};
 
-use super::subscriptions;
 use super::watch::unwatch;
+use super::{continuity, subscriptions};
 use crate::client::Client;
 use crate::client::replies::Ending;
 use crate::client::session::Session;
-use crate::connection::dedicated::close_subscriptions;
+use crate::connection::dedicated::{close_subscriptions, disconnect};
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::forward::{Handled, close_after_error};
@@ -32,8 +32,31 @@ pub(super) fn handle(
             _ => {}
         }
     }
+    if lacks_primary(client, upstreams) {
+        // Libraries take a reply to `HELLO` or `PING` as proof that they have reconnected, and stop backing off.
+        match continuity::run_id(client, upstreams, 0) {
+            Ok(None) => return Handled::Later,
+            Err(failure) if upstreams.pool(client.pool).disconnects_after(failure) => {
+                disconnect(client, upstreams);
+                return Handled::Done;
+            }
+            Ok(Some(_)) | Err(_) => {}
+        }
+    }
     answer(client, upstreams, local, args.frame, args.spans);
     Handled::Done
+}
+
+/// Whether a Sentinel pool has to show that it can reach its primary.
+fn lacks_primary(client: &Client, upstreams: &Upstreams) -> bool {
+    let pool = upstreams.pools[client.pool].as_ref();
+    let Some(pool) =
+        pool.filter(|it| it.plan.conf.sentinel.is_some() && client.passthrough.is_none())
+    else {
+        return false;
+    };
+    let is_ready = |upstream| upstreams.connections[upstream as usize].is_ready();
+    client.continuity.failure.is_some() || !pool.connections[0].all().any(is_ready)
 }
 
 /// Replies to a command without asking a server.

@@ -1,6 +1,6 @@
 //! Handles the requests of Redis clients: sends each to its servers, or replies with an error.
 
-use cache_protocol::commands::{Command, Route, lookup};
+use cache_protocol::commands::{Command, Keyless, Route, lookup};
 use cache_protocol::keys::{Arguments, Layout};
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::{RequestScan, push_bulk, push_header, push_request, split_inline};
@@ -10,9 +10,11 @@ use super::admission::{admit, can_be_learnt, leaves_error_unread, refuse};
 use super::multi_key::locate_command;
 use super::scan::{scan, scan_key};
 use super::{
-    answers, blocking, busy_slots, command_discovery, keyless, subscriptions, transaction, watch,
+    answers, blocking, busy_slots, command_discovery, continuity, keyless, subscriptions,
+    transaction, watch,
 };
 use crate::client::Client;
+use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, refuse_bytes, send_fragments};
 use crate::pool::PLACEHOLDER;
@@ -115,6 +117,12 @@ fn handle_args(
             }
         }
         Ok(command) if client.session.transaction().is_some() => {
+            let is_wait = matches!(command.route, Route::Keyless(Keyless::Wait));
+            let pool = upstreams.pool(client.pool);
+            if is_wait && pool.has_one_server() && !continuity::is_unbroken(client, pool) {
+                disconnect(client, upstreams);
+                return Handled::Done;
+            }
             return transaction::handle(client, upstreams, command, arguments);
         }
         Ok(command) => match command.route {

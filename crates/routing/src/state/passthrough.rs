@@ -11,6 +11,8 @@ pub(crate) struct Passthrough {
     pub(crate) tail: Option<RequestTail>,
     /// An estimate of the number of requests without a reply. Subscriptions and `CLIENT REPLY` make it inexact.
     pub(crate) owed_replies: u64,
+    /// Whether one of those requests is a blocking command.
+    pub(crate) may_block: bool,
     /// Whether either side has sent bytes that are not RESP. All further bytes pass without being counted.
     pub(crate) is_opaque: bool,
 }

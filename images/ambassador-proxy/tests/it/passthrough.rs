@@ -101,16 +101,21 @@ fn tracking_reset_and_a_half_close_work_with_tls_and_a_password_file() {
 }
 
 #[test]
-fn blocked_and_subscribed_clients_do_not_hold_a_shutdown() {
+fn a_shutdown_waits_for_a_slow_command_but_not_for_blocked_clients() {
     let redis = Redis::start(&[]);
     let port = free_port();
     let proxy = Proxy::start(&pool(port, redis.port, PASSTHROUGH), &["--grace", "1h"]);
+    redis.ask(&["client", "pause", "600000", "write"]);
+    let mut slow = Client::connect(port);
+    slow.send(&request(&["INCR", "k"]));
     let [mut blocked, mut subscriber] = [(); 2].map(|()| Client::connect(port));
     blocked.send(b"BLPOP jobs 0\r\n");
     subscriber.ask(&["SUBSCRIBE", "news"]);
 
     proxy.child.signal(Signal::SIGTERM);
     assert!(blocked.is_closed() && subscriber.is_closed());
+    redis.ask(&["client", "unpause"]);
+    assert_eq!(slow.rest(), b":1\r\n");
     wait_until("the proxy has exited", || proxy.child.log_ended());
 }
 
