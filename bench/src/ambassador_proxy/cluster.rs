@@ -149,7 +149,7 @@ fn start_envoy(bench: &Bench, first_node: u16, has_tls: bool) -> Result<Proxy> {
     }
     let listener = json!({"address": address(port), "filter_chains": [{"filters": [filter]}]});
     let config = json!({"static_resources": {"listeners": [listener], "clusters": [cluster]}});
-    write_file(&bench.folder().join("envoy.json"), &config.to_string())?;
+    write_file(&bench.folder().join("envoy.json"), config.to_string())?;
 
     let envoy = Program {
         name: "Envoy",
