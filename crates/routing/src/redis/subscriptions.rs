@@ -57,6 +57,14 @@ impl Subscriber {
         Ok(upstream)
     }
 
+    /// Whether one of the names has a subscription on other connections, because its server has changed since.
+    fn has_any_elsewhere(&self, kind: Channels, names: &[LinkedName]) -> bool {
+        names.iter().any(|(name, connections)| {
+            let mut previous = self.names[kind as usize].get(name).into_iter().flatten();
+            previous.any(|upstream| !connections.contains(upstream))
+        })
+    }
+
     /// Finds the connections for each name, and opens those that are missing.
     fn link_all(
         &mut self,
@@ -155,6 +163,11 @@ fn send_subscriptions(
     let protocol = client.protocol;
     let subscriber = client.session.subscriptions();
     match subscriber.link_all(upstreams, sender, kind, names) {
+        // The previous server would go on sending messages, on a connection that seems unused.
+        Ok(names) if subscriber.has_any_elsewhere(kind, &names) => {
+            fail_by_closing(client, upstreams, seq);
+            return Handled::Done;
+        }
         Ok(names) => new.names = names,
         Err(failure) if failure.is_lost_server() => {
             fail_by_closing(client, upstreams, seq);
