@@ -187,9 +187,9 @@ impl World {
         }
         self.summary.cut_off += 1;
         let is_allowed = peer.was_slow
-            || self.take_counted_cut_off()
             || peer.pool_is_gone
-            || (self.faults && (peer.strict || peer.client.has_partial_answer()));
+            || (self.faults && (peer.strict || peer.client.has_partial_answer()))
+            || self.take_counted_cut_off();
         let wants = &peer.client.wants;
         assert!(
             is_allowed,
