@@ -3,6 +3,8 @@
 //! The text before a placeholder says whether the placeholder is inside a string or a pattern. There, a file name
 //! may have all characters that mean nothing to the language. Everywhere else, the name would be code.
 
+use crate::sqlite;
+
 /// A language whose interpreters get their program as an argument.
 pub(crate) struct Language {
     /// Names of the interpreters, without versions.
@@ -30,6 +32,8 @@ enum ProgramArgument {
     AfterOption(&'static [&'static str]),
     /// The first argument that is neither an option nor the value of one of these options.
     FirstOperand(&'static [&'static str]),
+    /// The operands after the name of a database, as `sqlite3` takes them.
+    AfterDatabase,
 }
 
 /// Whether a placeholder is inside a text or part of the code.
@@ -38,6 +42,7 @@ pub(crate) enum Surroundings {
     /// A string, a pattern or a comment, which ends with this character.
     Text(u8),
     Code,
+    Sqlite(sqlite::Place),
 }
 
 /// A string, a pattern or a comment at the beginning of some code.
@@ -135,17 +140,13 @@ pub(crate) const LANGUAGES: &[Language] = &[
         allows_any_bytes: false,
         variable: "\"$VAR\"",
     },
+    SQL,
     Language {
-        programs: &["psql", "duckdb", "mysql", "mariadb"],
-        program: ProgramArgument::AfterOption(&["c", "e", "command", "execute"]),
-        quotes: "'\"`",
-        sigils: "",
-        patterns: &[],
-        has_slash_patterns: false,
-        comment: "--",
-        allows_any_bytes: false,
-        variable: "",
+        programs: &["duckdb"],
+        program: ProgramArgument::AfterDatabase,
+        ..SQL
     },
+    SQLITE,
     Language {
         programs: &["jq", "gojq", "jaq"],
         program: ProgramArgument::FirstOperand(&["--indent", "-L"]),
@@ -158,6 +159,24 @@ pub(crate) const LANGUAGES: &[Language] = &[
         variable: "env.VAR",
     },
 ];
+
+const SQL: Language = Language {
+    programs: &["psql", "mysql", "mariadb"],
+    program: ProgramArgument::AfterOption(&["c", "e", "command", "execute"]),
+    quotes: "'\"`",
+    sigils: "",
+    patterns: &[],
+    has_slash_patterns: false,
+    comment: "--",
+    allows_any_bytes: false,
+    variable: "",
+};
+
+const SQLITE: Language = Language {
+    programs: &["sqlite"],
+    program: ProgramArgument::AfterDatabase,
+    ..SQL
+};
 
 pub(crate) const AWK: Language = Language {
     programs: &["awk", "gawk", "mawk", "nawk", "original-awk"],
@@ -190,6 +209,7 @@ impl Language {
     pub(crate) fn program_arguments(&self, arguments: &[&str]) -> Vec<usize> {
         let options_with_value = match self.program {
             ProgramArgument::AfterOption(options) => return after_options(arguments, options),
+            ProgramArgument::AfterDatabase => return sqlite::programs(arguments).0,
             ProgramArgument::FirstOperand(options_with_value) => options_with_value,
         };
         if self.is_sed() {
@@ -208,9 +228,25 @@ impl Language {
             .collect()
     }
 
-    /// Whether the program is an operand. The standard input is always data then.
-    pub(crate) fn has_program_operand(&self) -> bool {
-        matches!(self.program, ProgramArgument::FirstOperand(_))
+    /// Whether the program is an operand, which no option marks.
+    pub(crate) fn has_program_operand(&self, arguments: &[&str]) -> bool {
+        match self.program {
+            ProgramArgument::AfterOption(_) => false,
+            ProgramArgument::FirstOperand(_) => true,
+            ProgramArgument::AfterDatabase => !arguments.contains(&"-c"),
+        }
+    }
+
+    /// Whether the standard input is the program.
+    pub(crate) fn reads_program(&self, arguments: &[&str]) -> bool {
+        match self.program {
+            ProgramArgument::AfterOption(_) => {
+                arguments.iter().all(|word| word.starts_with('-'))
+                    && self.program_arguments(arguments).is_empty()
+            }
+            ProgramArgument::FirstOperand(_) => false,
+            ProgramArgument::AfterDatabase => sqlite::programs(arguments).1,
+        }
     }
 
     fn is_sed(&self) -> bool {
@@ -219,6 +255,9 @@ impl Language {
 
     /// Whether a placeholder that follows this code is inside a text or part of the code.
     pub(crate) fn surroundings(&self, code: &[u8]) -> Surroundings {
+        if self.programs == SQLITE.programs {
+            return Surroundings::Sqlite(sqlite::Place::after(code));
+        }
         let mut index = 0;
         while index < code.len() {
             let previous = code[..index].last().copied();
@@ -288,8 +327,10 @@ impl Language {
 
     /// Whether a value means nothing but itself in these surroundings.
     pub(crate) fn allows(&self, value: &[u8], surroundings: Surroundings) -> bool {
-        let Surroundings::Text(end) = surroundings else {
-            return is_inert(value);
+        let end = match surroundings {
+            Surroundings::Text(end) => end,
+            Surroundings::Code => return is_inert(value),
+            Surroundings::Sqlite(place) => return place.allows(value),
         };
         if !self.allows_any_bytes && std::str::from_utf8(value).is_err() {
             return false;

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
-use crate::code::is_inert;
+use crate::code::{Surroundings, is_inert};
 use crate::interpreter::{Reader, readers};
 use crate::shell::{self, Context, Placeholder, Quote, TextByte};
 
@@ -21,6 +21,15 @@ pub struct NameInProgram {
     value: String,
     program: String,
     advice: String,
+    is_sqlite: bool,
+}
+
+impl NameInProgram {
+    /// Whether the program is one for `sqlite3`.
+    #[must_use]
+    pub fn is_sqlite(&self) -> bool {
+        self.is_sqlite
+    }
 }
 
 /// Shell variables `wq1`, `wq2` and so on, which have the values of placeholders.
@@ -89,6 +98,7 @@ fn fill_program(
                 value: String::from_utf8_lossy(value).into_owned(),
                 program: program.to_owned(),
                 advice: advice(&placeholder),
+                is_sqlite: is_sqlite(&placeholder),
                 placeholder: placeholder.name,
             });
         };
@@ -123,6 +133,13 @@ fn placeholders_in(program: &str, reader: Reader, values: Values<'_>) -> Vec<Pla
     placeholders
 }
 
+fn is_sqlite(placeholder: &Placeholder) -> bool {
+    matches!(
+        placeholder.context,
+        Context::Code(_, Surroundings::Sqlite(_))
+    )
+}
+
 pub(crate) fn text_bytes(text: &str) -> Vec<TextByte> {
     let mut bytes = Vec::with_capacity(text.len());
     for (offset, byte) in text.bytes().enumerate() {
@@ -142,6 +159,11 @@ fn replacement(
     program: &str,
     variables: &mut Variables,
 ) -> Option<Vec<u8>> {
+    if let Context::Code(_, Surroundings::Sqlite(place)) = placeholder.context
+        && !place.allows(value)
+    {
+        return None;
+    }
     let is_plain = is_inert(value);
     if is_plain && value.starts_with(b"/") {
         // Ordinary paths need no variable, so that commands can be read in logs.
@@ -244,6 +266,9 @@ fn with_backslashes(text: &[u8], special: &[u8]) -> Vec<u8> {
 
 /// Tells the user how to write the program so that it gets the value safely.
 fn advice(placeholder: &Placeholder) -> String {
+    if is_sqlite(placeholder) {
+        return "let SQLite read the value from the item's file, as in json_extract(readfile('{in}'), '$.COLUMN')".to_owned();
+    }
     let expression = match placeholder.context {
         Context::Code(language, _) => language.variable,
         _ => "\"$VAR\"",

@@ -191,7 +191,7 @@ fn programs_of(words: &[&str], position: usize) -> Vec<(usize, Reader)> {
         return Vec::new();
     };
     // `awk`, `sed` and `jq` need no option before the program, so `grep awk FILE` looks the same.
-    if language.has_program_operand() && !is_command {
+    if language.has_program_operand(arguments) && !is_command {
         return Vec::new();
     }
     let programs = language.program_arguments(arguments).into_iter();
@@ -247,9 +247,9 @@ fn input_reader_at(words: &[&str], position: usize) -> Option<Reader> {
             has_variables: false,
         });
     }
-    let language = language(name).filter(|language| !language.has_program_operand())?;
-    let has_program = operand_count > 0 || !language.program_arguments(arguments).is_empty();
-    (!has_program).then_some(Reader::Code(language))
+    language(name)
+        .filter(|language| language.reads_program(arguments))
+        .map(Reader::Code)
 }
 
 /// Whether the interpreters of a command get the exported variables of the process that starts them.

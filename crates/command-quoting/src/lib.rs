@@ -16,6 +16,7 @@ mod interpreter;
 mod outputs;
 mod parallel;
 mod shell;
+mod sqlite;
 
 pub use fill::{NameInProgram, Values, fill, fill_argument};
 pub use outputs::{has_program, named_outputs, outputs};
