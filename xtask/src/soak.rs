@@ -18,7 +18,7 @@ struct Run {
     cargo: &'static str,
 }
 
-const RUNS: [Run; 19] = [
+const RUNS: [Run; 20] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
@@ -102,6 +102,12 @@ const RUNS: [Run; 19] = [
         repetitions: 1,
         amount: GIGABYTES,
         cargo: "test --release -p workqueue-worker --test it gigabytes",
+    },
+    Run {
+        image: "workqueue-worker",
+        repetitions: 1,
+        amount: ("TEST_SEEDS", "500"),
+        cargo: "test --release -p workqueue-worker --test it reruns::",
     },
     Run {
         image: "ambassador-proxy",

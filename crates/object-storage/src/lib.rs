@@ -9,6 +9,7 @@
 mod client;
 mod config;
 mod credentials_file;
+mod listing;
 mod name;
 mod objects;
 mod parts;

@@ -2,9 +2,10 @@
 //!
 //! A request may take as long as bytes move. Errors say which server was asked, and what a user can do.
 
+use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use object_store::client::{
 use reqwest::{Proxy, Url};
 use telemetry::{Traffic, TrafficKind, TrafficSource};
 
+use crate::listing::Format;
 use crate::problem::{IdleTimeout, NoCredentials, Refusal, TransportError};
 use crate::silence::IdleTimer;
 
@@ -82,6 +84,7 @@ pub struct Counters {
     received: AtomicU64,
     /// Milliseconds for which a request has waited while nothing moved; 0 after each answer.
     silent_ms: AtomicU64,
+    unusable_keys: Mutex<BTreeSet<String>>,
 }
 
 /// A body that counts its bytes when they are sent or received.
@@ -265,7 +268,10 @@ impl HttpService for Service {
 
         let counters = &self.counters;
         counters.requests.fetch_add(1, Ordering::Relaxed);
-        let result = self.send(request).await;
+        let result = match Format::of(request.uri()) {
+            Some(format) => self.list(request, format).await,
+            None => self.send(request).await,
+        };
         let outcome = match &result {
             Ok(_) => &counters.answers,
             Err(_) => &counters.errors,
@@ -276,6 +282,15 @@ impl HttpService for Service {
 }
 
 impl Service {
+    async fn list(&self, request: HttpRequest, format: Format) -> Result<HttpResponse, HttpError> {
+        let (parts, body) = self.send(request).await?.into_parts();
+        let (listing, unusable) = format.filter(&String::from_utf8_lossy(&body.bytes().await?));
+        let keys = self.counters.unusable_keys.lock();
+        keys.unwrap_or_else(PoisonError::into_inner)
+            .extend(unusable);
+        Ok(HttpResponse::from_parts(parts, listing.into()))
+    }
+
     /// Asks the metadata service of a cloud for credentials. It exists only on machines of that cloud.
     async fn ask_metadata(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let Credentials {
@@ -384,6 +399,16 @@ impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for CountingBody<B> 
 // === impl Counters ===
 
 impl Counters {
+    /// The keys that were left out of listings since the last call, because no request can address them.
+    pub fn take_unusable_keys(&self) -> BTreeSet<String> {
+        std::mem::take(
+            &mut self
+                .unusable_keys
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
+    }
+
     /// Where the store is, as messages name it.
     #[must_use]
     pub fn address(&self) -> &str {

@@ -1,9 +1,44 @@
-//! Keeps long numbers in metadata as they were written.
+//! Keeps numbers in metadata as they were written.
 //!
 //! A JSON reader turns `12345678901234567890123` into `1.2345678901234568e22`. Ids of other systems look
-//! like this, so such numbers are stored as texts.
+//! like this, so such numbers are stored as texts. Other numbers, such as `3.10`, keep their type, and their
+//! spelling is stored beside them.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::Meta;
+
+/// Member of the metadata with the original text of the values that a JSON writer would spell differently.
+pub const SPELLING: &str = "_spelling";
+
+/// Adds [`SPELLING`] to the metadata that was read from the object `json`, if any value needs it.
+pub fn keep_spelling(meta: &mut Meta, json: &str) {
+    let is_respelled = |number: &[u8]| {
+        let value = serde_json::from_slice::<Value>(number);
+        value.is_ok_and(|value| value.to_string().as_bytes() != number) && !loses_digits(number)
+    };
+    let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
+    let mut spelling = Meta::new();
+    for (name, raw) in members {
+        if let Cow::Owned(_) = quote_numbers(raw.get().as_bytes(), is_respelled) {
+            spelling.insert(name, raw.get().into());
+        }
+    }
+    if !spelling.is_empty() {
+        meta.entry(SPELLING).or_insert(spelling.into());
+    }
+}
+
+/// The original text of a value, unless a later stage has changed the value.
+pub(crate) fn spelling<'a>(meta: &'a Meta, name: &str) -> Option<&'a str> {
+    let text = meta.get(SPELLING)?.get(name)?.as_str()?;
+    let value: Value = serde_json::from_slice(&quote_long_numbers(text.as_bytes())).ok()?;
+    (meta.get(name) == Some(&value)).then_some(text)
+}
 
 /// Puts quotation marks around numbers in a JSON text that have more digits than a number of 64 bits can
 /// keep. Everything else stays as it is, also if the text is not valid JSON.
@@ -11,6 +46,12 @@ use std::borrow::Cow;
 pub fn quote_long_numbers(json: &[u8]) -> Cow<'_, [u8]> {
     /// Every decimal number with fewer digits fits a 64-bit floating-point number.
     const DIGITS_SAFE: usize = 15;
+    quote_numbers(json, |number| {
+        number.len() > DIGITS_SAFE && loses_digits(number)
+    })
+}
+
+fn quote_numbers(json: &[u8], is_chosen: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
     let mut quoted = Vec::new();
     let mut copied = 0;
     let mut at = 0;
@@ -22,7 +63,7 @@ pub fn quote_long_numbers(json: &[u8]) -> Cow<'_, [u8]> {
                     |byte: &&u8| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
                 let length = json[at..].iter().take_while(is_part).count();
                 let number = &json[at..at + length];
-                if length > DIGITS_SAFE && loses_digits(number) {
+                if is_chosen(number) {
                     quoted.extend(&json[copied..at]);
                     quoted.push(b'"');
                     quoted.extend(number);

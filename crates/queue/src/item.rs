@@ -94,6 +94,9 @@ pub struct Item {
     /// Whether the queue remembers the id after it has removed the item.
     #[serde(default, skip_serializing_if = "is_false")]
     pub remember: bool,
+    /// Orders the item among the versions of its input. Only set if it was submitted with a `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
 
     /// Current state.
     pub state: State,
@@ -143,13 +146,19 @@ pub struct Item {
     /// Processor time and memory of the attempt that succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
-    /// Version of the stage that has made the outputs. It changes when the stage has another command, or
+    /// Version of the stage that has run the last attempt. It changes when the stage has another command, or
     /// when its outputs go to other stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub made_by: String,
     /// Output files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<File>,
+    /// Sequence number of the publication of the outputs. Only set for stages with `replace: true`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub publication: u64,
+    /// Names of the published files, if later stages have taken some of them out of `outputs`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub published: Vec<String>,
     /// Keys of blobs with the whole output of the last attempts. Only stages with `logs: keep` have
     /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -157,6 +166,15 @@ pub struct Item {
     /// The last failed attempts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attempts: Vec<Failure>,
+}
+
+/// Where an input came from, and when it was last submitted.
+#[derive(Clone, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+pub struct Origin {
+    /// Identifies the file, object or table.
+    pub source: String,
+    /// A later submission has a higher number.
+    pub sequence: u64,
 }
 
 /// Part of a `join` or `reduce`: the files that one item has contributed.
@@ -243,8 +261,8 @@ pub struct Run {
     pub created_ms: u64,
     /// When one of its items last ended, in milliseconds since 1970.
     pub changed_ms: u64,
-    /// Number of submitted items, without those that the queue knew already. 0 if an earlier version
-    /// began the submission.
+    /// Number of submitted items, without known ones that stay in another submission. 0 if an
+    /// earlier version began the submission.
     #[serde(default)]
     pub submitted: u64,
     /// Number of files that no route of a `split` stage has taken.
@@ -253,6 +271,9 @@ pub struct Run {
     /// Whether `notify` was told that the submission has ended.
     #[serde(default, skip_serializing_if = "is_false")]
     pub notified: bool,
+    /// Whether a later submission has taken over or replaced inputs of this one. Its `reduce` stages are cancelled.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub superseded: bool,
 }
 
 /// State of a `join` or `reduce` that collects the parts of a submitted item or of a submission.
@@ -330,6 +351,15 @@ fn is_false(truth: &bool) -> bool {
 // === impl Run ===
 
 impl Run {
+    /// Number of the submission's items that are counted together with those in this state.
+    pub(crate) fn count(&mut self, state: State) -> &mut u64 {
+        if state.is_final() {
+            self.ended(state)
+        } else {
+            &mut self.left
+        }
+    }
+
     /// Number of the submission's items that ended in this state.
     pub(crate) fn ended(&mut self, state: State) -> &mut u64 {
         match state {

@@ -12,6 +12,7 @@
 //! clock that advances with each of its items, and the lowest clock is next. A flood of items with one
 //! key cannot delay the others.
 
+mod adoption;
 pub mod ask;
 mod causes;
 mod claim;
@@ -24,11 +25,13 @@ mod key;
 mod known;
 mod message;
 mod order;
+mod publications;
 mod remembered;
 mod report;
 mod requeue;
 mod select;
 mod status;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +47,8 @@ pub use key::is_item;
 pub use known::IDS_MAX;
 pub use message::{
     Again, Beat, Changed, Checked, Claim, Claimed, Collected, Held, Known, KnownItem, Leftover,
-    Leftovers, Outcome, Page, Pause, Receipt, Reply, Report, ScaleQuery, Submission, Submitted,
+    Leftovers, Outcome, Page, Pause, PlannedOutput, Receipt, Reply, Report, ScaleQuery, Submission,
+    Submitted, Version,
 };
 pub use select::{Choice, NamedRun, RunList};
 pub use status::{Scale, StageStatus, Status};
@@ -183,6 +187,8 @@ struct Lease {
     /// The record of the item.
     item: Item,
     progress: String,
+    /// Whether the worker was allowed to publish.
+    is_publishing: bool,
 }
 
 /// The queue with its records and the time, while it handles requests.
@@ -381,7 +387,7 @@ impl Queue {
                 Ok(Reply::Items(Page { items, next: None }))
             }
             Request::Beat(beats) => Ok(Reply::Held(Held {
-                held: transaction.beat(beats),
+                held: transaction.beat(beats)?,
             })),
             Request::Report(reports) => {
                 let mut held = Vec::with_capacity(reports.len());
@@ -524,6 +530,7 @@ impl Queue {
             stage,
             item,
             progress: String::new(),
+            is_publishing: false,
         };
         self.extend(lease, now);
     }
@@ -655,6 +662,23 @@ impl Transaction<'_> {
         Ok(self.queue.runs.get_mut(name))
     }
 
+    /// Stores an item whose state and position have not changed.
+    fn update(&mut self, item: &Item) -> Result<()> {
+        if let Some(lease) = self.queue.leases.by_id.get_mut(&item.id) {
+            lease.item = Item {
+                publication: lease.item.publication,
+                ..item.clone()
+            };
+        }
+        write(self.records, &key::item(&item.id), item)
+    }
+
+    /// A number that is higher than all earlier ones.
+    fn next_sequence(&mut self) -> u64 {
+        self.queue.summary.next += 1;
+        self.queue.summary.next
+    }
+
     fn number(&self, stage: usize) -> u16 {
         self.queue.numbers[stage]
     }
@@ -706,11 +730,15 @@ impl Transaction<'_> {
         if state == State::Dead {
             self.notify_of_dead(item)?;
         }
+        // The pipeline may change while a command runs.
+        let has_version = item.state == State::Leased && !item.made_by.is_empty();
+        if state == State::Leased || (state == State::Done && !has_version) {
+            item.made_by.clone_from(&self.queue.versions[stage]);
+        }
         item.state = state;
         item.order = order;
         item.changed_ms = self.now;
         if state == State::Done {
-            item.made_by.clone_from(&self.queue.versions[stage]);
             self.stage_record(stage).count_version(item);
         }
         self.stage_record(stage).counts[state as usize] += 1;

@@ -345,6 +345,12 @@ impl Pipeline {
 // === impl Stage ===
 
 impl Stage {
+    /// Whether the stage publishes files, and may overwrite earlier ones.
+    #[must_use]
+    pub fn replaces(&self) -> bool {
+        (self.run.as_ref()).is_some_and(|run| run.replace && run.publish.is_some())
+    }
+
     /// Whether the stage is a `reduce`, which collects the files of a whole submission.
     #[must_use]
     pub fn collects_runs(&self) -> bool {
@@ -404,7 +410,9 @@ pub fn text(meta: &Meta, name: &str) -> String {
     match meta.get(name) {
         None => String::new(),
         Some(serde_json::Value::String(text)) => text.clone(),
-        Some(other) => other.to_string(),
+        Some(other) => {
+            crate::exact::spelling(meta, name).map_or_else(|| other.to_string(), str::to_owned)
+        }
     }
 }
 

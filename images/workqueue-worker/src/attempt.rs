@@ -10,7 +10,7 @@ mod partial;
 mod publish;
 mod sync_group;
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -22,7 +22,7 @@ use anyhow::{Context, Result, bail, ensure};
 use command_quoting::NameInProgram;
 use management::duration::{self, millis};
 use queue::name::{decoded, is_inside, numbered};
-use queue::pipeline::{self, ExitMeaning, Mode, Run, Stage};
+use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
 use queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
 use rustix::io::Errno;
 use serde_json::{Value, json};
@@ -109,6 +109,8 @@ pub(crate) struct Finished {
     /// Set by the watcher if the output of the command could not be passed on. The item then goes back to
     /// the queue, with this as the reason.
     pub(crate) lost_output: OnceCell<String>,
+    /// Set by the watcher if no further command may start.
+    pub(crate) halts_worker: Cell<bool>,
 }
 
 /// Result of an attempt, from which the next state of its item follows.
@@ -184,6 +186,7 @@ impl Attempt<'_> {
             took,
             worker_error,
             lost_output: OnceCell::new(),
+            halts_worker: Cell::new(false),
         }
     }
 
@@ -356,7 +359,10 @@ impl Attempt<'_> {
         let files = &self.item.files;
         let mut inputs = Vec::with_capacity(files.len());
         for (index, file) in files.iter().enumerate() {
+            // A join or `reduce` needs a folder with exactly its own inputs.
             if self.run.replace
+                && files.len() == 1
+                && self.stage.kind == Kind::Run
                 && let Content::Path(original) = &file.content
             {
                 // The command reads the file in its own place, as that of `run --each` always does.
@@ -511,7 +517,12 @@ fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
         // Another attempt would make the same file.
         AttemptResult::Failed(text, Verdict::Dead)
     } else {
-        AttemptResult::Failed(format!("saving the outputs failed: {text}"), Verdict::Retry)
+        let verdict = if error.is::<publish::Conflict>() {
+            Verdict::Dead
+        } else {
+            Verdict::Retry
+        };
+        AttemptResult::Failed(format!("saving the outputs failed: {text}"), verdict)
     }
 }
 

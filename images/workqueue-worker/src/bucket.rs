@@ -2,13 +2,15 @@
 //!
 //! Unlike blobs, these objects keep their names, and the queue never removes them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Error, Result};
+use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 use futures_util::TryStreamExt;
 use management::secret::redact_one;
 use management::settings::ProcessEnvironment;
-use object_storage::{Problem, ProblemKind, StoreConfig};
+use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt};
 
@@ -18,6 +20,7 @@ pub(crate) const URLS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CO
 /// A bucket, and a prefix in it.
 pub(crate) struct Bucket {
     pub(crate) store: Arc<dyn ObjectStore>,
+    counters: Arc<Counters>,
     prefix: Key,
     /// The URL without the prefix.
     root: String,
@@ -29,6 +32,20 @@ pub(crate) fn is_url(text: &str) -> bool {
     scheme.is_some_and(|scheme| {
         !scheme.is_empty() && scheme.chars().all(|c| c.is_ascii_alphanumeric())
     })
+}
+
+/// Refuses a URL where only a local path works.
+pub(crate) fn local_path() -> ValueParser {
+    ValueParser::new(PathBufValueParser::new().try_map(refuse_url))
+}
+
+fn refuse_url(path: PathBuf) -> Result<PathBuf, &'static str> {
+    if path.to_str().is_some_and(is_url) {
+        return Err(
+            "expected a local path, not a URL; for buckets, use `submit s3://…` and a stage with `publish: s3://…`",
+        );
+    }
+    Ok(path)
 }
 
 /// Reads the URL of a bucket. Server and credentials come from the environment.
@@ -45,10 +62,11 @@ impl Bucket {
     pub(crate) fn open(url: &str) -> Result<Self> {
         let (config, prefix) = parse(url)
             .with_context(|| format!("invalid URL {}: expected {URLS}", redact_one(url)))?;
-        let (store, _) = object_storage::connect(&config)?;
+        let (store, counters) = object_storage::connect(&config)?;
         let root = format!("{}://{}", config.scheme, config.place);
         Ok(Self {
             store,
+            counters,
             prefix,
             root,
         })
@@ -66,17 +84,22 @@ impl Bucket {
     /// The object that the URL names, or else all objects below it. Each comes with its name below the prefix.
     pub(crate) async fn files(&self) -> Result<Vec<(String, ObjectMeta)>> {
         let list = async || Ok(self.store.list(Some(&self.prefix)).try_collect().await?);
-        let mut objects: Vec<ObjectMeta> = with_retries(list).await?;
+        let mut objects: Vec<ObjectMeta> = match with_retries(list).await {
+            Ok(objects) => objects,
+            Err(error)
+                if error
+                    .downcast_ref()
+                    .is_some_and(StoreError::may_answer_later) =>
+            {
+                return Err(error);
+            }
+            // To read one object needs no permission to list the bucket.
+            Err(error) => return Ok(vec![self.named_object().await.ok().flatten().ok_or(error)?]),
+        };
         objects.retain(|object| object.location != self.prefix);
         objects.sort_by(|a, b| a.location.cmp(&b.location));
-        if objects.is_empty()
-            && let Some(name) = self.prefix.filename()
-        {
-            let object = self.head(&self.prefix).await?;
-            return Ok(object
-                .map(|object| (name.to_owned(), object))
-                .into_iter()
-                .collect());
+        if objects.is_empty() {
+            return Ok(Vec::from_iter(self.named_object().await?));
         }
 
         let mut files = Vec::with_capacity(objects.len());
@@ -89,6 +112,30 @@ impl Bucket {
             files.push((name.to_owned(), object.clone()));
         }
         Ok(files)
+    }
+
+    async fn named_object(&self) -> Result<Option<(String, ObjectMeta)>> {
+        let Some(name) = self.prefix.filename() else {
+            return Ok(None);
+        };
+        Ok(self
+            .head(&self.prefix)
+            .await?
+            .map(|object| (name.to_owned(), object)))
+    }
+
+    /// The objects that [`Bucket::files`] has left out because of their keys, each as its name and its URL.
+    pub(crate) fn unusable_files(&self) -> Vec<(String, String)> {
+        let describe = |key: String| {
+            let name = key.strip_prefix(self.prefix.as_ref()).unwrap_or(&key);
+            let url = format!("{}/{}", self.root, key.escape_debug());
+            (name.trim_start_matches('/').to_owned(), url)
+        };
+        self.counters
+            .take_unusable_keys()
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 
     /// Web consoles create a folder as an empty object whose name ends with `/`. Lists have the name without it.

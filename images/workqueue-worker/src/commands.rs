@@ -7,6 +7,7 @@ mod inputs;
 mod sources;
 mod submit;
 mod transfer;
+mod versions;
 mod wait;
 mod watch;
 

@@ -3,25 +3,24 @@
 //! The queue is in the folder of the outputs, so a second call continues where the first one ended.
 
 mod display;
+pub(crate) mod earlier;
 mod joblog;
 mod owners;
+mod plan;
 mod results;
 mod rows;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf, absolute};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, Mutex};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
-use command_quoting::NameInProgram;
 use management::lock;
 use queue::name::{decoded, encoded, hash};
 use queue::notify::{Event, Target};
@@ -31,23 +30,19 @@ use queue::{Content, Failure, File, Item, Outcome, Submitted, Verdict};
 pub(crate) use self::display::{Counts, Display};
 use self::joblog::JobLog;
 pub(crate) use self::owners::EachSource;
+pub(crate) use self::plan::Planned;
 use self::results::NamedOutputs;
 use crate::attempt::{Finished, ItemPaths};
 use crate::notify::send_with_retries;
 use crate::outcome::RunOutcome;
 use crate::print;
 use crate::rows::Row;
-use crate::walk::{self, FileFilter, FoundFile, Skipped, walk};
+use crate::walk::{self, FileFilter};
 
 /// The only stage.
 const STAGE: &str = "each";
 /// The folder of the queue, in the folder of the outputs.
 pub(crate) const STATE: &str = walk::STATE_FOLDER;
-/// A file that has not changed for this time is complete.
-const AT_REST: Duration = Duration::from_secs(1);
-/// Longest name in the id of an item. The queue accepts ids of up to 1024 bytes, and 17 of them are for the
-/// version of the file.
-const NAME_IN_ID_BYTES_MAX: usize = 1024 - 17;
 
 /// A call of `run --each`, with its folders and its command.
 pub(crate) struct Each {
@@ -59,6 +54,8 @@ pub(crate) struct Each {
     command: Vec<String>,
     retry: Retry,
     only_missing: bool,
+    /// Whether inputs run although they are done.
+    again: bool,
     /// Number of files that may be given up before the run stops.
     pub(crate) halt: Option<u64>,
     pub(crate) dry_run: bool,
@@ -67,20 +64,21 @@ pub(crate) struct Each {
     notify: Option<Target>,
     pub(crate) display: Display,
     /// Ids of all files that the last look at the folder has found.
-    known: Mutex<BTreeSet<String>>,
+    known: Mutex<BTreeSet<Arc<str>>>,
+    progress: Mutex<Progress>,
     /// Some files or folders could not be read.
     has_unreadable: AtomicBool,
     /// The output of a command could not be passed on, so no more commands are started.
     has_lost_output: AtomicBool,
 }
 
-/// One file of the input.
-pub(crate) struct Planned {
-    pub(crate) submitted: Submitted,
-    outputs: NamedOutputs,
-    pub(crate) path: PathBuf,
-    /// The file has not changed for a while, so no other program is writing it.
-    pub(crate) at_rest: bool,
+/// The work of this call, without that of earlier calls.
+#[derive(Default)]
+struct Progress {
+    /// Hashes of the ids of the items whose last attempt has ended.
+    ran: BTreeSet<u64>,
+    dead: u64,
+    skipped: usize,
 }
 
 // === impl Each ===
@@ -134,12 +132,14 @@ impl Each {
                 ..Retry::default()
             },
             only_missing: matches.get_flag("only-missing"),
+            again: matches.get_flag("again"),
             halt: matches.get_one("halt").copied(),
             dry_run,
             joblog: joblog.transpose()?,
             notify: matches.get_one("notify").cloned(),
             display,
             known: Mutex::default(),
+            progress: Mutex::default(),
             has_unreadable: AtomicBool::new(false),
             has_lost_output: AtomicBool::new(false),
         }))
@@ -165,154 +165,6 @@ impl Each {
         Pipeline::new(STAGE, vec![stage])
     }
 
-    /// Finds all files that are to be processed, in the order of their names.
-    ///
-    /// # Errors
-    /// The folder cannot be read, or two files would have the same output.
-    pub(crate) fn plan(&self) -> Result<Vec<Planned>> {
-        let mut planned = match &self.rows {
-            Some(rows) => self.plan_rows(rows)?,
-            None => self.plan_folder()?,
-        };
-        let mut inputs_by_output = BTreeMap::new();
-        for file in &planned {
-            self.refuse_same_output(file, &mut inputs_by_output)?;
-        }
-        if self.only_missing {
-            let existing = results::existing(planned.iter().map(|file| &file.outputs));
-            planned.retain(|file| !file.outputs.are_among(&existing));
-        }
-        Ok(planned)
-    }
-
-    fn plan_folder(&self) -> Result<Vec<Planned>> {
-        let found = walk(&self.input, &self.filter, &[&self.output])
-            .with_context(|| format!("reading the folder {} failed", self.input.display()))?;
-        walk::print_skipped(&found.skipped);
-        if found.files.is_empty() && self.filter.has_include() {
-            let input = self.input.display();
-            self.display
-                .message(&format!("no file in {input} matches --include"));
-        }
-        let has_errors = found.skipped.iter().any(Skipped::is_error);
-        self.has_unreadable.store(has_errors, Ordering::Relaxed);
-
-        found
-            .files
-            .into_iter()
-            .map(|file| self.plan_file(file))
-            .collect()
-    }
-
-    /// Describes a file again that was being written before. There is no value if the file is gone.
-    pub(crate) fn plan_again(&self, planned: Planned) -> Result<Option<Planned>> {
-        let Ok(metadata) = fs::metadata(&planned.path) else {
-            return Ok(None);
-        };
-        let name = planned.path.strip_prefix(&self.input);
-        let name = name.unwrap_or(&planned.path).to_owned();
-        self.plan_file(FoundFile {
-            path: planned.path,
-            name,
-            metadata,
-        })
-        .map(Some)
-    }
-
-    fn plan_file(&self, file: FoundFile) -> Result<Planned> {
-        let FoundFile {
-            path,
-            name,
-            metadata,
-        } = file;
-        let name = encoded(name.as_os_str().as_bytes());
-        let (seconds, nanoseconds) = (metadata.mtime(), metadata.mtime_nsec());
-        // Another command makes other outputs.
-        let version = format!(
-            "{seconds} {nanoseconds} {} {:?}",
-            metadata.len(),
-            self.command
-        );
-        let submitted = Submitted {
-            id: item_id(&name, &version),
-            files: vec![File {
-                name,
-                size: metadata.len(),
-                content: Content::Path(encoded(path.as_os_str().as_bytes())),
-                ..File::default()
-            }],
-            ..Submitted::default()
-        };
-        lock(&self.known).insert(submitted.id.clone());
-
-        let outputs = self.with_paths(&submitted, &path, |item_paths| {
-            NamedOutputs::new(&self.command, item_paths)
-        });
-        // A modification time in the future says nothing.
-        let is_old = |at: SystemTime| at.elapsed().map_or(true, |age| age >= AT_REST);
-        Ok(Planned {
-            submitted,
-            outputs,
-            path,
-            at_rest: metadata.modified().is_ok_and(is_old),
-        })
-    }
-
-    /// Fails if an earlier file has the same output.
-    fn refuse_same_output(
-        &self,
-        file: &Planned,
-        inputs_by_output: &mut BTreeMap<Vec<PathBuf>, PathBuf>,
-    ) -> Result<()> {
-        let path = &file.path;
-        let command = self.filled(&file.submitted, path).with_context(|| {
-            format!(
-                "nothing was run, because the command is not safe with the name of the file {}",
-                path.display()
-            )
-        })?;
-        let arguments = self.output_arguments(&command).into_iter();
-        let together = self.with_paths(&file.submitted, path, |item_paths| {
-            item_paths.outputs(&self.command)
-        });
-        for outputs in arguments.map(|output| vec![output]).chain(together) {
-            let output = outputs.last().cloned().unwrap_or_default();
-            if let Some(other) = inputs_by_output.insert(outputs, path.clone())
-                && other != *path
-            {
-                bail!(
-                    "nothing was run: {} and {} would both become {}; {}",
-                    other.display(),
-                    path.display(),
-                    output.display(),
-                    self.advice_for_names()
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Says how to write the command so that `a.png` and `a.jpg` have different outputs.
-    fn advice_for_names(&self) -> String {
-        const WITHOUT_EXTENSION: &str = "{out.}";
-        let arguments = self.command.iter();
-        let output = arguments.filter_map(|word| Some(&word[word.find(WITHOUT_EXTENSION)?..]));
-        let output = output
-            .map(|text| {
-                text.split([' ', '\'', '"', ';', '|', '&', ')', '\n'])
-                    .next()
-            })
-            .find(|text| text.is_some_and(|text| text != WITHOUT_EXTENSION));
-        match output.flatten() {
-            Some(output) => {
-                let longer = output.replace(WITHOUT_EXTENSION, "{out}");
-                format!("write {longer} instead of {output} to get different names")
-            }
-            None => "put the new extension after {out}, as in {out}.jpg, to get different names"
-                .to_owned(),
-        }
-    }
-
     /// Whether files may be missing because a part of the input cannot be read.
     pub(crate) fn has_unreadable(&self) -> bool {
         self.has_unreadable.load(Ordering::Relaxed)
@@ -324,8 +176,38 @@ impl Each {
     }
 
     /// Ids of all files that the last look at the folder has found, also of those that are left out.
-    fn known_ids(&self) -> BTreeSet<String> {
+    fn known_ids(&self) -> BTreeSet<Arc<str>> {
         lock(&self.known).clone()
+    }
+
+    /// Whether the limit of `--halt` is reached.
+    pub(crate) fn is_halted(&self) -> bool {
+        self.halt
+            .is_some_and(|halt| lock(&self.progress).dead >= halt)
+    }
+
+    /// Whether this call has run the item to its end.
+    pub(crate) fn has_run(&self, item: &Item) -> bool {
+        lock(&self.progress).ran.contains(&hash(&item.id))
+    }
+
+    /// Whether the item has used up its attempts after crashes.
+    pub(crate) fn keeps_crashing(&self, item: &Item) -> bool {
+        item.crashes >= self.retry.crashes
+    }
+
+    pub(crate) fn count_skipped(&self, count: usize) {
+        lock(&self.progress).skipped += count;
+    }
+
+    /// Prints how many items ran in this call, and how many were skipped.
+    pub(crate) fn print_summary(&self) {
+        let progress = lock(&self.progress);
+        let mut text = format!("{} ran, {} skipped", progress.ran.len(), progress.skipped);
+        if progress.skipped > 0 && !self.only_missing {
+            text.push_str(" (already done; add --again to run them again)");
+        }
+        self.display.message(&text);
     }
 
     /// Calls `use_places` with the names in braces of a file, as if its outputs were made in their final
@@ -356,22 +238,6 @@ impl Each {
         })
     }
 
-    /// The command of a file.
-    fn filled(&self, submitted: &Submitted, path: &Path) -> Result<Vec<OsString>, NameInProgram> {
-        self.with_paths(submitted, path, |item_paths| {
-            item_paths.command(&self.command)
-        })
-    }
-
-    /// The arguments that are paths of outputs.
-    fn output_arguments(&self, filled: &[OsString]) -> Vec<PathBuf> {
-        let words = self.command.iter().zip(filled);
-        words
-            .filter(|(word, path)| word.starts_with("{out") && *path != self.output.as_os_str())
-            .map(|(_, path)| path.into())
-            .collect()
-    }
-
     /// Sends the notification for which `--notify` asks.
     pub(crate) async fn notify(&self, outcome: &RunOutcome) {
         let Some(target) = &self.notify else { return };
@@ -395,7 +261,7 @@ impl Each {
 
     /// Prints the command of a file.
     pub(crate) fn show(&self, planned: &Planned) -> io::Result<()> {
-        let command = self.shown(&planned.submitted, &planned.path);
+        let command = self.shown(&self.submitted(planned), &self.path(planned));
         print::result(command)
     }
 
@@ -412,7 +278,7 @@ impl Each {
     }
 
     fn shown_for_file(&self, submitted: &Submitted, path: &Path) -> String {
-        // Files whose commands cannot be filled are refused before.
+        // A command that cannot be filled never runs.
         let words = self.with_paths(submitted, path, |item_paths| {
             item_paths.command(&self.command).unwrap_or_default()
         });
@@ -431,6 +297,13 @@ impl Each {
             Outcome::Failed(failure) => !self.is_tried_again(item, failure),
             Outcome::Released => false,
         };
+        if has_result {
+            let mut progress = lock(&self.progress);
+            progress.ran.insert(hash(&item.id));
+            progress.dead += u64::from(matches!(finished.outcome, Outcome::Failed(_)));
+        }
+        finished.halts_worker.set(self.is_halted());
+
         if let Some(streams) = &finished.streams
             // The next attempt prints the same again.
             && let Err(error) = self.display.pass_on(streams, has_result)
@@ -496,12 +369,14 @@ impl Each {
         }
     }
 
-    /// Whether a file that was processed by an earlier call needs its command again, because outputs are
-    /// missing. `made` are the outputs of the earlier call.
-    pub(crate) fn is_missing(&self, planned: &Planned, made: &[File]) -> bool {
+    /// Whether a file that was processed by an earlier call needs its command again, because of `--again` or
+    /// because outputs are missing. `made` are the outputs of the earlier call.
+    pub(crate) fn needs_rerun(&self, planned: &Planned, made: &[File]) -> bool {
         let made = self.paths_of(made);
         let is_gone = |path: &PathBuf| path.symlink_metadata().is_err();
-        made.iter().any(is_gone) || !planned.outputs.missing(&made).is_empty()
+        self.again
+            || made.iter().any(is_gone)
+            || !self.named_outputs(planned).missing(&made).is_empty()
     }
 
     /// Where the outputs of an item are, also if the folder was moved since they were made.
@@ -513,29 +388,10 @@ impl Each {
     }
 }
 
-// === impl Planned ===
-
-impl Planned {
-    pub(crate) fn file_name(&self) -> String {
-        let name = self.path.file_name().unwrap_or_default();
-        name.to_string_lossy().into_owned()
-    }
-}
-
 /// A folder without links in its path. One that does not exist yet has none.
 fn resolved(folder: Option<&PathBuf>) -> io::Result<PathBuf> {
     let folder = folder.map_or(Path::new("."), PathBuf::as_path);
     fs::canonicalize(folder).or_else(|_| absolute(folder))
-}
-
-/// Id of a file in a certain version. Long names are replaced by a hash.
-fn item_id(name: &str, version: &str) -> String {
-    let version = hash(version);
-    if name.len() <= NAME_IN_ID_BYTES_MAX {
-        return format!("{name}@{version:016x}");
-    }
-    let start = name.floor_char_boundary(NAME_IN_ID_BYTES_MAX - 20);
-    format!("{}~{:016x}@{version:016x}", &name[..start], hash(name))
 }
 
 fn submitted(item: &Item) -> Submitted {

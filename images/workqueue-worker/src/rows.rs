@@ -3,22 +3,24 @@
 //! An item has its row twice: as metadata, which commands use as `{meta.COLUMN}`, and as a small file. Name and id
 //! come from the content, so the other rows stay known when rows are added, removed or sorted.
 
+mod cells;
 mod table;
 #[cfg(test)]
 mod tests;
 mod text;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
 use encoding_rs::Encoding;
 use queue::Meta;
-use queue::exact::quote_long_numbers;
+use queue::exact::{SPELLING, keep_spelling, quote_long_numbers};
 use queue::name::{encoded, hash, is_inside};
 use serde_json::Value;
 
@@ -31,7 +33,7 @@ const READABLE_CHARS_MAX: usize = 40;
 /// Longest name that file systems allow.
 const NAME_BYTES_MAX: usize = 255;
 
-#[derive(Clone, Copy, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Format {
     Lines,
     Csv,
@@ -46,18 +48,31 @@ pub(crate) struct RowReader {
     /// Value of `--name`.
     name_template: Option<String>,
     rows: Vec<Row>,
-    /// For each name: where its first row is, and how many rows have it.
-    names: BTreeMap<String, (String, u64)>,
+    /// For each name: the index of its first row, and how many rows have it.
+    names: HashMap<String, (usize, u64)>,
+}
+
+/// A file with rows.
+#[derive(Debug)]
+pub(crate) struct Table {
+    /// The name in messages.
+    label: String,
+    /// The absolute path or the URL. Empty for a pipe.
+    pub(crate) source: String,
+    format: Format,
 }
 
 /// A line or row that becomes an item.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Row {
     /// Encoded file name that no other row of the call has.
     pub(crate) name: String,
+    /// The name with numbers as a JSON writer spells them, if that differs. Stored ids have this form.
+    normalized_name: Option<Box<str>>,
     /// Content of the item's file: the line, or the row as a JSON object.
     pub(crate) text: String,
-    pub(crate) meta: Meta,
+    pub(crate) table: Arc<Table>,
+    line: usize,
 }
 
 /// A row as it stands in a file.
@@ -74,9 +89,7 @@ struct Record {
 pub(crate) fn with_flags(command: Command) -> Command {
     let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
     let format = |name, help| flag(name, help).action(ArgAction::SetTrue);
-    let formats = ArgGroup::new("rows")
-        .args(["lines", "csv", "jsonl"])
-        .conflicts_with_all(["include", "exclude"]);
+    let formats = ArgGroup::new("rows").args(["lines", "csv", "jsonl"]);
     command.group(formats).args([
         format("lines", "Make an item of each line of the file, or of standard input for `-`. Commands get the line as {meta.line}"),
         format("csv", "Make an item of each row of a CSV file whose first row names the columns. Commands get them as {meta.COLUMN}"),
@@ -115,7 +128,7 @@ impl RowReader {
             encoding: matches.get_one("encoding").copied(),
             name_template: matches.get_one("name").cloned(),
             rows: Vec::new(),
-            names: BTreeMap::new(),
+            names: HashMap::new(),
         })
     }
 
@@ -126,68 +139,86 @@ impl RowReader {
             io::stdin()
                 .read_to_end(&mut bytes)
                 .context("reading rows from standard input failed")?;
-            return self.add("standard input", &bytes);
+            return self.add("standard input", "", &bytes);
         }
         let file = path.display().to_string();
         let bytes =
             std::fs::read(path).with_context(|| format!("reading rows from {file} failed"))?;
-        self.add(&file, &bytes)
+        let source = std::fs::canonicalize(path).unwrap_or_default();
+        self.add(&file, &source.to_string_lossy(), &bytes)
     }
 
-    /// Adds the rows of the content of a file. Messages call the file `file`.
-    pub(crate) fn add(&mut self, file: &str, bytes: &[u8]) -> Result<()> {
-        let records = self.records(bytes).with_context(|| file.to_owned())?;
-        for record in records {
-            let place = format!("{file}: line {}", record.line);
-            let name = self.name(&record, &place).with_context(|| place.clone())?;
-            ensure!(
-                record.text.len() <= ROW_BYTES_MAX,
-                "{place} has more than 64 KiB; put such texts into files of their own"
-            );
-            self.rows.push(Row {
-                name,
-                text: record.text,
-                meta: record.meta,
-            });
-        }
-        Ok(())
+    /// Adds the rows of the content of a file. Messages call the file `label`.
+    pub(crate) fn add(&mut self, label: &str, source: &str, bytes: &[u8]) -> Result<()> {
+        let table = Arc::new(Table {
+            label: label.to_owned(),
+            source: source.to_owned(),
+            format: self.format,
+        });
+        self.add_table(&table, bytes)
+            .with_context(|| label.to_owned())
     }
 
     pub(crate) fn into_rows(self) -> Vec<Row> {
         self.rows
     }
 
-    fn records(&self, bytes: &[u8]) -> Result<Vec<Record>> {
+    fn add_table(&mut self, table: &Arc<Table>, bytes: &[u8]) -> Result<()> {
         let text = text::decode(bytes, self.encoding)?;
-        let lines = (1..).zip(text.lines());
-        let lines = lines.filter(|(_, line)| !line.trim().is_empty());
-        match self.format {
-            Format::Csv => table::read(&text, self.delimiter),
-            Format::Lines => Ok(lines
-                .map(|(number, line)| Record::of_line(number, line))
-                .collect()),
-            Format::JsonLines => lines
-                .map(|(number, line)| Record::of_json(number, line))
-                .collect(),
+        if self.format == Format::Csv {
+            return table::read(&text, self.delimiter, |record| self.add_row(table, record));
         }
+        let lines = (1..).zip(text.lines());
+        for (number, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
+            let record = match self.format {
+                Format::Lines => Record::of_line(number, line),
+                _ => Record::of_json(number, line)?,
+            };
+            self.add_row(table, record)?;
+        }
+        Ok(())
+    }
+
+    fn add_row(&mut self, table: &Arc<Table>, mut record: Record) -> Result<()> {
+        let line = record.line;
+        let name = self.name(&record).with_context(|| format!("line {line}"))?;
+        ensure!(
+            record.text.len() <= ROW_BYTES_MAX,
+            "line {line} has more than 64 KiB; put such texts into files of their own"
+        );
+
+        let has_spelling = record.meta.remove(SPELLING).is_some();
+        let template = self.name_template.as_ref().filter(|_| has_spelling);
+        let normalized_name =
+            template.and_then(|it| record.name_from(it, self.rows.len() + 1).ok());
+        self.rows.push(Row {
+            name,
+            normalized_name: normalized_name.map(Into::into),
+            // The copy has no spare capacity.
+            text: record.text.as_str().to_owned(),
+            table: Arc::clone(table),
+            line,
+        });
+        Ok(())
     }
 
     /// Gives a row a name that no other row has.
-    fn name(&mut self, record: &Record, place: &str) -> Result<String> {
+    fn name(&mut self, record: &Record) -> Result<String> {
         let name = match &self.name_template {
             Some(template) => record.name_from(template, self.rows.len() + 1)?,
             None => record.default_name(),
         };
-        let (first_place, count) = self
+        let (first, count) = self
             .names
             .entry(name.clone())
-            .or_insert_with(|| (place.to_owned(), 0));
+            .or_insert((self.rows.len(), 0));
         *count += 1;
         if self.name_template.is_some() {
             ensure!(
                 *count == 1,
-                "--name gives this row the same name {name} as {first_place}; use a column whose values differ, or \
-                 add {{number}}"
+                "--name gives this row the same name {name} as {}; use a column whose values differ, or \
+                 add {{number}}",
+                self.rows[*first].place()
             );
             return Ok(name);
         }
@@ -201,6 +232,31 @@ impl RowReader {
             1 => format!("{name}.{extension}"),
             _ => format!("{name}-{count}.{extension}"),
         })
+    }
+}
+
+// === impl Row ===
+
+impl Row {
+    /// The columns. They are not stored, because a map needs many times the memory of the text.
+    pub(crate) fn meta(&self) -> Meta {
+        let line = self.text.strip_suffix('\n').unwrap_or(&self.text);
+        match self.table.format {
+            Format::Lines => Record::of_line(self.line, line).meta,
+            Format::Csv => serde_json::from_str(line).unwrap_or_default(),
+            Format::JsonLines => Record::of_json(self.line, line)
+                .map(|it| it.meta)
+                .unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn name_in_id(&self) -> &str {
+        self.normalized_name.as_deref().unwrap_or(&self.name)
+    }
+
+    /// The file and the line, for messages.
+    pub(crate) fn place(&self) -> String {
+        format!("{}: line {}", self.table.label, self.line)
     }
 }
 
@@ -219,7 +275,7 @@ impl Record {
     fn of_json(number: usize, line: &str) -> Result<Self> {
         const EXPECTED: &str =
             "--jsonl needs a whole JSON object on each line, as `jq -c '.[]'` writes them";
-        let meta = match serde_json::from_slice(&quote_long_numbers(line.as_bytes())) {
+        let mut meta = match serde_json::from_slice(&quote_long_numbers(line.as_bytes())) {
             Ok(Value::Object(meta)) => meta,
             Ok(_) => bail!("line {number} is not an object; {EXPECTED}"),
             Err(error) => bail!(
@@ -231,6 +287,7 @@ impl Record {
             .keys()
             .next()
             .map(|name| queue::pipeline::text(&meta, name));
+        keep_spelling(&mut meta, line);
         Ok(Self {
             line: number,
             label: label.unwrap_or_default(),
@@ -284,25 +341,51 @@ impl Record {
     }
 }
 
-/// Fails if a command uses a column that no row has. The command would get an empty text for it, as after a typing
-/// error or with a table that lacks its header.
-pub(crate) fn ensure_columns<'a>(
+/// Returns a warning for each file in which rows lack a column that a command uses.
+///
+/// # Errors
+/// No row has the column, as after a typing error or in a table without its header.
+pub(crate) fn check_columns<'a>(
     command: &[String],
-    rows: impl Iterator<Item = &'a Meta>,
-) -> Result<()> {
-    let columns: BTreeSet<&String> = rows.flat_map(Meta::keys).collect();
+    rows: impl Iterator<Item = (&'a Row, Meta)>,
+) -> Result<Vec<String>> {
     let used = command.iter().flat_map(|word| word.split("{meta.").skip(1));
-    let mut used = used.filter_map(|rest| Some(rest.split_once('}')?.0.to_owned()));
-    match used.find(|column| !columns.contains(column)) {
-        Some(column) if !columns.is_empty() => bail!(
-            "the command has {{meta.{column}}}, but the rows have only {}; correct the command or the header",
-            placeholders(columns.into_iter())
-        ),
-        _ => Ok(()),
+    let used: BTreeSet<&str> = used
+        .filter_map(|rest| Some(rest.split_once('}')?.0))
+        .collect();
+    let mut columns = BTreeSet::new();
+    let mut gaps: BTreeMap<(&str, &str), Vec<&Row>> = BTreeMap::new();
+    for (row, meta) in rows {
+        for column in used.iter().filter(|column| !meta.contains_key(**column)) {
+            gaps.entry((&row.table.label, column))
+                .or_default()
+                .push(row);
+        }
+        columns.extend(meta.into_iter().map(|(column, _)| column));
     }
+
+    let mut warnings = Vec::new();
+    for ((_, column), rows) in gaps {
+        ensure!(
+            columns.is_empty() || columns.contains(column),
+            "the command has {{meta.{column}}}, but the rows have only {}; correct the command or the header",
+            placeholders(columns.iter())
+        );
+        let others = match rows.len() - 1 {
+            0 => String::new(),
+            1 => format!(" (so does line {})", rows[1].line),
+            count => format!(" (so do {count} later rows)"),
+        };
+        warnings.push(format!(
+            "warning: {} lacks the column {column:?}{others}; the command gets an empty text for {{meta.{column}}}",
+            rows[0].place()
+        ));
+    }
+    Ok(warnings)
 }
 
 fn placeholders<'a>(columns: impl Iterator<Item = &'a String>) -> String {
+    let columns = columns.filter(|column| *column != SPELLING);
     let placeholders: Vec<String> = columns.map(|column| format!("{{meta.{column}}}")).collect();
     placeholders.join(", ")
 }

@@ -25,8 +25,9 @@ pub(crate) trait Source: Send + Sync {
     /// Stores a file as a blob, and may remove the file. Errors are those of [`Source::fetch`].
     fn store(&self, from: &Path, key: &str) -> Result<()>;
 
-    /// Whether items stay with the worker for certain, because the queue has no other worker and no client.
-    fn keeps_leases(&self) -> bool {
+    /// Whether the worker may publish without telling the queue, which has no other worker, no client, and no item of
+    /// other inputs or versions.
+    fn is_exclusive(&self) -> bool {
         false
     }
 

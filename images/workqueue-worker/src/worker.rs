@@ -687,6 +687,9 @@ impl Worker {
             drop(slot);
         });
         (self.watcher)(item, &finished);
+        if finished.halts_worker.get() {
+            self.pause(true);
+        }
 
         if let Some(error) = finished.worker_error {
             self.set_error(error);
@@ -796,6 +799,7 @@ impl Worker {
                 id,
                 epoch,
                 progress: read_progress(&folder.join("progress")).unwrap_or_default(),
+                publishes: Vec::new(),
             });
         }
         beats

@@ -228,22 +228,30 @@ impl Transaction<'_> {
         }
     }
 
-    pub(super) fn beat(&mut self, beats: Vec<Beat>) -> Vec<bool> {
-        let held = beats.into_iter().map(|beat| {
-            let lease = self.queue.leases.take(&beat.id, beat.epoch);
-            let held = lease.is_some();
-            if let Some(lease) = lease {
-                self.queue.extend(
-                    Lease {
-                        progress: beat.progress,
-                        ..lease
-                    },
-                    self.now,
-                );
+    pub(super) fn beat(&mut self, beats: Vec<Beat>) -> Result<Vec<bool>> {
+        let mut held = Vec::with_capacity(beats.len());
+        for beat in beats {
+            if let Some(mut lease) = self.queue.leases.take(&beat.id, beat.epoch) {
+                lease.progress = beat.progress;
+                self.queue.extend(lease, self.now);
+                self.begin_publishing(&beat.id, &beat.publishes)?;
             }
-            held
-        });
-        held.collect()
+            held.push(self.queue.leased_item(&beat.id, beat.epoch).is_some());
+        }
+        Ok(held)
+    }
+
+    /// Takes an item away from its worker without counting an attempt. The item starts again after `delay_ms`.
+    pub(super) fn revoke(&mut self, id: &str, delay_ms: u64) -> Result<()> {
+        let Some(Lease {
+            stage, mut item, ..
+        }) = self.queue.leases.remove(id)
+        else {
+            return Ok(());
+        };
+        item.epoch += 1;
+        item.due_ms = self.now + delay_ms;
+        self.enqueue(stage, item)
     }
 }
 

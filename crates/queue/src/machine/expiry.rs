@@ -24,6 +24,8 @@ impl Transaction<'_> {
             }
         }
         self.forget_old_submissions(before)?;
+        self.forget_old_publications(before)?;
+        self.forget_old_slots()?;
         Ok(Reply::Changed(Changed {
             changed,
             next: None,

@@ -4,8 +4,9 @@
 use anyhow::Result;
 
 use super::order::place_below;
-use super::report::below;
-use super::{Item, Receipt, Reply, Run, State, Submission, Transaction, key};
+use super::report::{below, following};
+use super::versions::Call;
+use super::{Content, File, Item, Receipt, Reply, Run, State, Submission, Transaction, key};
 use crate::machine::{ID_BYTES_MAX, Submitted};
 use crate::name::{hash, is_inside};
 use crate::pipeline::Kind;
@@ -60,88 +61,114 @@ impl Transaction<'_> {
             "" => format!("run-{}", self.queue.summary.next + 1),
             name => name.to_owned(),
         };
-        for submitted in submission.items.iter().filter(|it| it.again.is_some()) {
-            let item = self.item(&submitted.id)?;
-            let reason = item.map(|item| self.why_not_renewable(&item)).transpose()?;
-            if let Some(reason) = reason.flatten() {
+        let is_open = self.run(&name)?.map(|run| run.open);
+        for submitted in &submission.items {
+            if let Some(reason) = self.why_refused(submitted, &name, is_open == Some(false))? {
                 return Ok(Reply::Refused(reason));
             }
         }
-        let now = self.now;
-        let mut new = 0;
-        let mut known = 0;
-        let closed = self.run(&name)?.map(|run| !run.open);
-        if closed == Some(true) {
-            for item in &submission.items {
-                if self.records.get(&key::item(&item.id))?.is_none() {
-                    return Ok(Reply::Refused(format!(
-                        "submission {name} is complete and takes no new files; use another name"
-                    )));
-                }
-                known += 1;
-            }
-            for submitted in submission.items {
-                if let Some(again) = submitted.again {
-                    self.make_again(&submitted.id, again)?;
-                }
-            }
-            // The client repeats its request if the answer was lost.
-            return Ok(Reply::Submitted(Receipt {
-                run: name,
-                new,
-                known,
-            }));
+        if is_open.is_none() {
+            self.open(&name)?;
         }
-        if closed.is_none() {
-            let run = Run {
-                open: true,
-                created_ms: now,
-                changed_ms: now,
-                ..Run::default()
-            };
-            self.queue.runs.insert(name.clone(), run);
-            self.queue.summary.next += 1;
-            self.enter_groups(None, &whole(&name))?;
-        }
-        let pipeline = self.queue.pipeline.clone();
-        for submitted in submission.items {
+
+        let mut call = Call::new(&name, is_open != Some(false));
+        let mut receipt = Receipt {
+            run: name.clone(),
+            new: 0,
+            known: 0,
+        };
+        // A `reduce` inherits from the item that ends last, which may be the submission itself.
+        let mut last = whole(&name);
+        for mut submitted in submission.items {
             let again = submitted.again;
-            let item = fresh(submitted, &name, now);
+            let version = submitted.version.take();
+            let mut item = fresh(submitted, &name, self.now);
+            if let Some(version) = &version {
+                self.make_current(&mut call, &mut item, version)?;
+                last = Item {
+                    root: name.clone(),
+                    ..following(&item)
+                };
+            }
+
             if self.records.get(&key::item(&item.id))?.is_some() {
-                known += 1;
+                receipt.known += 1;
                 if let Some(again) = again {
                     self.make_again(&item.id, again)?;
                 }
-                continue;
-            }
-            if item.remember && self.is_remembered(&item.id)? {
-                known += 1;
-                continue;
-            }
-            new += 1;
-            let entries: Vec<usize> = pipeline.entries().collect();
-            for (position, &stage) in entries.iter().enumerate() {
-                let mut item = item.clone();
-                if position > 0 {
-                    item.id = below(&item.id, &pipeline.stages[stage].name);
-                }
-                if entries.len() > 1 {
-                    item.place = place_below("", position);
-                }
-                self.enter(stage, item)?;
+            } else if item.remember && self.is_remembered(&item.id)? {
+                receipt.known += 1;
+            } else {
+                receipt.new += 1;
+                self.enter_all(&item)?;
             }
         }
         if let Some(run) = self.run(&name)? {
-            run.submitted += new;
+            run.submitted += receipt.new;
         }
         if !submission.more {
-            self.close(&name)?;
+            self.close(&last)?;
         }
-        Ok(Reply::Submitted(Receipt {
-            run: name,
-            new,
-            known,
-        }))
+        Ok(Reply::Submitted(receipt))
+    }
+
+    /// Says why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
+    /// may have been lost.
+    fn why_refused(
+        &self,
+        submitted: &Submitted,
+        run: &str,
+        is_closed: bool,
+    ) -> Result<Option<String>> {
+        let joins = submitted.version.as_ref().is_some_and(|it| it.joins);
+        let item = self.item(&submitted.id)?;
+        let is_added = item.as_ref().is_none_or(|item| joins && item.run != run);
+        if is_added && is_closed {
+            return Ok(Some(format!(
+                "submission {run} is complete and takes no new files; use another name"
+            )));
+        }
+
+        // Clients leave out the content of the items that the queue knows.
+        let lacks_content = |file: &File| file.size > 0 && file.content == Content::default();
+        let may_be_known = submitted.version.is_some() || submitted.again.is_some();
+        match item {
+            Some(item) if submitted.again.is_some() && !is_added => self.why_not_renewable(&item),
+            None if may_be_known && submitted.files.iter().any(lacks_content) => Ok(Some(format!(
+                "item {} has just expired from the queue; repeat the command",
+                submitted.id
+            ))),
+            _ => Ok(None),
+        }
+    }
+
+    fn open(&mut self, name: &str) -> Result<()> {
+        let run = Run {
+            open: true,
+            created_ms: self.now,
+            changed_ms: self.now,
+            ..Run::default()
+        };
+        self.queue.runs.insert(name.to_owned(), run);
+        self.queue.summary.next += 1;
+        self.enter_groups(None, &whole(name))
+    }
+
+    /// Gives a submitted item to all stages without `needs`.
+    pub(super) fn enter_all(&mut self, item: &Item) -> Result<()> {
+        let pipeline = self.queue.pipeline.clone();
+        let entries: Vec<usize> = pipeline.entries().collect();
+        for (position, &stage) in entries.iter().enumerate() {
+            let mut item = item.clone();
+            if position > 0 {
+                item.id = below(&item.id, &pipeline.stages[stage].name);
+            }
+            if entries.len() > 1 {
+                item.place = place_below("", position);
+            }
+            self.enter(stage, item)?;
+        }
+        Ok(())
     }
 
     /// Gives a submitted item to a stage without `needs`.
@@ -161,12 +188,12 @@ impl Transaction<'_> {
     }
 
     /// Closes a submission: no more items come to it.
-    pub(super) fn close(&mut self, name: &str) -> Result<()> {
-        let Some(run) = self.run(name)?.filter(|run| run.open) else {
+    pub(super) fn close(&mut self, submission: &Item) -> Result<()> {
+        let Some(run) = self.run(&submission.run)?.filter(|run| run.open) else {
             return Ok(());
         };
         run.open = false;
-        self.leave_entered(None, &whole(name))
+        self.leave_entered(None, submission)
     }
 
     /// Gives an item to a stage.
@@ -262,7 +289,7 @@ impl Transaction<'_> {
 }
 
 /// Stands for a whole submission among those who may send more to a group.
-fn whole(run: &str) -> Item {
+pub(super) fn whole(run: &str) -> Item {
     Item {
         run: run.to_owned(),
         root: run.to_owned(),

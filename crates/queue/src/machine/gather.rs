@@ -84,7 +84,13 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    fn leave_group(&mut self, at: usize, scope: &str, item: &Item, dead: bool) -> Result<()> {
+    pub(super) fn leave_group(
+        &mut self,
+        at: usize,
+        scope: &str,
+        item: &Item,
+        dead: bool,
+    ) -> Result<()> {
         let key = key::group(self.number(at), scope);
         let mut group: Group = read(self.records, &key)?.unwrap_or_default();
         group.pending = group.pending.saturating_sub(1);
@@ -95,6 +101,20 @@ impl Transaction<'_> {
             return Ok(());
         }
         self.fire(at, scope, item, group)
+    }
+
+    /// For the record of a file that was submitted straight to a `join` or `reduce`: the id of the item that runs
+    /// the command. The record itself has no results.
+    pub(super) fn collector_of(&self, item: &Item) -> Option<String> {
+        let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
+        let is_record = item.state == State::Done && item.epoch == 0 && stage.run.is_some();
+        match stage.kind {
+            Kind::Gather {
+                per: Scope::Run, ..
+            } if is_record => Some(below(&item.run, &stage.name)),
+            Kind::Gather { .. } if is_record => Some(below(&item.root, &stage.name)),
+            _ => None,
+        }
     }
 
     /// Adds the files of an item to its group.
@@ -200,6 +220,11 @@ impl Transaction<'_> {
             item.root = item.id.clone();
             item.name.clone_from(&stage.name);
         }
+        if per == Scope::Run && self.run(scope)?.is_some_and(|run| run.superseded) {
+            // The result would lack inputs, or overwrite a newer one.
+            item.parts = taken.parts;
+            return self.insert_ended(at, item, State::Cancelled);
+        }
         if fails {
             let cause = format!(
                 "{} items of this join were given up, and `on_dead` is `fail`",
@@ -255,7 +280,7 @@ impl Transaction<'_> {
 }
 
 /// Name of a submitted file. `submit` adds `@` and a hash of its version to make the id.
-fn name_of_root(root: &str) -> &str {
+pub(super) fn name_of_root(root: &str) -> &str {
     const HASH_DIGITS: usize = 16;
     match root.rsplit_once('@') {
         Some((name, hash)) if hash.len() == HASH_DIGITS => name,

@@ -23,6 +23,25 @@ pub(super) fn remembered(id: &str) -> Vec<u8> {
     text(REMEMBERED, id)
 }
 
+/// Kind of the records of [`publication`].
+pub(super) const PUBLICATION: u8 = b'w';
+
+/// The last publication at a path.
+pub(super) fn publication(directory: &str, name: &str) -> Vec<u8> {
+    text(
+        PUBLICATION,
+        &format!("{}/{name}", directory.trim_end_matches('/')),
+    )
+}
+
+/// Kind of the records of [`slot`].
+pub(super) const SLOT: u8 = b'v';
+
+/// The current version of an input. The record has the id of its item.
+pub(super) fn slot(slot: &str) -> Vec<u8> {
+    text(SLOT, slot)
+}
+
 /// Kind of the records of [`event`].
 pub(super) const EVENT: u8 = b'n';
 

@@ -19,36 +19,73 @@ impl Transaction<'_> {
             )));
         }
         let mut submitted = Vec::new();
-        let mut outdated_runs: BTreeMap<String, u64> = BTreeMap::new();
+        let mut run_results: BTreeMap<String, KnownItem> = BTreeMap::new();
         for id in ids {
             let Some(item) = self.item(id)? else {
                 submitted.extend(self.remembered(id)?);
                 continue;
             };
-            if !outdated_runs.contains_key(&item.run) {
-                let results = self.results_of_run(&item.run)?;
-                let outdated = results.iter().filter(|item| self.is_outdated(item)).count();
-                outdated_runs.insert(item.run.clone(), outdated as u64);
+            if !run_results.contains_key(&item.run) {
+                let results = self.progress_of(&self.results_of_run(&item.run)?)?;
+                run_results.insert(item.run.clone(), results);
             }
-            let mut known = self.with_followers(item)?;
-            known.outdated += outdated_runs.get(&known.run).copied().unwrap_or_default();
-            submitted.push(known);
+            let results = &run_results[&item.run];
+            let own = self.progress_of(&self.family_of(item.clone())?)?;
+            submitted.push(KnownItem {
+                outdated: own.outdated + results.outdated + u64::from(self.lacks_entry(&item)?),
+                replaced: own.replaced + results.replaced,
+                id: item.id,
+                run: item.run,
+                ..own
+            });
         }
-        Ok(Reply::Known(Known { submitted }))
+        Ok(Reply::Known(Known {
+            submitted,
+            tracks_versions: true,
+        }))
     }
 
-    fn with_followers(&self, item: Item) -> Result<KnownItem> {
-        let mut known = KnownItem {
-            id: item.id.clone(),
-            run: item.run.clone(),
-            ..KnownItem::default()
-        };
-        let followers = self.followers_of(&item)?;
-        for one in followers.iter().chain([&item]) {
-            known.count(one.state);
-            known.outdated += u64::from(self.is_outdated(one));
+    fn progress_of(&self, items: &[Item]) -> Result<KnownItem> {
+        let mut known = KnownItem::default();
+        for item in items {
+            known.count(item.state);
+            known.outdated += u64::from(self.is_outdated(item));
+            known.replaced += u64::from(self.is_replaced(item)?);
         }
         Ok(known)
+    }
+
+    /// Whether the pipeline has a first stage that a submitted item has not passed.
+    fn lacks_entry(&self, root: &Item) -> Result<bool> {
+        let pipeline = &self.queue.pipeline;
+        for stage in pipeline.entries().skip(1) {
+            let id = below(&root.id, &pipeline.stages[stage].name);
+            if self.records.get(&key::item(&id))?.is_none() {
+                return Ok(root.id == root.root);
+            }
+        }
+        Ok(root.id == root.root && self.stage_of(root) != pipeline.entries().next())
+    }
+
+    /// A submitted item and all its followers, in the order of their stages. Followers can outlive the item.
+    pub(super) fn family(&self, root: &str) -> Result<Vec<Item>> {
+        if let Some(item) = self.item(root)? {
+            return self.family_of(item);
+        }
+        let mut family = self.family_of(Item {
+            id: root.to_owned(),
+            root: root.to_owned(),
+            ..Item::default()
+        })?;
+        family.retain(|item| item.id != root);
+        Ok(family)
+    }
+
+    fn family_of(&self, item: Item) -> Result<Vec<Item>> {
+        let mut family = self.followers_of(&item)?;
+        family.push(item);
+        family.sort_by_key(|item| (self.stage_of(item), item.number));
+        Ok(family)
     }
 
     /// All items that came from another one without a `join` or `reduce` between them.
@@ -74,11 +111,12 @@ impl Transaction<'_> {
         Ok(followers)
     }
 
-    /// Whether a finished item was made before its stage was changed.
+    /// Whether the last attempt of an item began before its stage was changed.
     pub(super) fn is_outdated(&self, item: &Item) -> bool {
         let stage = self.stage_of(item);
-        item.state == State::Done
+        matches!(item.state, State::Done | State::Dead | State::Leased)
             && !item.made_by.is_empty()
+            && self.collector_of(item).is_none()
             && stage.is_some_and(|stage| item.made_by != self.queue.versions[stage])
     }
 }

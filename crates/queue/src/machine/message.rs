@@ -179,6 +179,9 @@ pub struct Checked {
 pub struct Known {
     /// The requested items that the queue knows.
     pub submitted: Vec<KnownItem>,
+    /// Whether the queue accepts `version` in submitted items.
+    #[serde(default)]
+    pub tracks_versions: bool,
 }
 
 /// Progress of a submitted item: how many items came from it, itself included, by their state.
@@ -200,6 +203,9 @@ pub struct KnownItem {
     /// submission are among them.
     #[serde(default)]
     pub outdated: u64,
+    /// Results whose published files another item has overwritten, including those of `reduce` stages.
+    #[serde(default)]
+    pub replaced: u64,
 }
 
 /// Files to process.
@@ -254,6 +260,38 @@ pub struct Submitted {
     /// Which results are made again if the queue knows the item. Without a value, none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again: Option<Again>,
+    /// Makes this item the current version of its input. If the queue knows the item, results that
+    /// were overwritten or cancelled are computed again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<Version>,
+}
+
+/// How an item relates to the other versions of its input.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Version {
+    /// Identifies the file, object or table. An earlier item from the same source never overwrites
+    /// an output of this one. Empty if there is no such order.
+    pub source: String,
+    /// Identifies the input together with its output path. The previous item in the same slot is
+    /// cancelled. Empty if nothing is cancelled.
+    pub slot: String,
+    /// Whether a known item moves to this submission, so that its `reduce` stages cover the item.
+    pub joins: bool,
+    /// Whether results from before a change of the pipeline are computed again.
+    pub renews: bool,
+}
+
+/// A file that a worker is about to publish.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct PlannedOutput {
+    /// Name of the output file.
+    pub name: String,
+    /// SHA-256 of the content, in hex.
+    pub digest: String,
+    /// Whether the published file has this content already.
+    #[serde(default)]
+    pub unchanged: bool,
 }
 
 /// A worker's request for items.
@@ -293,6 +331,9 @@ pub struct Beat {
     /// Progress in the command's own words. `status` shows it.
     #[serde(default)]
     pub progress: String,
+    /// The files that the worker will publish if it still has the item. For stages with `replace: true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub publishes: Vec<PlannedOutput>,
 }
 
 /// A worker's report about an item that it had.

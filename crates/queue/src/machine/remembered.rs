@@ -45,17 +45,9 @@ impl Transaction<'_> {
 
     /// Removes the ids of files that are gone.
     pub(super) fn forget_unused(&mut self) -> Result<()> {
-        let mut unused = Vec::new();
-        self.each(key::REMEMBERED, |transaction, key, last_used| {
-            if transaction.now.saturating_sub(read_time(last_used)) > UNUSED_MAX_MS {
-                unused.push(key.to_vec());
-            }
-            Ok(())
-        })?;
-        for key in unused {
-            self.records.remove(&key)?;
-        }
-        Ok(())
+        self.remove_each(key::REMEMBERED, |transaction, last_used| {
+            Ok(transaction.now.saturating_sub(read_time(last_used)) > UNUSED_MAX_MS)
+        })
     }
 }
 

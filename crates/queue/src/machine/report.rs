@@ -31,7 +31,10 @@ impl Transaction<'_> {
     pub(super) fn report(&mut self, report: Report) -> Result<bool> {
         let lease = self.queue.leases.take(&report.id, report.epoch);
         let Some(Lease {
-            stage, mut item, ..
+            stage,
+            mut item,
+            is_publishing,
+            ..
         }) = lease
         else {
             // The worker repeats its report if the answer was lost.
@@ -53,6 +56,7 @@ impl Transaction<'_> {
         match report.outcome {
             Outcome::Done(files) => {
                 item.usage = report.usage;
+                self.end_publishing(&mut item, &files, is_publishing)?;
                 self.done(stage, item, files)?;
             }
             Outcome::Failed(mut failure) => {
@@ -83,6 +87,9 @@ impl Transaction<'_> {
         self.queue.unrouted.clear();
         for follower in self.followers(stage, &mut item, files) {
             self.deliver(follower.stage, follower.item)?;
+        }
+        if item.published.len() == item.outputs.len() {
+            item.published.clear();
         }
         item.unrouted = std::mem::take(&mut self.queue.unrouted);
         self.finish(stage, item, State::Done)
@@ -233,6 +240,7 @@ pub(super) fn following(item: &Item) -> Item {
         name: item.name.clone(),
         meta: item.meta.clone(),
         priority: item.priority,
+        origin: item.origin.clone(),
         ..Item::default()
     }
 }

@@ -22,9 +22,9 @@ struct Withdrawn {
 }
 
 /// Parts of a group that were passed on, with their files.
-struct Passed {
-    parts: Vec<Part>,
-    files: Vec<File>,
+pub(super) struct Passed {
+    pub(super) parts: Vec<Part>,
+    pub(super) files: Vec<File>,
 }
 
 impl Transaction<'_> {
@@ -113,27 +113,10 @@ impl Transaction<'_> {
 
     /// Makes results of a submitted item again.
     pub(super) fn make_again(&mut self, id: &str, again: Again) -> Result<()> {
-        let pipeline = self.queue.pipeline.clone();
-        let entries: Vec<usize> = pipeline.entries().collect();
         let Some(known) = self.item(id)? else {
             return Ok(());
         };
-        let mut first_items = Vec::new();
-        for (position, &stage) in entries.iter().enumerate() {
-            let mut item = Item {
-                id: known.id.clone(),
-                files: known.files.clone(),
-                ..following(&known)
-            };
-            if position > 0 {
-                item.id = below(&known.id, &pipeline.stages[stage].name);
-            }
-            match self.item(&item.id)? {
-                Some(first) => first_items.push(first),
-                // The stage is new in the pipeline.
-                None => self.enter(stage, item)?,
-            }
-        }
+        let first_items = self.complete_entries(&known)?;
 
         let mut chosen = Vec::new();
         if again == Again::Outdated {
@@ -150,9 +133,32 @@ impl Transaction<'_> {
             chosen = first_items;
         }
         for item in chosen {
-            self.try_again(&item.id)?;
+            self.try_again(&self.collector_of(&item).unwrap_or(item.id))?;
         }
         Ok(())
+    }
+
+    /// Gives a submitted item to the first stages that are new. Returns its items in the other first stages.
+    pub(super) fn complete_entries(&mut self, known: &Item) -> Result<Vec<Item>> {
+        let pipeline = self.queue.pipeline.clone();
+        let entries: Vec<usize> = pipeline.entries().collect();
+        let mut first_items = Vec::new();
+        for (position, &stage) in entries.iter().enumerate() {
+            let mut item = Item {
+                id: known.id.clone(),
+                files: known.files.clone(),
+                ..following(known)
+            };
+            if position > 0 {
+                item.id = below(&known.id, &pipeline.stages[stage].name);
+            }
+            match self.item(&item.id)? {
+                Some(first) => first_items.push(first),
+                // The stage is new in the pipeline.
+                None => self.enter(stage, item)?,
+            }
+        }
+        Ok(first_items)
     }
 
     /// The results of the `reduce` stages for a submission, with the items that follow from them.
@@ -162,10 +168,9 @@ impl Transaction<'_> {
             if !stage.collects_runs() {
                 continue;
             }
-            if let Some(result) = self.item(&below(run, &stage.name))? {
-                results.extend(self.followers_of(&result)?);
-                results.push(result);
-            }
+            // Without a command, only the items after the stage have records.
+            let id = below(run, &stage.name);
+            results.extend(self.family(&id)?);
         }
         Ok(results)
     }
@@ -368,7 +373,7 @@ impl Transaction<'_> {
     }
 
     /// Parts that a group has passed on as its result; none if the queue does not know them any more.
-    fn passed(&self, at: usize, scope: &str, group: &Group) -> Result<Option<Passed>> {
+    pub(super) fn passed(&self, at: usize, scope: &str, group: &Group) -> Result<Option<Passed>> {
         if !group.passed.is_empty() {
             return Ok(Some(Passed {
                 parts: group.passed.clone(),
@@ -405,7 +410,7 @@ impl Transaction<'_> {
         })
     }
 
-    fn round_id(&self, at: usize, scope: &str, round: u64) -> String {
+    pub(super) fn round_id(&self, at: usize, scope: &str, round: u64) -> String {
         let stage = &self.queue.pipeline.stages[at].name;
         below(scope, &format!("{stage}:{round}"))
     }
@@ -420,7 +425,7 @@ impl Transaction<'_> {
     }
 
     /// Removes an item in any state. No group that waits for it is passed on by that.
-    fn remove(&mut self, id: &str) -> Result<()> {
+    pub(super) fn remove(&mut self, id: &str) -> Result<()> {
         let Some(mut item) = self.item(id)? else {
             return Ok(());
         };
@@ -466,7 +471,7 @@ impl Transaction<'_> {
         self.records.remove(&key::item(&item.id))
     }
 
-    fn remove_group(&mut self, at: usize, scope: &str) -> Result<()> {
+    pub(super) fn remove_group(&mut self, at: usize, scope: &str) -> Result<()> {
         let [from, to] = key::parts(self.number(at), scope);
         for (key, _) in self.records.scan(&from, &to, usize::MAX)? {
             self.records.remove(&key)?;
@@ -475,7 +480,7 @@ impl Transaction<'_> {
     }
 
     /// Changes the record of a group, if there is one.
-    fn change_group(
+    pub(super) fn change_group(
         &mut self,
         at: usize,
         scope: &str,

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::causes::cause_of;
+use super::flow::whole;
 use super::{
     Changed, Content, Item, MISSING_ITEM, Page, Pause, Reply, Run, State, Transaction, key,
 };
@@ -236,12 +237,12 @@ impl Transaction<'_> {
             }
         }
         if let (Some(run), None) = (&choice.run, &next) {
-            self.close(run)?;
+            self.close(&whole(run))?;
         }
         Ok(Reply::Changed(Changed { changed, next }))
     }
 
-    fn cancel_item(&mut self, stage: usize, mut item: Item) -> Result<()> {
+    pub(super) fn cancel_item(&mut self, stage: usize, mut item: Item) -> Result<()> {
         // A worker that has the item learns this from its next heartbeat, and cannot finish the item.
         self.queue.leases.remove(&item.id);
         item.epoch += 1;
@@ -276,6 +277,22 @@ impl Transaction<'_> {
                 next: None,
             }),
         }
+    }
+
+    /// Removes the records of a kind whose values are obsolete.
+    pub(super) fn remove_each(
+        &mut self,
+        kind: u8,
+        is_obsolete: impl Fn(&Self, &[u8]) -> Result<bool>,
+    ) -> Result<()> {
+        let mut obsolete = Vec::new();
+        self.each(kind, |transaction, key, value| {
+            if is_obsolete(transaction, value)? {
+                obsolete.push(key.to_vec());
+            }
+            Ok(())
+        })?;
+        obsolete.iter().try_for_each(|key| self.records.remove(key))
     }
 
     /// Calls `look` with the key and the value of each record of a kind.

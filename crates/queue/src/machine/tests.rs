@@ -556,7 +556,7 @@ fn the_progress_of_a_submitted_item_counts_all_its_descendants() {
     let left = |bench: &mut Bench| {
         let asked = [&ids[..], &["unknown".to_owned()]].concat();
         match bench.ask(Request::Known(asked)) {
-            Reply::Known(Known { submitted }) => submitted
+            Reply::Known(Known { submitted, .. }) => submitted
                 .iter()
                 .map(|item| (item.left, item.done))
                 .collect::<Vec<_>>(),

@@ -1,15 +1,15 @@
 //! Runs a command for all files of a folder, and ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use management::settings::Source;
 use management::{Builder, Handle, Loaded, lock};
-use queue::{Choice, Item, Page, Pause, State, Submission, ask};
+use queue::{Choice, Item, Pause, State, Submission, ask};
 
 use super::run_page::RunPage;
 use super::{STOP_TIMEOUT, Work, machine, observe, watch};
@@ -17,6 +17,7 @@ use crate::answer::AskError;
 use crate::blobs::Blobs;
 use crate::broker::Broker;
 use crate::config::Args;
+use crate::each::earlier::{forget_others, has_other_items, name_crashing_items, was_killed};
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
 use crate::local::Local;
 use crate::outcome::RunOutcome;
@@ -45,7 +46,7 @@ const LEFT: u8 = 3;
 #[derive(Default)]
 struct Files {
     /// Ids of the files that the queue has.
-    submitted: BTreeSet<String>,
+    submitted: Vec<Arc<str>>,
     /// Number of files that are still to be submitted.
     waiting: u64,
 }
@@ -57,6 +58,8 @@ struct Driver {
     files: Arc<Mutex<Files>>,
     handle: Handle,
     runtime: tokio::runtime::Handle,
+    /// Whether the previous call was killed, so that this one continues it.
+    is_restart: bool,
 }
 
 /// Says why nothing can be done.
@@ -101,6 +104,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     };
     let pipeline = each.pipeline();
     let each = Arc::new(each);
+    let opened_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64;
     let mut store = QueueStore::files(&state)?;
     let blobs = Blobs::open(None, &state.join("blobs"), &mut store, &runtime)?;
     let broker = Broker::start(store, pipeline.clone(), &Tokens::default(), &handle)?;
@@ -112,6 +116,8 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
 
     // The worker must not begin with files of an earlier call.
     forget_others(&planned, &broker)?;
+    let is_restart = was_killed(&each, &broker, opened_ms)?;
+    let is_exclusive = page.is_none() && !has_other_items(&planned, &broker)?;
     // An earlier call may have named a program that cannot be run.
     broker.ask_blocking(ask::Pause(Pause::default()))?;
 
@@ -119,7 +125,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         broker: broker.clone(),
         blobs,
     };
-    let source = Arc::new(EachSource::new(local, Arc::clone(&each), page.is_some()));
+    let source = Arc::new(EachSource::new(local, Arc::clone(&each), is_exclusive));
     let watching = Arc::clone(&each);
     let watcher = Box::new(move |item: &_, finished: &_| watching.ended(item, finished));
     let mut machine = machine(&loaded.args, &state)?;
@@ -130,7 +136,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     handle.set_ready(true);
 
     let files = Arc::new(Mutex::new(Files {
-        submitted: BTreeSet::new(),
+        submitted: Vec::new(),
         waiting: planned.len() as u64,
     }));
     let driver = Driver {
@@ -139,6 +145,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         files: Arc::clone(&files),
         handle: handle.clone(),
         runtime: runtime.clone(),
+        is_restart,
     };
     let failure = Arc::new(Mutex::new(None));
     let driver_failure = Arc::clone(&failure);
@@ -173,6 +180,8 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     each.display.finish();
 
     let outcome = tally(&broker, &lock(&files))?;
+    name_crashing_items(&each, &broker)?;
+    each.print_summary();
     print::result(&outcome)?;
     if let Some(error) = lock(&failure).take() {
         return Ok(misconfigured(&error));
@@ -183,7 +192,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     if outcome.left > 0 {
         return Ok(LEFT.into());
     }
-    if outcome.dead > 0 || each.has_unreadable() {
+    if outcome.dead + outcome.cancelled > 0 || each.has_unreadable() {
         return Ok(DEAD.into());
     }
     Ok(ExitCode::SUCCESS)
@@ -215,9 +224,8 @@ impl Driver {
         loop {
             transactions.borrow_and_update();
             if !growing.is_empty() && looked.elapsed() >= LOOK_EVERY {
-                let again = growing.into_iter().map(|file| self.each.plan_again(file));
-                let again = again.collect::<Result<Vec<_>>>()?;
-                growing = self.submit_complete(again.into_iter().flatten().collect())?;
+                let again = growing.iter().filter_map(|file| self.each.plan_again(file));
+                growing = self.submit_complete(again.collect())?;
                 looked = Instant::now();
             }
 
@@ -239,10 +247,11 @@ impl Driver {
                 total,
                 left,
                 failed,
-                growing: growing.first().map(Planned::file_name),
+                growing: growing.first().map(|file| self.each.file_name(file)),
             });
 
-            let is_halted = self.each.halt.is_some_and(|halt| failed >= halt);
+            let is_halted =
+                self.each.is_halted() || self.each.halt.is_some_and(|halt| failed >= halt);
             if left == 0 || is_halted || self.is_stopped() || self.each.has_lost_output() {
                 return Ok(());
             }
@@ -271,21 +280,79 @@ impl Driver {
     }
 
     /// Submits the files that are complete, and returns the others.
-    fn submit_complete(&self, planned: Vec<Planned>) -> Result<Vec<Planned>> {
-        let (complete, growing): (Vec<_>, Vec<_>) =
-            planned.into_iter().partition(|file| file.at_rest);
-        for files in complete.chunks(CHUNK) {
-            submit(files, &self.each, &self.broker, &self.files)?;
+    fn submit_complete(&self, mut planned: Vec<Planned>) -> Result<Vec<Planned>> {
+        lock(&self.files).waiting = planned.len() as u64;
+        let growing = planned.extract_if(.., |file| !file.at_rest).collect();
+        for files in planned.chunks(CHUNK) {
+            self.submit(files)?;
         }
-        lock(&self.files).waiting = growing.len() as u64;
         Ok(growing)
+    }
+
+    /// Submits files. Those of earlier calls are tried again if they were given up, or if outputs are missing.
+    fn submit(&self, planned: &[Planned]) -> Result<()> {
+        let Self { each, broker, .. } = self;
+        let items = planned.iter().map(|planned| each.submitted(planned));
+        let reply = broker.ask_blocking(ask::Submit(Submission {
+            items: items.collect(),
+            ..Submission::default()
+        }));
+        if let Err(refusal @ AskError::Refused(_)) = &reply {
+            bail!("`run --each` cannot process its input files: {refusal}");
+        }
+        let receipt = reply?;
+
+        let ids: Vec<_> = planned.iter().map(|it| Arc::clone(&it.id)).collect();
+        let mut files = lock(&self.files);
+        files.submitted.extend_from_slice(&ids);
+        files.waiting -= ids.len() as u64;
+        drop(files);
+        if receipt.new == planned.len() as u64 {
+            return Ok(());
+        }
+
+        let by_id: BTreeMap<&str, &Planned> = planned
+            .iter()
+            .map(|planned| (&*planned.id, planned))
+            .collect();
+        let mut again = Vec::new();
+        for item in list(broker, &ids)? {
+            if each.has_run(&item) {
+                continue;
+            }
+            let needs_rerun = |planned: &&Planned| each.needs_rerun(planned, &item.outputs);
+            let is_again = match item.state {
+                // Otherwise an item that kills the whole container would cause restarts for ever.
+                State::Dead => !(self.is_restart && each.keeps_crashing(&item)),
+                State::Done => by_id.get(item.id.as_str()).is_some_and(needs_rerun),
+                _ => false,
+            };
+            if is_again {
+                again.push(item.id);
+            } else if item.state == State::Done {
+                each.count_skipped(1);
+            }
+        }
+        if !again.is_empty() {
+            let reply = broker.ask_blocking(ask::Requeue(Choice {
+                ids: again,
+                ..Choice::default()
+            }));
+            if let Err(AskError::Refused(reason)) = &reply {
+                bail!(
+                    "the queue refused to retry the files that an earlier call left without a result: {reason}"
+                );
+            }
+            reply?;
+        }
+        Ok(())
     }
 
     /// Submits files that another program is still writing, such as a log, and names them to the user.
     fn submit_growing(&self, mut growing: Vec<Planned>) -> Result<()> {
         for file in &mut growing {
-            let path = file.path.display();
-            let name = file.file_name();
+            let path = self.each.path(file).display().to_string();
+            let name = self.each.file_name(file);
             self.each.display.message(&format!(
                 "{path} is still being written by another program, and is processed as it is; \
                  repeat the call when the file is complete, or leave it out with --exclude '{name}'"
@@ -297,98 +364,9 @@ impl Driver {
     }
 }
 
-/// Cancels what an earlier call has left of files that are gone, have changed, or were for another
-/// command.
-fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
-    let wanted: BTreeSet<&str> = planned.iter().map(|it| it.submitted.id.as_str()).collect();
-    let unfinished = [
-        State::Held,
-        State::Delayed,
-        State::Ready,
-        State::Leased,
-        State::Dead,
-    ];
-    for state in unfinished {
-        let mut choice = Choice {
-            state: Some(state),
-            ..Choice::default()
-        };
-        loop {
-            let Page { items, next } = broker.ask_blocking(ask::List(choice.clone()))?;
-            let others = items.into_iter().map(|item| item.id);
-            let ids: Vec<_> = others.filter(|id| !wanted.contains(id.as_str())).collect();
-            if !ids.is_empty() {
-                let others = Choice {
-                    ids,
-                    ..Choice::default()
-                };
-                broker.ask_blocking(ask::Cancel(others))?;
-            }
-            choice.after = next;
-            if choice.after.is_none() {
-                break;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Submits files. Those of earlier calls are tried again if they were given up, or if outputs are missing.
-fn submit(planned: &[Planned], each: &Each, broker: &Broker, files: &Mutex<Files>) -> Result<()> {
-    let items = planned.iter().map(|planned| planned.submitted.clone());
-    let reply = broker.ask_blocking(ask::Submit(Submission {
-        items: items.collect(),
-        ..Submission::default()
-    }));
-    if let Err(refusal @ AskError::Refused(_)) = &reply {
-        bail!("`run --each` cannot process its input files: {refusal}");
-    }
-    let receipt = reply?;
-
-    let ids: Vec<String> = planned
-        .iter()
-        .map(|planned| planned.submitted.id.clone())
-        .collect();
-    lock(files).submitted.extend(ids.iter().cloned());
-    if receipt.new == planned.len() as u64 {
-        return Ok(());
-    }
-
-    let by_id: BTreeMap<&str, &Planned> = planned
-        .iter()
-        .map(|planned| (planned.submitted.id.as_str(), planned))
-        .collect();
-    let mut again = Vec::new();
-    for item in list(broker, ids)? {
-        let is_missing = |planned: &&Planned| each.is_missing(planned, &item.outputs);
-        let is_again = match item.state {
-            // A call for other files cancels the files that an earlier one has left.
-            State::Dead | State::Cancelled => true,
-            State::Done => by_id.get(item.id.as_str()).is_some_and(is_missing),
-            _ => false,
-        };
-        if is_again {
-            again.push(item.id);
-        }
-    }
-    if !again.is_empty() {
-        let reply = broker.ask_blocking(ask::Requeue(Choice {
-            ids: again,
-            ..Choice::default()
-        }));
-        if let Err(AskError::Refused(reason)) = &reply {
-            bail!(
-                "the queue refused to retry the files that an earlier call left without a result: {reason}"
-            );
-        }
-        reply?;
-    }
-    Ok(())
-}
-
-fn list(broker: &Broker, ids: Vec<String>) -> Result<Vec<Item>> {
+fn list(broker: &Broker, ids: &[Arc<str>]) -> Result<Vec<Item>> {
     let page = broker.ask_blocking(ask::List(Choice {
-        ids,
+        ids: ids.iter().map(ToString::to_string).collect(),
         ..Choice::default()
     }))?;
     Ok(page.items)
@@ -399,9 +377,8 @@ fn tally(broker: &Broker, files: &Files) -> Result<RunOutcome> {
         left: files.waiting,
         ..RunOutcome::default()
     };
-    let ids: Vec<&String> = files.submitted.iter().collect();
-    for ids in ids.chunks(CHUNK) {
-        for item in list(broker, ids.iter().map(|id| (*id).clone()).collect())? {
+    for ids in files.submitted.chunks(CHUNK) {
+        for item in list(broker, ids)? {
             *match item.state {
                 State::Done => &mut tally.done,
                 State::Dead => &mut tally.dead,

@@ -20,7 +20,7 @@ use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 
 use super::Attempt;
-use super::publish::submitted_name;
+use super::publish::{Conflict, submitted_name};
 use crate::blobs::{chunks, upload};
 use crate::bucket::{Bucket, StoreError, with_retries};
 
@@ -117,15 +117,13 @@ impl<'a> BucketTarget<'a> {
             return Ok(None);
         }
         if is_same_run && !is_same_input {
-            bail!(
-                "the object is the result of another file of the same submission; give each file a result of its own, \
-                 for example by {{out}}.jpg instead of {{out.}}.jpg"
-            );
+            let reason = "the object is the result of another file of the same submission; give each file a result of its own, \
+                 for example by {out}.jpg instead of {out.}.jpg";
+            bail!(Conflict(reason.to_owned()));
         }
         if !is_same_item && !self.attempt.run.replace {
-            bail!(
-                "the object exists already with other content; add `replace: true` to the stage to replace such objects"
-            );
+            let reason = "the object exists already with other content; add `replace: true` to the stage to replace such objects";
+            bail!(Conflict(reason.to_owned()));
         }
         Ok(Some(PutMode::Overwrite))
     }
@@ -149,9 +147,15 @@ impl<'a> BucketTarget<'a> {
     async fn put(&self, from: &Path, key: &Key, mode: PutMode) -> Result<()> {
         let file = File::open(from).await?;
         let length = file.metadata().await?.len();
+        let mut attributes = self.origin.clone();
+        let content_type = mime_guess::from_path(from).first_raw();
+        attributes.insert(
+            Attribute::ContentType,
+            content_type.unwrap_or("application/octet-stream").into(),
+        );
         let options = PutOptions {
             mode,
-            attributes: self.origin.clone(),
+            attributes,
             ..PutOptions::default()
         };
         let runtime = &self.attempt.executors.runtime;

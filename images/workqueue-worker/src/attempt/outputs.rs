@@ -2,14 +2,15 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use queue::exact::quote_long_numbers;
 use queue::name::{decoded, encoded};
-use queue::{Beat, Content, File, Item, Meta, ask};
+use queue::{Beat, Content, File, Item, Meta, PlannedOutput, ask};
+use ring::digest;
 
 use super::bucket::BucketTarget;
 use super::publish::{publish, refuse};
@@ -63,14 +64,13 @@ pub(super) fn take(
         _ => Member::alone(),
     };
     if let Some(to) = &target {
-        ensure_lease(attempt, source)?;
-        fs::create_dir_all(to)
-            .with_context(|| format!("creating the folder {} failed", to.display()))?;
         // All outputs are checked before the first one is published.
         let mut outputs = Vec::with_capacity(paths.len());
+        let mut planned = Vec::new();
         for path in &paths {
             let name = path.strip_prefix(&folder).unwrap_or(path);
-            refuse(attempt, path, &to.join(name))?;
+            let unchanged = refuse(attempt, path, &to.join(name))?;
+            planned.extend(plan(attempt, source, path, name, unchanged)?);
             outputs.push(Output {
                 name: encoded(name.as_os_str().as_bytes()),
                 from: path.clone(),
@@ -78,6 +78,9 @@ pub(super) fn take(
             });
         }
         source.reserve(attempt.item, &outputs)?;
+        ensure_lease(attempt, source, planned)?;
+        fs::create_dir_all(to)
+            .with_context(|| format!("creating the folder {} failed", to.display()))?;
     }
     let bucket = publish_to_bucket(attempt, source, &folder, &paths)?;
     let mut files = Vec::new();
@@ -143,14 +146,54 @@ fn publish_to_bucket<'a>(
     for path in paths.iter().filter(|path| !is_meta_file(path)) {
         outputs.push((path.as_path(), path.strip_prefix(folder)?));
     }
-    ensure_lease(attempt, source)?;
+    let mut planned = Vec::new();
+    for (path, name) in &outputs {
+        planned.extend(plan(attempt, source, path, name, false)?);
+    }
+    ensure_lease(attempt, source, planned)?;
     let target = BucketTarget::open(attempt, &bucket.url)?;
     target.publish(&outputs)?;
     Ok((!bucket.is_passed_on).then_some(target))
 }
 
-fn ensure_lease(attempt: &Attempt<'_>, source: &dyn Source) -> Result<()> {
-    if source.keeps_leases() {
+/// Describes an output for the queue, if it could overwrite the result of another item.
+fn plan(
+    attempt: &Attempt<'_>,
+    source: &dyn Source,
+    path: &Path,
+    name: &Path,
+    unchanged: bool,
+) -> Result<Option<PlannedOutput>> {
+    if !attempt.run.replace || source.is_exclusive() || is_meta_file(path) {
+        return Ok(None);
+    }
+    Ok(Some(PlannedOutput {
+        name: encoded(name.as_os_str().as_bytes()),
+        digest: sha256(path)?,
+        unchanged,
+    }))
+}
+
+fn sha256(path: &Path) -> io::Result<String> {
+    let mut file = BufReader::with_capacity(64 * 1024, fs::File::open(path)?);
+    let mut hasher = digest::Context::new(&digest::SHA256);
+    while let chunk @ [_, ..] = file.fill_buf()? {
+        hasher.update(chunk);
+        let length = chunk.len();
+        file.consume(length);
+    }
+    let digits: Vec<String> = (hasher.finish().as_ref().iter())
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    Ok(digits.concat())
+}
+
+fn ensure_lease(
+    attempt: &Attempt<'_>,
+    source: &dyn Source,
+    publishes: Vec<PlannedOutput>,
+) -> Result<()> {
+    if source.is_exclusive() {
         return Ok(());
     }
     // Published files cannot be taken back, so the lease must be valid.
@@ -159,12 +202,13 @@ fn ensure_lease(attempt: &Attempt<'_>, source: &dyn Source) -> Result<()> {
         id: id.clone(),
         epoch: *epoch,
         progress: String::new(),
+        publishes,
     };
     let beat = ask::Beat(vec![beat]);
     let held = is_held(attempt.item, source, &beat, source.ask(beat.clone()));
     ensure!(
         held,
-        "the lease of the item had expired, so nothing was published"
+        "the item was superseded or its lease had expired, so nothing was published"
     );
     Ok(())
 }

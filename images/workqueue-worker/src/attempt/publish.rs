@@ -28,28 +28,37 @@ const ORIGIN: &str = "user.workqueue-worker.origin";
 const ORIGIN_BYTES_MAX: usize = 4096;
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Fails if there is already another file with the name of an output, which must stay.
-pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {
-    if !to.try_exists()? || same_content(from, to)? {
-        return Ok(());
+/// Error: an output would overwrite a file that must stay. A retry cannot help.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Conflict(pub(super) String);
+
+/// Fails if there is already another file with the name of an output, which must stay. Returns whether that file has
+/// the same content.
+pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bool> {
+    if !to.try_exists()? {
+        return Ok(false);
+    }
+    if same_content(from, to)? {
+        return Ok(true);
     }
     if attempt.run.replace
         && let Some(other) = other_input(attempt, to)
     {
-        bail!(
+        bail!(Conflict(format!(
             "{} is the result of {other}, which belongs to the same submission; give each file a \
              result of its own, for example by {{out}}.jpg instead of {{out.}}.jpg",
             to.display()
-        );
+        )));
     }
     if may_replace(attempt, to) {
-        return Ok(());
+        return Ok(false);
     }
-    bail!(
+    bail!(Conflict(format!(
         "{} exists already with other content; add `replace: true` to the stage to replace such \
          files",
         to.display()
-    )
+    )))
 }
 
 /// Whether an output may replace a file. After a crash, the file may come from the attempt that was cut off,

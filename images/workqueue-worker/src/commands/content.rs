@@ -49,7 +49,7 @@ impl QueueCommand<'_> {
                     )
                 })
             }
-            Origin::Row(text) => self.text_or_blob(text.clone().into_bytes(), key).await,
+            Origin::Row(row) => self.text_or_blob(row.text.clone().into_bytes(), key).await,
         }
     }
 

@@ -13,6 +13,7 @@ use queue::Meta;
 use queue::name::{encoded, hash};
 
 use crate::bucket::Bucket;
+use crate::rows::Row;
 use crate::walk::{FileFilter, SkipReason, Skipped, walk};
 
 /// A file to submit.
@@ -24,6 +25,8 @@ pub(super) struct Input {
     pub(super) size: u64,
     /// Tells the file from other files, and from other versions of itself.
     pub(super) id: String,
+    /// The absolute path or the URL of the file, object or table. Empty for a pipe.
+    pub(super) source: String,
     pub(super) meta: Meta,
 }
 
@@ -32,8 +35,7 @@ pub(super) struct Input {
 pub(super) enum Origin {
     File(PathBuf),
     Object(Arc<Bucket>, Box<ObjectMeta>),
-    /// The text of a line or a row.
-    Row(String),
+    Row(Row),
 }
 
 /// The files of a call.
@@ -94,9 +96,9 @@ impl Input {
         }
         let name = encoded(name.as_os_str().as_bytes());
         let size = metadata.len();
+        let source = fs::canonicalize(path)?.display().to_string();
         let version = format!(
-            "{} {} {} {size}",
-            fs::canonicalize(path)?.display(),
+            "{source} {} {} {size}",
             metadata.mtime(),
             metadata.mtime_nsec()
         );
@@ -106,6 +108,7 @@ impl Input {
             id: format!("{name}@{:016x}", hash(&version)),
             name,
             size,
+            source,
         })
     }
 }

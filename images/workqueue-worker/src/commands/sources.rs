@@ -1,6 +1,7 @@
 //! Finds the items that the arguments of `submit` name: files, objects of buckets, or rows of tables.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,31 +14,26 @@ use queue::name::{encoded, hash};
 use super::inputs::{Input, Inputs, Origin, read_inputs};
 use crate::bucket::{self, Bucket};
 use crate::rows::{Row, RowReader};
-use crate::walk::FileFilter;
+use crate::walk::{FileFilter, SkipReason, Skipped};
 
 /// Finds all items of a call. Nothing is sent before all of them are known.
 pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
     const NOTHING: &str = "nothing was submitted";
     let paths: Vec<&PathBuf> = matches.get_many("path").into_iter().flatten().collect();
+    let filter = FileFilter::new(matches)?;
     if let Some(reader) = RowReader::new(matches) {
-        let rows = read_rows(reader, &paths).await.context(NOTHING)?;
-        return Ok(Inputs {
-            files: rows.into_iter().map(input_of_row).collect(),
-            skipped: Vec::new(),
-        });
+        return read_rows(reader, &paths, &filter).await.context(NOTHING);
     }
 
-    let filter = FileFilter::new(matches)?;
     let local_paths = paths.iter().copied().filter(|path| url(path).is_none());
     let mut inputs = read_inputs(local_paths, &filter)?;
     for url in paths.iter().filter_map(|path| url(path)) {
-        let (bucket, objects) = list(url).await.context(NOTHING)?;
-        let wanted = objects
-            .into_iter()
-            .filter(|(name, _)| filter.wants(Path::new(name)));
-        inputs
-            .files
-            .extend(wanted.map(|(name, object)| input_of_object(&bucket, &name, object)));
+        let (bucket, objects) = list(url, &filter, &mut inputs.skipped)
+            .await
+            .context(NOTHING)?;
+        for (name, object) in objects {
+            inputs.files.push(input_of_object(&bucket, &name, object));
+        }
     }
 
     // A file may be named, and be in a folder that is named too.
@@ -70,55 +66,80 @@ pub(super) fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
         );
     }
     let version = format!("{} {}", input.id, serde_json::to_string(meta)?);
-    input.id = id(&input.name, &version);
+    let (name, _) = input.id.rsplit_once('@').unwrap_or_default();
+    input.id = id(name, &version);
     Ok(())
 }
 
 fn url(path: &Path) -> Option<&str> {
-    path.to_str()
-        .filter(|text| bucket::is_url(text) && !path.exists())
+    path.to_str().filter(|text| bucket::is_url(text))
 }
 
-async fn list(url: &str) -> Result<(Arc<Bucket>, Vec<(String, ObjectMeta)>)> {
+/// The objects at a URL that the filter wants. Those that cannot be addressed are added to `skipped`.
+async fn list(
+    url: &str,
+    filter: &FileFilter,
+    skipped: &mut Vec<Skipped>,
+) -> Result<(Arc<Bucket>, Vec<(String, ObjectMeta)>)> {
     let bucket = Bucket::open(url)?;
-    let objects = bucket
+    let mut objects = bucket
         .files()
         .await
         .with_context(|| format!("listing the objects in the bucket {url} failed"))?;
+    let unusable = bucket.unusable_files();
     ensure!(
-        !objects.is_empty(),
+        !objects.is_empty() || !unusable.is_empty(),
         "{url} has no objects; name an object or a whole folder, and choose files with --include"
     );
+
+    objects.retain(|(name, _)| filter.wants(Path::new(name)));
+    for (name, url) in unusable {
+        if filter.wants(Path::new(&name)) {
+            let reason = "its key has a control character, or a segment that is empty, `.` or `..`; rename the object";
+            skipped.push(Skipped {
+                path: url.into(),
+                reason: SkipReason::Unreadable(io::Error::other(reason)),
+            });
+        }
+    }
     Ok((Arc::new(bucket), objects))
 }
 
-async fn read_rows(mut reader: RowReader, paths: &[&PathBuf]) -> Result<Vec<Row>> {
+async fn read_rows(
+    mut reader: RowReader,
+    paths: &[&PathBuf],
+    filter: &FileFilter,
+) -> Result<Inputs> {
+    let mut skipped = Vec::new();
     for path in paths {
         let Some(url) = url(path) else {
             reader.add_file(path)?;
             continue;
         };
-        let (bucket, objects) = list(url).await?;
+        let (bucket, objects) = list(url, filter, &mut skipped).await?;
         for (_, object) in objects {
             let url = bucket.url_of(&object.location);
             let bytes = bucket.read(&object).await;
             reader.add(
+                &url,
                 &url,
                 &bytes
                     .with_context(|| format!("reading rows from the bucket object {url} failed"))?,
             )?;
         }
     }
-    Ok(reader.into_rows())
+    let files = reader.into_rows().into_iter().map(input_of_row).collect();
+    Ok(Inputs { files, skipped })
 }
 
 fn input_of_row(row: Row) -> Input {
     Input {
-        id: id(&row.name, &row.text),
-        name: row.name,
+        id: id(row.name_in_id(), &row.text),
+        name: row.name.clone(),
         size: row.text.len() as u64,
-        origin: Origin::Row(row.text),
-        meta: row.meta,
+        source: row.table.source.clone(),
+        meta: row.meta(),
+        origin: Origin::Row(row),
     }
 }
 
@@ -133,6 +154,7 @@ fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Inpu
         id: id(&name, &version),
         name,
         size: object.size,
+        source: bucket.url_of(&object.location),
         origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
         meta: Meta::new(),
     }

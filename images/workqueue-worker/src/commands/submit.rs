@@ -17,13 +17,14 @@ use queue::{
 use serde_json::json;
 
 use super::gc::count;
-use super::inputs::{Input, Inputs};
+use super::inputs::{Input, Inputs, Origin};
 use super::sources;
+use super::versions::{KnownRun, Versioning};
 use super::wait::{Awaited, explain};
 use super::{FINDING, QueueCommand};
 use crate::answer::{AskError, unless_refused};
 use crate::attempt::INLINE_BYTES_MAX;
-use crate::rows::ensure_columns;
+use crate::rows::check_columns;
 use crate::walk::print_skipped;
 
 /// Most files in one request.
@@ -32,14 +33,6 @@ const FILES_MAX: usize = 500;
 const REQUEST_BYTES: usize = 4 * 1024 * 1024;
 /// How many files are downloaded or uploaded at the same time.
 const TRANSFERS_MAX: usize = 4;
-
-/// A submission that has some of the files of this call.
-struct KnownRun {
-    name: String,
-    run: Run,
-    /// The files of this call that the submission has.
-    files: Vec<KnownItem>,
-}
 
 /// How files are sent.
 #[derive(Clone, Copy, Default)]
@@ -50,6 +43,19 @@ pub(super) struct SendOptions {
     pub(super) again: Option<Again>,
     /// The queue remembers the files even after it has removed their items.
     pub(super) remember: bool,
+    /// The queue has the contents already.
+    pub(super) are_known: bool,
+    pub(super) versioning: Option<Versioning>,
+}
+
+impl SendOptions {
+    /// Whether this call takes responsibility for all items of an earlier submission.
+    fn continues(self, known: &KnownRun) -> bool {
+        match self.versioning {
+            Some(_) => known.is_part_of_call(),
+            None => known.is_covered(),
+        }
+    }
 }
 
 impl QueueCommand<'_> {
@@ -77,15 +83,21 @@ impl QueueCommand<'_> {
         }
         let options = SendOptions {
             stays_open: is_incomplete,
-            again: None,
-            remember: false,
+            versioning: self.versioning().await?,
+            ..SendOptions::default()
         };
         let run = self.submit_files(&files, options).await?;
 
         let mut code = 0;
         if self.matches.get_flag("wait") {
-            let awaited = self.awaited(run.clone(), &files, is_incomplete).await?;
+            let awaited = self.awaited(run.clone(), &files, options).await?;
             code = self.wait_for(&awaited).await?;
+            if let Some(versioning) = options.versioning.filter(|_| code == 0)
+                && let Some(reason) = self.shortfall(versioning, &awaited.runs, &files).await?
+            {
+                explain(&reason);
+                code = FINDING;
+            }
         }
         if is_incomplete {
             explain(&format!(
@@ -98,14 +110,54 @@ impl QueueCommand<'_> {
         Ok(code)
     }
 
-    /// Fails if the command of a first stage uses a column that no row has.
-    async fn ensure_columns(&self, rows: &[Input]) -> Result<()> {
+    /// Says why the outputs differ from those of a run from scratch, although no item has failed.
+    async fn shortfall(
+        &self,
+        versioning: Versioning,
+        runs: &[String],
+        files: &[Input],
+    ) -> Result<Option<String>> {
+        for name in runs.iter().filter(|_| versioning.joins) {
+            let Some(run) = unless_refused(self.ask_until_answered(&ask::Run(name.clone())).await)?
+            else {
+                continue;
+            };
+            let is_cancelled = run.cancelled > 0 && (run.superseded || versioning.replaces);
+            if is_cancelled || (versioning.replaces && run.submitted > files.len() as u64) {
+                return Ok(Some(format!(
+                    "the `reduce` of submission {name} was cancelled, or has other inputs than this call; \
+                     repeat the command as a new submission"
+                )));
+            }
+        }
+
+        let known = self.known_runs(files).await?;
+        let files = known.iter().flat_map(|known| &known.files);
+        let stale = files.filter(|file| versioning.is_stale(file)).count() as u64;
+        Ok((versioning.replaces && stale > 0).then(|| {
+            format!(
+                "the results of {} were cancelled, overwritten or outdated during this call; \
+                 check that no two inputs have the same output, and repeat the command",
+                count(stale, "file")
+            )
+        }))
+    }
+
+    /// Checks that the rows have the columns that the commands of the first stages use.
+    async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
         let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
         for stage in pipeline.entries().map(|index| &pipeline.stages[index]) {
             let Some(run) = &stage.run else { continue };
             let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
-            ensure_columns(&words, rows.iter().map(|row| &row.meta))
+            let rows = inputs.iter().filter_map(|input| match &input.origin {
+                Origin::Row(row) => Some((row, input.meta.clone())),
+                _ => None,
+            });
+            let warnings = check_columns(&words, rows)
                 .with_context(|| format!("nothing was submitted to stage {}", stage.name))?;
+            for warning in warnings {
+                explain(&warning);
+            }
         }
         Ok(())
     }
@@ -115,59 +167,83 @@ impl QueueCommand<'_> {
     pub(super) async fn submit_files(
         &self,
         files: &[Input],
-        options: SendOptions,
+        mut options: SendOptions,
     ) -> Result<String> {
-        let known_runs = self.known_runs(files).await?;
-        let run = choose_run(self.text("run"), &known_runs)?;
+        let mut known_runs = self.known_runs(files).await?;
+        let is_repeated = !options.remember && self.matches.get_flag("again");
+        let run = choose_run(self.text("run"), &known_runs, options)?;
+        if is_repeated || options.versioning.is_some_and(|it| it.joins || it.renews) {
+            // The results of these files have expired.
+            known_runs.retain(|known| !known.name.is_empty());
+        }
+        if let Some(versioning) = &mut options.versioning {
+            let wants_new_run =
+                (versioning.replaces && self.text("run").is_some()) || options.stays_open;
+            versioning.joins &=
+                wants_new_run || !versioning.is_repetition(&known_runs, files.len());
+        }
         if let Some(continued) = known_runs.iter().find(|known| known.name == run)
             && self.text("run").is_none()
         {
             self.refuse_changes(continued, files).await?;
         }
 
-        let known: BTreeSet<&str> = known_runs
-            .iter()
-            .flat_map(|known| &known.files)
-            .map(|file| file.id.as_str())
-            .collect();
-        let is_known = |input: &&Input| known.contains(input.id.as_str());
-        let (known_files, new_files): (Vec<&Input>, Vec<&Input>) = files.iter().partition(is_known);
-
-        let mut receipt = self.send(run, &new_files, options).await?;
-        self.ensure_kept(&receipt).await?;
-        let unlisted = receipt.known;
-        receipt.known += known_files.len() as u64;
-        let is_repeated = !options.remember && self.matches.get_flag("again");
-        if is_repeated && !known_files.is_empty() {
-            let is_outdated = |file: &KnownItem| file.outdated + file.dead + file.cancelled > 0;
-            let mut files = known_runs.iter().flat_map(|known| &known.files);
-            let again = if files.any(is_outdated) {
-                Again::Outdated
-            } else {
-                Again::All
-            };
-            let run = receipt.run.clone();
-            let options = SendOptions {
-                again: Some(again),
-                ..options
-            };
-            let repeated = self.send(run, &known_files, options).await;
-            repeated.context(
-                "some files are not processed again, because submitting them with --again failed",
-            )?;
-        }
+        let again = is_repeated.then(|| results_to_repeat(&known_runs));
+        let (receipt, unlisted) = self
+            .send_all(run, files, &known_runs, SendOptions { again, ..options })
+            .await?;
         let Receipt { run, new, known } = receipt;
         self.print_result(
             &format!("run={run} new={new} known={known}"),
             &json!({"run": run, "new": new, "known": known}),
         )?;
         if !is_repeated && !options.remember {
-            explain_known(&known_runs);
+            explain_known(&known_runs, options.versioning);
         }
         if unlisted > 0 && !options.remember {
             self.explain_unlisted(unlisted, is_repeated).await?;
         }
         Ok(run)
+    }
+
+    /// Sends the new files, and then the known ones if the queue has to check their results. Also returns the number
+    /// of files that the queue knew without listing them.
+    async fn send_all(
+        &self,
+        run: String,
+        files: &[Input],
+        known_runs: &[KnownRun],
+        options: SendOptions,
+    ) -> Result<(Receipt, u64)> {
+        let known = known_runs.iter().flat_map(|known| &known.files);
+        let runs: BTreeMap<&str, &str> =
+            known.map(|it| (it.id.as_str(), it.run.as_str())).collect();
+        let (mut known_files, new_files): (Vec<&Input>, Vec<&Input>) = files
+            .iter()
+            .partition(|input| runs.contains_key(input.id.as_str()));
+        let known_count = known_files.len() as u64;
+        let is_checked =
+            options.again.is_some() || (options.versioning.is_some() && !options.remember);
+        known_files.retain(|input| is_checked && !runs[input.id.as_str()].is_empty());
+
+        let first = SendOptions {
+            stays_open: options.stays_open || !known_files.is_empty(),
+            again: None,
+            ..options
+        };
+        let mut receipt = self.send(run, &new_files, first).await?;
+        self.ensure_kept(&receipt).await?;
+        if !known_files.is_empty() {
+            let second = SendOptions {
+                are_known: true,
+                ..options
+            };
+            let sent = self.send(receipt.run.clone(), &known_files, second).await;
+            sent.context("submitting the files that the queue knows already failed")?;
+        }
+        let unlisted = receipt.known;
+        receipt.known += known_count;
+        Ok((receipt, unlisted))
     }
 
     /// Tells the user about known files if the queue is of an earlier version, which cannot list or repeat them.
@@ -207,17 +283,17 @@ impl QueueCommand<'_> {
     }
 
     /// What `--wait` waits for: all given files, whichever call has submitted them.
-    async fn awaited(&self, run: String, files: &[Input], is_incomplete: bool) -> Result<Awaited> {
+    async fn awaited(&self, run: String, files: &[Input], options: SendOptions) -> Result<Awaited> {
         let mut awaited = Awaited {
             runs: vec![run.clone()],
             files: Vec::new(),
-            is_incomplete,
+            is_incomplete: options.stays_open,
         };
         for known in self.known_runs(files).await? {
             if known.name == run || known.name.is_empty() {
                 continue;
             }
-            if known.is_covered() {
+            if options.continues(&known) && !known.run.open {
                 awaited.runs.push(known.name);
             } else {
                 let ids = known.files.into_iter().map(|file| file.id);
@@ -347,7 +423,7 @@ impl QueueCommand<'_> {
     ) -> Result<(usize, Receipt)> {
         let part = &files[..part_length(files)];
         let contents =
-            stream::iter(part).map(|input| self.content(input, moment, options.again.is_some()));
+            stream::iter(part).map(|input| self.content(input, moment, options.are_known));
         let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
         let delay = self.matches.get_one::<Duration>("delay");
 
@@ -367,6 +443,7 @@ impl QueueCommand<'_> {
                 delay_ms: delay.copied().map_or(0, millis),
                 remember: options.remember,
                 again: options.again,
+                version: options.versioning.map(|it| it.version_of(input)),
                 ..Submitted::default()
             });
         }
@@ -417,9 +494,23 @@ fn part_length(files: &[&Input]) -> usize {
     fitting.count()
 }
 
+/// The meaning of `--again`: only what is missing or outdated, or else everything.
+fn results_to_repeat(known_runs: &[KnownRun]) -> Again {
+    let mut files = known_runs.iter().flat_map(|known| &known.files);
+    if files.any(|file| file.outdated + file.dead + file.cancelled > 0) {
+        Again::Outdated
+    } else {
+        Again::All
+    }
+}
+
 /// Tells the user why files are not processed, and how they can be.
-fn explain_known(known_runs: &[KnownRun]) {
+fn explain_known(known_runs: &[KnownRun], versioning: Option<Versioning>) {
+    let is_refreshed = |file: &KnownItem| {
+        versioning.is_some_and(|it| it.is_stale(file) || (it.joins && file.outdated > 0))
+    };
     let files = known_runs.iter().flat_map(|known| &known.files);
+    let files = files.filter(|file| !is_refreshed(file));
     let failed = files.clone().filter(|file| file.dead > 0).count() as u64;
     let outdated = files.clone().filter(|file| file.outdated > 0).count() as u64;
     let finished = files.filter(|file| file.left == 0).count() as u64;
@@ -441,21 +532,11 @@ fn explain_known(known_runs: &[KnownRun]) {
     }
 }
 
-// === impl KnownRun ===
-
-impl KnownRun {
-    /// Whether most files of the submission are among those of the call, so that it is the same
-    /// submission. Some may have changed or gone since then.
-    fn is_covered(&self) -> bool {
-        self.files.len() as u64 * 2 > self.run.submitted
-    }
-}
-
 /// The submission to which new files go: one that was interrupted, or else a new one.
-fn choose_run(named: Option<String>, known: &[KnownRun]) -> Result<String> {
+fn choose_run(named: Option<String>, known: &[KnownRun], options: SendOptions) -> Result<String> {
     let interrupted = known
         .iter()
-        .filter(|known| known.run.open && known.is_covered())
+        .filter(|known| known.run.open && options.continues(known))
         .max_by_key(|known| known.files.len());
     match (named, interrupted) {
         (Some(name), Some(other)) if other.name != name => bail!(

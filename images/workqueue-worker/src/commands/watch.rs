@@ -93,11 +93,15 @@ impl QueueCommand<'_> {
 
     /// Submits files. Returns false if the queue could not be reached, so that they are still to submit.
     async fn submit_watched(&self, files: &[Input]) -> Result<bool> {
-        let options = SendOptions {
-            remember: true,
-            ..SendOptions::default()
+        let submit = async {
+            let options = SendOptions {
+                remember: true,
+                versioning: self.versioning().await?,
+                ..SendOptions::default()
+            };
+            self.submit_files(files, options).await
         };
-        match self.submit_files(files, options).await {
+        match submit.await {
             Ok(_) => Ok(true),
             Err(error) if error.is::<Unavailable>() => {
                 explain(&format!("{error:#}; trying again"));

@@ -3,8 +3,6 @@
 mod run;
 mod submit;
 
-use std::path::PathBuf;
-
 use clap::{Arg, ArgAction, Command};
 use management::{docs, help};
 
@@ -221,5 +219,5 @@ fn set(name: &'static str, help: &'static str) -> Arg {
 }
 
 fn path() -> clap::builder::ValueParser {
-    clap::value_parser!(PathBuf)
+    crate::bucket::local_path()
 }

@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex};
 use anyhow::Result;
 use management::lock;
 use queue::name::decoded;
-use queue::{Choice, Item, Page, Request, State, ask};
+use queue::{Item, Request, State};
 
+use super::earlier::pages;
 use crate::answer::Answer;
 use crate::attempt::same_content;
 use crate::broker::Broker;
@@ -24,8 +25,7 @@ pub(crate) struct EachSource {
     local: Local,
     each: Arc<Each>,
     owners: Mutex<Owners>,
-    /// Whether the run serves its web page, on which items can be cancelled.
-    has_page: bool,
+    is_exclusive: bool,
 }
 
 #[derive(Default)]
@@ -50,12 +50,12 @@ struct Owner {
 // === impl EachSource ===
 
 impl EachSource {
-    pub(crate) fn new(local: Local, each: Arc<Each>, has_page: bool) -> Self {
+    pub(crate) fn new(local: Local, each: Arc<Each>, is_exclusive: bool) -> Self {
         Self {
             local,
             each,
             owners: Mutex::default(),
-            has_page,
+            is_exclusive,
         }
     }
 }
@@ -73,8 +73,8 @@ impl Source for EachSource {
         self.local.store(from, key)
     }
 
-    fn keeps_leases(&self) -> bool {
-        !self.has_page
+    fn is_exclusive(&self) -> bool {
+        self.is_exclusive
     }
 
     fn reserve(&self, item: &Item, outputs: &[Output]) -> Result<()> {
@@ -130,14 +130,12 @@ impl Source for EachSource {
 
 impl Owners {
     /// Adds the outputs of earlier calls, if their inputs are still there and have not changed.
-    fn add_earlier(&mut self, broker: &Broker, known: &BTreeSet<String>) -> Result<()> {
-        let mut choice = Choice {
-            state: Some(State::Done),
-            ..Choice::default()
-        };
-        loop {
-            let Page { items, next } = broker.ask_blocking(ask::List(choice.clone()))?;
-            for item in items.iter().filter(|item| known.contains(&item.id)) {
+    fn add_earlier(&mut self, broker: &Broker, known: &BTreeSet<Arc<str>>) -> Result<()> {
+        for items in pages(broker, State::Done) {
+            for item in items?
+                .iter()
+                .filter(|item| known.contains(item.id.as_str()))
+            {
                 let input = item.files.first().map_or("", |file| &file.name);
                 for output in &item.outputs {
                     let owner = Owner {
@@ -147,12 +145,9 @@ impl Owners {
                     self.by_output.entry(output.name.clone()).or_insert(owner);
                 }
             }
-            choice.after = next;
-            if choice.after.is_none() {
-                self.has_earlier = true;
-                return Ok(());
-            }
         }
+        self.has_earlier = true;
+        Ok(())
     }
 }
 

@@ -6,15 +6,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
-use management::lock;
+use queue::Submitted;
 use queue::name::decoded;
-use queue::{Content, File, Submitted};
 
-use super::results::NamedOutputs;
-use super::{Each, Planned, STATE, item_id, quoted};
-use crate::rows::{Row, RowReader, ensure_columns};
+use super::{Each, STATE, quoted};
+use crate::rows::{Row, RowReader};
 
-const NOTHING: &str = "nothing was run";
+pub(super) const NOTHING: &str = "nothing was run";
 /// Folder in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.
 const SHOWN_ROWS: &str = "rows";
 
@@ -34,11 +32,6 @@ pub(super) fn read(matches: &ArgMatches, input: Option<&PathBuf>) -> Result<Opti
 }
 
 impl Each {
-    pub(super) fn plan_rows(&self, rows: &[Row]) -> Result<Vec<Planned>> {
-        ensure_columns(&self.command, rows.iter().map(|row| &row.meta)).context(NOTHING)?;
-        Ok(rows.iter().map(|row| self.plan_row(row)).collect())
-    }
-
     /// The command of a row as one would type it. The file of a row exists only while the worker runs its command, so
     /// a command that reads this file begins by writing it.
     pub(super) fn shown_for_row(&self, submitted: &Submitted, name: &str, text: &str) -> String {
@@ -55,35 +48,6 @@ impl Each {
         let text = quoted(OsStr::new(&escaped_for_printf(text)));
         let path = quoted(path.as_os_str());
         format!("mkdir -p {folder} && printf %b {text} > {path} && {command}")
-    }
-
-    fn plan_row(&self, row: &Row) -> Planned {
-        // Another command makes other outputs.
-        let version = format!("{} {:?}", row.text, self.command);
-        let submitted = Submitted {
-            id: item_id(&row.name, &version),
-            files: vec![File {
-                name: row.name.clone(),
-                size: row.text.len() as u64,
-                content: Content::Text(row.text.clone()),
-                ..File::default()
-            }],
-            meta: row.meta.clone(),
-            ..Submitted::default()
-        };
-        lock(&self.known).insert(submitted.id.clone());
-
-        // Only messages show this path. The file of a row is written when its command starts.
-        let path = self.input.join(OsStr::from_bytes(&decoded(&row.name)));
-        let outputs = self.with_paths(&submitted, &path, |item_paths| {
-            NamedOutputs::new(&self.command, item_paths)
-        });
-        Planned {
-            submitted,
-            outputs,
-            path,
-            at_rest: true,
-        }
     }
 }
 

@@ -1,22 +1,13 @@
 //! Reads a CSV file whose first row names the columns. A file that can be read in two ways is refused.
 
 use anyhow::{Result, bail, ensure};
-use csv::ReaderBuilder;
 use queue::Meta;
 use serde_json::Value;
 
 use super::Record;
+use super::cells::{Cells, Dialect, Quoting};
 
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// A last row that is added to the text. The parser accepts a quotation mark that is never closed, and then this row
-/// becomes a part of a value.
-const END: &str = "\0";
-
-/// The values of a row, and the line on which the row begins.
-struct Cells {
-    line: usize,
-    values: Vec<String>,
-}
 
 /// Reads the value of `--delimiter`.
 pub(super) fn parse_delimiter(text: &str) -> Result<u8, &'static str> {
@@ -27,31 +18,63 @@ pub(super) fn parse_delimiter(text: &str) -> Result<u8, &'static str> {
     }
 }
 
-pub(super) fn read(text: &str, delimiter: Option<u8>) -> Result<Vec<Record>> {
+/// Calls `add` with each row after the header.
+pub(super) fn read(
+    text: &str,
+    delimiter: Option<u8>,
+    mut add: impl FnMut(Record) -> Result<()>,
+) -> Result<()> {
     let (announced, text) = announced_delimiter(text);
-    let text = format!("{text}\n{END}");
     let delimiter = match delimiter.or(announced) {
         Some(delimiter) => delimiter,
-        None => find_delimiter(&text)?,
+        None => find_delimiter(text)?,
     };
+    let dialect = Dialect::detect(text, delimiter);
+    let mut rows = dialect.rows(text);
+    let Some(header) = rows.next() else {
+        return Ok(());
+    };
+    ensure_closed(&header)?;
 
-    let mut rows: Vec<Cells> = cells(&text, delimiter).collect();
-    if let Some(last) = rows.pop().filter(|last| last.values != [END]) {
-        bail!(
-            "line {} has a quotation mark that is never closed; inside of quotation marks, write \"\" for one",
-            last.line
-        );
+    let mut columns = columns(&header)?;
+    if has_row_names(text, dialect, &header) {
+        columns.insert(0, "");
     }
-    let Some((header, rows)) = rows.split_first() else {
-        return Ok(Vec::new());
-    };
-    let columns = columns(header)?;
     // People who type a table put a space after each comma.
     let has_spaces =
         header.values.len() > 1 && header.values[1..].iter().all(|name| name.starts_with(' '));
-    rows.iter()
-        .map(|row| record(row, &columns, has_spaces))
-        .collect()
+    for row in rows {
+        ensure_closed(&row)?;
+        add(record(&row, &columns, has_spaces)?)?;
+    }
+    Ok(())
+}
+
+fn ensure_closed(row: &Cells) -> Result<()> {
+    if let Quoting::Stray(line) = row.quoting {
+        bail!(
+            "line {line} has a quotation mark that is never closed at the end of its value; put the whole value \
+             into quotation marks, and write \"\" for each one inside"
+        );
+    }
+    Ok(())
+}
+
+/// Whether the rows begin with names for which the header has no cell, as `write.table` of R saves them.
+fn has_row_names(text: &str, dialect: Dialect, header: &Cells) -> bool {
+    let is_named = |row: Cells| {
+        let has_extra_value = row.values.len() == header.values.len() + 1;
+        has_extra_value && row.quoting != Quoting::None
+    };
+    let has_last_value = |row: Cells| {
+        row.values
+            .last()
+            .is_some_and(|value| !value.trim().is_empty())
+    };
+    header.quoting != Quoting::None
+        && header.values.len() > 1
+        && dialect.rows(text).skip(1).all(is_named)
+        && dialect.rows(text).skip(1).any(has_last_value)
 }
 
 /// Reads Excel's first line `sep=;`. The rest keeps the numbers of its lines.
@@ -65,40 +88,15 @@ fn announced_delimiter(text: &str) -> (Option<u8>, &str) {
     }
 }
 
-/// The rows that are not empty.
-fn cells(text: &str, delimiter: u8) -> impl Iterator<Item = Cells> {
-    let mut builder = ReaderBuilder::new();
-    builder
-        .delimiter(delimiter)
-        .has_headers(false)
-        .flexible(true);
-    // Text in memory with rows of any length cannot cause an error.
-    let records = builder
-        .from_reader(text.as_bytes())
-        .into_records()
-        .flatten();
-    let rows = records.map(|record| {
-        // The position of a row is that of the empty lines before it.
-        let (line, byte) = record
-            .position()
-            .map_or((1, 0), |at| (at.line(), at.byte()));
-        let empty_lines = text
-            .bytes()
-            .skip(byte as usize)
-            .take_while(|byte| *byte == b'\n');
-        Cells {
-            line: line as usize + empty_lines.count(),
-            values: record.iter().map(str::to_owned).collect(),
-        }
-    });
-    rows.filter(|row| row.values.iter().any(|value| !value.trim().is_empty()))
-}
-
 /// The only delimiter that divides the first row.
 fn find_delimiter(text: &str) -> Result<u8> {
     const ROWS_COMPARED: usize = 50;
     let widths = |delimiter: u8| -> Vec<usize> {
-        let rows = cells(text, delimiter).filter(|row| row.values != [END]);
+        let rows = Dialect {
+            delimiter,
+            has_quoting: true,
+        }
+        .rows(text);
         rows.take(ROWS_COMPARED)
             .map(|row| row.values.len())
             .collect()
@@ -136,7 +134,7 @@ fn find_delimiter(text: &str) -> Result<u8> {
     }
 }
 
-/// The names of the columns. Columns without a name are allowed as long as they are empty.
+/// The names of the columns. Columns without a name must be empty, or stand before all others.
 fn columns(header: &Cells) -> Result<Vec<&str>> {
     let names: Vec<&str> = header.values.iter().map(|name| name.trim()).collect();
     for (index, name) in names.iter().enumerate() {
@@ -150,7 +148,7 @@ fn columns(header: &Cells) -> Result<Vec<&str>> {
 }
 
 fn record(row: &Cells, columns: &[&str], has_spaces: bool) -> Result<Record> {
-    let Cells { line, values } = row;
+    let Cells { line, values, .. } = row;
     let width = columns
         .iter()
         .rposition(|name| !name.is_empty())
@@ -180,6 +178,8 @@ fn record(row: &Cells, columns: &[&str], has_spaces: bool) -> Result<Record> {
                 label.get_or_insert(value);
                 meta.insert((*name).to_owned(), value.into());
             }
+            // pandas and R write the index of a row there.
+            Some(_) if label.is_none() => {}
             _ => ensure!(
                 value.trim().is_empty(),
                 "line {line} has {value:?} in column {}, which has no name in the first row; name the column, remove \

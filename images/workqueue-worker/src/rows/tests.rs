@@ -1,7 +1,7 @@
 use clap::Command;
 use serde_json::json;
 
-use super::{Row, RowReader, ensure_columns, with_flags};
+use super::{Row, RowReader, check_columns, with_flags};
 use crate::walk::FileFilter;
 
 const CLEAN: &str = "id,note\n007,\"Zoë, \"\"Z\"\"\nSmith\"\n1.10,$(date)\n";
@@ -14,9 +14,15 @@ fn read(flags: &[&str], bytes: impl AsRef<[u8]>) -> Result<Vec<Row>, String> {
     );
     let mut reader = RowReader::new(&command.get_matches_from(flags)).unwrap();
     reader
-        .add("t", bytes.as_ref())
+        .add("t", "", bytes.as_ref())
         .map_err(|error| format!("{error:#}"))?;
     Ok(reader.into_rows())
+}
+
+impl PartialEq for Row {
+    fn eq(&self, other: &Row) -> bool {
+        self.name == other.name && self.text == other.text
+    }
 }
 
 fn names(rows: &[Row]) -> Vec<&str> {
@@ -27,7 +33,7 @@ fn names(rows: &[Row]) -> Vec<&str> {
 fn tables_as_spreadsheets_save_them_give_the_items_of_the_clean_one() {
     let clean = read(&["--csv"], CLEAN).unwrap();
     assert_eq!(
-        json!(clean[0].meta),
+        json!(clean[0].meta()),
         json!({"id": "007", "note": "Zoë, \"Z\"\nSmith"})
     );
     assert_eq!(clean[1].text, "{\"id\":\"1.10\",\"note\":\"$(date)\"}\n");
@@ -44,6 +50,19 @@ fn tables_as_spreadsheets_save_them_give_the_items_of_the_clean_one() {
         CLEAN.trim_end().to_owned(),
         with(";"),
         with("\t"),
+        // pandas, and `write.csv` and `write.table` of R.
+        CLEAN
+            .replace("id,", ",id,")
+            .replace("007", "0,007")
+            .replace("1.10", "1,1.10"),
+        CLEAN
+            .replace("id,note", r#""","id","note""#)
+            .replace("007", r#""1","007""#)
+            .replace("1.10", r#""2",1.10"#),
+        CLEAN
+            .replace("id,note", r#""id","note""#)
+            .replace("007", r#""1","007""#)
+            .replace("1.10", r#""2",1.10"#),
         format!("sep=:\r\n{}", with(":")),
         format!("\n,\n{CLEAN},\n\n,\n"),
         ",id,note ,,\n,007,\"Zoë, \"\"Z\"\"\nSmith\",,\n,1.10,$(date),,\n".to_owned(),
@@ -131,11 +150,61 @@ fn names_from_columns_must_differ_and_stay_in_their_folder() {
 #[test]
 fn a_command_cannot_use_a_column_that_no_row_has() {
     let rows = read(&["--csv"], CLEAN).unwrap();
-    let check = |word: &str| ensure_columns(&[word.to_owned()], rows.iter().map(|row| &row.meta));
+    let check =
+        |word: &str| check_columns(&[word.to_owned()], rows.iter().map(|row| (row, row.meta())));
     check("{meta.id}-{meta.note}").unwrap();
     let error = check("{meta.id}-{meta.Note}").unwrap_err().to_string();
     assert!(
         error.contains("{meta.Note}, but the rows have only {meta.id}, {meta.note}"),
         "{error}"
+    );
+}
+
+#[test]
+fn a_stray_quotation_mark_is_an_error_in_csv_and_text_in_tsv() {
+    for cells in [
+        ["\"open", "middle", "\"x y\""],
+        ["\"Heroes\" live", "b", "c"],
+        ["\"a\"b\"", "b", "c"],
+        ["\"", "b", "c"],
+        ["\"open", "middle", "5\""],
+        ["\"Heroes\"", "b", "5\" disk"],
+    ] {
+        let text = format!("id\tv\n1\t{}\n2\t{}\n3\t{}\n", cells[0], cells[1], cells[2]);
+        let rows = read(&["--csv"], &text).unwrap();
+        let values: Vec<_> = rows.iter().map(|row| row.meta()["v"].clone()).collect();
+        assert_eq!(values, cells);
+
+        let as_csv = read(&["--csv"], text.replace('\t', ","));
+        let is_valid_csv = cells[2].starts_with('5');
+        assert_eq!(
+            as_csv.is_err_and(|it| it.contains("line 2 has a quotation mark")),
+            !is_valid_csv,
+            "{cells:?}"
+        );
+    }
+}
+
+#[test]
+fn a_row_without_a_used_column_gets_a_warning() {
+    let rows = read(&["--jsonl"], "{\"a\": 1, \"b\": 2}\n\n{\"b\": 2}\n").unwrap();
+    let check =
+        |word: &str| check_columns(&[word.to_owned()], rows.iter().map(|row| (row, row.meta())));
+    assert!(check("{meta.b}").unwrap().is_empty());
+    assert!(check("{meta.a}").unwrap()[0].contains("t: line 3 lacks the column \"a\""));
+}
+
+#[test]
+fn json_numbers_keep_their_spelling_their_type_and_the_id_of_their_row() {
+    let line = r#"{"a": 3.10, "b": 1e3, "c": [-0.50], "d": 7}"#;
+    let row = &read(&["--jsonl", "--name={meta.a}.txt"], line).unwrap()[0];
+    let texts = ["a", "b", "c", "d"].map(|name| queue::pipeline::text(&row.meta(), name));
+    assert_eq!(texts, ["3.10", "1e3", "[-0.50]", "7"]);
+    assert!(row.meta()["a"].is_number());
+    assert_eq!([&row.name, row.name_in_id()], ["3.10.txt", "3.1.txt"]);
+    assert!(
+        read(&["--jsonl"], line).unwrap()[0]
+            .name
+            .starts_with("3-1-")
     );
 }

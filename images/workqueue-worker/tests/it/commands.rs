@@ -230,23 +230,13 @@ fn a_submission_that_was_interrupted_is_completed_by_the_next_call() {
         "{error}"
     );
 
-    // A total would count both versions of this one.
-    let changed = served.folder.path("in/000");
-    let time = fs::metadata(&changed).unwrap().modified().unwrap();
-    served.folder.write("in/000", "another line\n");
-    let output = served.ask(&["submit", "--wait", input]);
-    let error = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains("000 has changed since then"), "{error}");
-    served.folder.write("in/000", "line\n");
-    let file = fs::File::options().write(true).open(&changed).unwrap();
-    file.set_modified(time).unwrap();
-
+    // The total counts only the new version of this one.
+    served.folder.write("in/000", "three\nnew\nlines\n");
     let output = served.ask(&["submit", "--wait", input]);
     assert_eq!(told(&output).1, Some(0), "{output:?}");
     let totals = served.folder.files("totals");
     let totals: Vec<&str> = totals.values().map(|total| total.trim()).collect();
-    assert_eq!(totals, ["700"]);
+    assert_eq!(totals, ["702"]);
 }
 
 #[test]

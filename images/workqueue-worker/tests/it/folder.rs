@@ -549,7 +549,7 @@ fn the_whole_output_of_a_command_is_passed_on() {
     let output = folder.each(&[], &["sh", "-c", script]).output().unwrap();
     let lines = |bytes: &[u8]| String::from_utf8_lossy(bytes).lines().count();
     assert_eq!(lines(&output.stdout), 200_001, "with the line of `done=`");
-    assert_eq!(lines(&output.stderr), 100_000);
+    assert_eq!(lines(&output.stderr), 100_001, "with the summary");
     assert_eq!(output.stdout[..4], *b"1\n2\n");
 }
 
@@ -593,7 +593,8 @@ fn programs_may_add_to_the_name_of_an_output() {
     let run = |flags: &[&str]| {
         let output = folder.each(flags, &command).output().unwrap();
         assert_eq!(told(&output).1, Some(0), "{output:?}");
-        assert!(output.stderr.is_empty(), "{output:?}");
+        let messages = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(messages.lines().count(), 1, "only the summary: {messages}");
         fs::read_to_string(folder.path("calls"))
             .unwrap()
             .lines()
@@ -636,7 +637,7 @@ fn an_output_that_was_not_written_is_named() {
         "cat {in} > /dev/null",
     ] {
         let output = folder.each(&[], &["sh", "-c", text]).output().unwrap();
-        assert!(output.stderr.is_empty(), "{text}: {output:?}");
+        assert_eq!(output.stderr, b"1 ran, 0 skipped\n", "{text}: {output:?}");
     }
 }
 

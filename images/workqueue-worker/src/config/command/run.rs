@@ -36,6 +36,12 @@ pub(super) fn command() -> Command {
             )
             .default_value("3"),
             number("halt", "Stop the run when this many files were given up"),
+            set(
+                "again",
+                "Also process the files that are done, for example after a change of the program",
+            )
+            .requires("each")
+            .conflicts_with("only-missing"),
             set("dry-run", "Print the commands without running them"),
             set(
                 "only-missing",
@@ -51,5 +57,9 @@ pub(super) fn command() -> Command {
             notify("When the run of --each has ended").requires("each"),
         ])
         .args(FileFilter::args());
-    crate::rows::with_flags(command).mut_group("rows", |group| group.requires("each"))
+    crate::rows::with_flags(command).mut_group("rows", |group| {
+        group
+            .requires("each")
+            .conflicts_with_all(["include", "exclude"])
+    })
 }

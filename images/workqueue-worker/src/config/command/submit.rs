@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command};
 
-use super::{asking, flag, notify, path, set};
+use super::{asking, flag, notify, set};
 use crate::rows;
 use crate::walk::FileFilter;
 
@@ -14,7 +14,7 @@ pub(super) fn command() -> Command {
                 .num_args(1..)
                 .value_name("FILE")
                 .help("Files to submit. A folder, or a URL such as s3://BUCKET/PREFIX, stands for all files below it")
-                .value_parser(path()),
+                .value_parser(clap::value_parser!(std::path::PathBuf)),
             flag("run", "Name for this submission [default: a new one]").value_name("RUN"),
             set(
                 "wait",

@@ -1,0 +1,230 @@
+//! Records the last publication at each path of a stage with `replace: true`.
+//!
+//! A worker announces its outputs before it publishes them. So the queue knows that a result was overwritten even if
+//! that worker crashes before its report, and can stop an old version that would overwrite a newer one.
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use super::gather::name_of_root;
+use super::{File, Item, PlannedOutput, State, Transaction, key, read, write};
+use crate::item::Origin;
+use crate::records::key_after;
+
+/// Delay for an item whose output path another worker is still writing.
+const BUSY_PATH_DELAY_MS: u64 = 1_000;
+/// Maximum number of items that are compared with one whose publication was not recorded.
+const SIBLINGS_MAX: usize = 256;
+
+#[derive(Default, Deserialize, Serialize)]
+struct Publication {
+    digest: String,
+    /// Sequence number of the last publication that changed the content.
+    changed: u64,
+    /// The item that has published last.
+    item: String,
+    /// The latest version that needs this content.
+    origin: Option<Origin>,
+    at_ms: u64,
+}
+
+impl Transaction<'_> {
+    /// Records the outputs that a leased item is about to publish, or takes the lease away if it must not.
+    pub(super) fn begin_publishing(&mut self, id: &str, outputs: &[PlannedOutput]) -> Result<()> {
+        let lease = self
+            .queue
+            .leases
+            .by_id
+            .get(id)
+            .filter(|_| !outputs.is_empty());
+        let Some(item) = lease.map(|lease| lease.item.clone()) else {
+            return Ok(());
+        };
+        let Some(directory) = self.directory_of(&item) else {
+            return Ok(());
+        };
+
+        let sequence = self.next_sequence();
+        let mut publications = Vec::new();
+        for output in outputs {
+            let key = key::publication(&directory, &output.name);
+            let previous: Option<Publication> = read(self.records, &key)?;
+            let changes = previous
+                .as_ref()
+                .map_or(!output.unchanged, |it| it.digest != output.digest);
+            let previous = previous.unwrap_or_default();
+            let is_older = precedes(item.origin.as_ref(), previous.origin.as_ref());
+            if changes && is_older {
+                return self.supersede(&item.root);
+            }
+            if changes && previous.item != id && self.is_publishing(&previous.item) {
+                return self.revoke(id, BUSY_PATH_DELAY_MS);
+            }
+
+            let publication = Publication {
+                digest: output.digest.clone(),
+                changed: if changes { sequence } else { previous.changed },
+                item: item.id.clone(),
+                origin: if is_older {
+                    previous.origin
+                } else {
+                    item.origin.clone()
+                },
+                at_ms: self.now,
+            };
+            publications.push((key, publication));
+        }
+
+        for (key, publication) in publications {
+            write(self.records, &key, &publication)?;
+        }
+        if let Some(lease) = self.queue.leases.by_id.get_mut(id) {
+            lease.is_publishing = true;
+            lease.item.publication = sequence;
+        }
+        Ok(())
+    }
+
+    /// Notes in an item which files it has published.
+    pub(super) fn end_publishing(
+        &mut self,
+        item: &mut Item,
+        files: &[File],
+        was_announced: bool,
+    ) -> Result<()> {
+        let Some(directory) = self.directory_of(item) else {
+            return Ok(());
+        };
+        item.published = files.iter().map(|file| file.name.clone()).collect();
+        if was_announced {
+            return Ok(());
+        }
+
+        item.publication = self.next_sequence();
+        for name in &item.published {
+            let key = key::publication(&directory, name);
+            if let Some(mut publication) = read::<Publication>(self.records, &key)? {
+                // The content is unknown now.
+                publication.digest.clear();
+                write(self.records, &key, &publication)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_publishing(&self, id: &str) -> bool {
+        (self.queue.leases.by_id.get(id)).is_some_and(|lease| lease.is_publishing)
+    }
+
+    /// Whether another item may have overwritten a file that this one has published.
+    pub(super) fn is_replaced(&self, item: &Item) -> Result<bool> {
+        let Some(directory) = self
+            .directory_of(item)
+            .filter(|_| item.state == State::Done)
+        else {
+            return Ok(false);
+        };
+        for name in published_names(item) {
+            let last: Option<Publication> =
+                read(self.records, &key::publication(&directory, name))?;
+            if last.is_some_and(|last| last.changed > item.publication) {
+                return Ok(true);
+            }
+        }
+        Ok(item.publication == 0 && self.has_later_sibling(item)?)
+    }
+
+    /// Keeps versions before `origin` from overwriting the files of a finished item.
+    pub(super) fn protect_outputs(&mut self, item: &Item, origin: &Origin) -> Result<()> {
+        let Some(directory) = self.directory_of(item) else {
+            return Ok(());
+        };
+        for name in published_names(item) {
+            let key = key::publication(&directory, name);
+            if let Some(mut publication) = read::<Publication>(self.records, &key)? {
+                publication.origin = Some(origin.clone());
+                publication.at_ms = self.now;
+                write(self.records, &key, &publication)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Earlier releases recorded no publications. Such a result is ambiguous if another version ran after it.
+    fn has_later_sibling(&self, item: &Item) -> Result<bool> {
+        let Some(stage) = self.stage_of(item) else {
+            return Ok(false);
+        };
+        let pipeline = &self.queue.pipeline;
+        if pipeline.stages[stage].collects_runs() {
+            let from = key_after(&key::index(self.number(stage), item));
+            let [_, to] = key::all_items_in_state(self.number(stage), State::Done);
+            return Ok(!self.records.scan(&from, &to, 1)?.is_empty());
+        }
+
+        let hides_outputs = pipeline.takers(stage, None).next().is_some();
+        let [from, to] = key::items_below(&format!("{}@", name_of_root(&item.root)));
+        for (_, record) in self.records.scan(&from, &to, SIBLINGS_MAX)? {
+            let other: Item = serde_json::from_slice(&record)?;
+            let is_shared = |name| published_names(&other).any(|it| it == name);
+            let may_have_replaced = if other.state == State::Done {
+                other.changed_ms > item.changed_ms
+                    && (hides_outputs || published_names(item).any(is_shared))
+            } else {
+                other.started_ms > item.changed_ms && (hides_outputs || !item.outputs.is_empty())
+            };
+            if may_have_replaced && other.root != item.root && other.stage == item.stage {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Removes the publications from before this time that no remaining item can depend on.
+    pub(super) fn forget_old_publications(&mut self, mut before: u64) -> Result<()> {
+        for stage in 0..self.queue.pipeline.stages.len() {
+            for state in [
+                State::Held,
+                State::Delayed,
+                State::Ready,
+                State::Leased,
+                State::Done,
+            ] {
+                let [from, to] = key::all_items_in_state(self.number(stage), state);
+                for (_, id) in self.records.scan(&from, &to, 1)? {
+                    let oldest = self.item(str::from_utf8(&id)?)?;
+                    before = before.min(oldest.map_or(before, |item| item.created_ms));
+                }
+            }
+        }
+        self.remove_each(key::PUBLICATION, |_, value| {
+            Ok(serde_json::from_slice::<Publication>(value)?.at_ms < before)
+        })
+    }
+
+    /// Where an item publishes, if it may overwrite files there.
+    fn directory_of(&self, item: &Item) -> Option<String> {
+        let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
+        let run = stage
+            .run
+            .as_ref()
+            .filter(|_| stage.replaces() && !item.partial && self.collector_of(item).is_none())?;
+        match (&run.inputs, &run.bucket) {
+            // The queue of `run --each` moves together with its outputs.
+            (Some(_), _) => Some(String::new()),
+            (None, Some(bucket)) => Some(bucket.url.clone()),
+            (None, None) => run.publish.clone(),
+        }
+    }
+}
+
+fn published_names(item: &Item) -> impl Iterator<Item = &String> {
+    let outputs = item.outputs.iter().filter(|_| item.published.is_empty());
+    item.published.iter().chain(outputs.map(|file| &file.name))
+}
+
+/// Whether `one` is an earlier version from the same source as `other`.
+fn precedes(one: Option<&Origin>, other: Option<&Origin>) -> bool {
+    let both = one.zip(other);
+    both.is_some_and(|(one, other)| one.source == other.source && one.sequence < other.sequence)
+}

@@ -1,0 +1,186 @@
+//! Makes a submitted item the current version of its input, so that a rerun equals a run from scratch.
+//!
+//! A known item counts as done only while its results are complete, current and not overwritten. The rest is computed
+//! again. [`super::publications`] knows what was overwritten, and [`super::adoption`] feeds the `reduce` stages.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::adoption::PartCache;
+use super::report::following;
+use super::{Again, Item, State, Transaction, Version, key};
+use crate::item::Origin;
+use crate::pipeline::Stage;
+
+/// The state of one request that submits items.
+pub(super) struct Call {
+    run: String,
+    is_open: bool,
+    sequence: Option<u64>,
+    parts: PartCache,
+    /// The submissions whose `reduce` results were checked.
+    refreshed_runs: BTreeSet<String>,
+}
+
+impl Call {
+    pub(super) fn new(run: &str, is_open: bool) -> Call {
+        Call {
+            run: run.to_owned(),
+            is_open,
+            sequence: None,
+            parts: PartCache::default(),
+            refreshed_runs: BTreeSet::new(),
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Supersedes the previous version of `item`, and refreshes the results that the queue has for this one.
+    pub(super) fn make_current(
+        &mut self,
+        call: &mut Call,
+        item: &mut Item,
+        version: &Version,
+    ) -> Result<()> {
+        if !version.source.is_empty() {
+            item.origin = Some(Origin {
+                source: version.source.clone(),
+                sequence: *call.sequence.get_or_insert_with(|| self.next_sequence()),
+            });
+        }
+        self.take_slot(&version.slot, &item.id)?;
+
+        let pipeline = self.queue.pipeline.clone();
+        let Some(mut root) = self.item(&item.id)? else {
+            if pipeline.stages.len() > 1 && !item.remember {
+                // Followers expire later than their submitted item, and would be taken for the new ones.
+                self.remove_family(&item.id, &call.run)?;
+            }
+            return Ok(());
+        };
+
+        let renews = version.renews || version.joins;
+        let has_other_entry = renews && self.stage_of(&root) != pipeline.entries().next();
+        if call.is_open && root.run != call.run && (version.joins || has_other_entry) {
+            if let Some(run) = self.run(&call.run)? {
+                run.submitted += 1;
+            }
+            if has_other_entry || !self.adopt_family(&root, item, &mut call.parts)? {
+                self.remove_family(&root.id, &call.run)?;
+                return self.enter_all(&Item {
+                    files: root.files,
+                    ..item.clone()
+                });
+            }
+            root.run.clone_from(&call.run);
+        }
+
+        let mut items = self.family(&root.id)?;
+        let is_superseded = self.run(&root.run)?.is_some_and(|run| run.superseded);
+        if call.refreshed_runs.insert(root.run.clone()) && !is_superseded {
+            items.extend(self.results_of_run(&root.run)?);
+        }
+        self.refresh(items, item.origin.as_ref(), renews)?;
+        if renews {
+            let mut entry = following(&root);
+            entry.origin.clone_from(&item.origin);
+            self.complete_entries(&Item {
+                id: root.id,
+                files: root.files,
+                ..entry
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Starts the items again whose results do not count, and ranks all of them as the latest version.
+    fn refresh(
+        &mut self,
+        mut items: Vec<Item>,
+        origin: Option<&Origin>,
+        renews: bool,
+    ) -> Result<()> {
+        let mut stale = Vec::new();
+        for item in &mut items {
+            if let Some(origin) = origin {
+                item.origin = Some(origin.clone());
+                self.update(item)?;
+                self.protect_outputs(item, origin)?;
+            }
+            let is_outdated = renews && self.is_outdated(item);
+            if is_outdated || item.state == State::Cancelled || self.is_replaced(item)? {
+                stale.push(&*item);
+            }
+        }
+
+        for item in stale {
+            if item.state == State::Leased {
+                self.revoke(&item.id, 0)?;
+            } else if self.why_not_renewable(item)?.is_some() {
+                // The other parts of a join are unknown.
+                self.make_again(&item.root, Again::All)?;
+            } else {
+                self.try_again(&item.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_slot(&mut self, slot: &str, id: &str) -> Result<()> {
+        if slot.is_empty() {
+            return Ok(());
+        }
+        let key = key::slot(slot);
+        match self.records.get(&key)? {
+            Some(previous) if previous == id.as_bytes() => return Ok(()),
+            Some(previous) => self.supersede(str::from_utf8(&previous)?)?,
+            None => {}
+        }
+        self.records.put(&key, id.as_bytes())
+    }
+
+    pub(super) fn forget_old_slots(&mut self) -> Result<()> {
+        self.remove_each(key::SLOT, |transaction, id| {
+            Ok(transaction.family(str::from_utf8(id)?)?.is_empty())
+        })
+    }
+
+    /// Cancels all that remains to be done for an old version.
+    pub(super) fn supersede(&mut self, root: &str) -> Result<()> {
+        if let Some(item) = self.family(root)?.pop() {
+            self.supersede_run(&item.run)?;
+        }
+        // To cancel the last part of a join creates the item of that join.
+        while self.cancel_unfinished(self.family(root)?)? {}
+        Ok(())
+    }
+
+    /// Cancels the `reduce` stages of a submission.
+    pub(super) fn supersede_run(&mut self, name: &str) -> Result<()> {
+        let collects = self.queue.pipeline.stages.iter().any(Stage::collects_runs);
+        if let Some(run) = self.run(name)?.filter(|run| collects && !run.superseded) {
+            run.superseded = true;
+            while self.cancel_unfinished(self.results_of_run(name)?)? {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether an item was cancelled. An item that is being published cannot be stopped.
+    fn cancel_unfinished(&mut self, items: Vec<Item>) -> Result<bool> {
+        let mut has_cancelled = false;
+        for item in items {
+            // The end of one item can release another, so the record is read again.
+            let Some((item, stage)) = self.item(&item.id)?.zip(self.stage_of(&item)) else {
+                continue;
+            };
+            if !matches!(item.state, State::Done | State::Cancelled)
+                && !self.is_publishing(&item.id)
+            {
+                self.cancel_item(stage, item)?;
+                has_cancelled = true;
+            }
+        }
+        Ok(has_cancelled)
+    }
+}

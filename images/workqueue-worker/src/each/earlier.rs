@@ -1,0 +1,103 @@
+//! Examines the items that earlier calls of `run --each` have left in the queue.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use queue::name::decoded;
+use queue::{Choice, Item, Page, State, ask};
+
+use super::{Each, Planned};
+use crate::broker::Broker;
+
+const UNFINISHED: [State; 5] = [
+    State::Held,
+    State::Delayed,
+    State::Ready,
+    State::Leased,
+    State::Dead,
+];
+
+/// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
+pub(crate) fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
+    let wanted: BTreeSet<&str> = planned.iter().map(|it| &*it.id).collect();
+    for items in UNFINISHED
+        .into_iter()
+        .flat_map(|state| pages(broker, state))
+    {
+        let ids = items?.into_iter().map(|item| item.id);
+        let ids: Vec<_> = ids.filter(|id| !wanted.contains(id.as_str())).collect();
+        if !ids.is_empty() {
+            broker.ask_blocking(ask::Cancel(Choice {
+                ids,
+                ..Choice::default()
+            }))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the queue has items of other inputs or versions, whose outputs this call may overwrite.
+pub(crate) fn has_other_items(planned: &[Planned], broker: &Broker) -> Result<bool> {
+    // A file that is still being written gets another id.
+    let complete = planned.iter().filter(|it| it.at_rest);
+    let wanted: BTreeSet<&str> = complete.map(|it| &*it.id).collect();
+    for items in pages(broker, State::Cancelled).chain(pages(broker, State::Done)) {
+        if items?.iter().any(|item| !wanted.contains(item.id.as_str())) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the previous call was killed: it has left leases, which may have expired since the queue was opened.
+pub(crate) fn was_killed(each: &Each, broker: &Broker, opened_ms: u64) -> Result<bool> {
+    for items in pages(broker, State::Leased).chain(pages(broker, State::Dead)) {
+        let has_just_died = |item: &Item| each.keeps_crashing(item) && item.changed_ms >= opened_ms;
+        if items?
+            .iter()
+            .any(|item| item.state == State::Leased || has_just_died(item))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Names the items that were dead-lettered because the process was killed while they ran.
+pub(crate) fn name_crashing_items(each: &Each, broker: &Broker) -> Result<()> {
+    for items in pages(broker, State::Dead) {
+        for item in items?
+            .iter()
+            .filter(|it| each.keeps_crashing(it) && !each.has_run(it))
+        {
+            let name = decoded(item.files.first().map_or(&item.id, |file| &file.name));
+            each.display.message(&format!(
+                "{} failed: the run was killed {} times during this item, perhaps at the memory limit; \
+                 raise the limit or lower --jobs, and repeat the call",
+                String::from_utf8_lossy(&name),
+                item.crashes
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// All items in a state, page by page.
+pub(super) fn pages(broker: &Broker, state: State) -> impl Iterator<Item = Result<Vec<Item>>> {
+    let mut next_choice = Some(Choice {
+        state: Some(state),
+        ..Choice::default()
+    });
+    std::iter::from_fn(move || {
+        let choice = next_choice.take()?;
+        let Page { items, next } = match broker.ask_blocking(ask::List(choice.clone())) {
+            Ok(page) => page,
+            Err(error) => return Some(Err(error.into())),
+        };
+        next_choice = next.is_some().then_some(Choice {
+            after: next,
+            ..choice
+        });
+        Some(Ok(items))
+    })
+}

@@ -1,0 +1,272 @@
+//! Finds the inputs of `run --each`, and checks their commands before any of them runs.
+
+use std::collections::HashMap;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::hash::BuildHasher;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail};
+use command_quoting::NameInProgram;
+use management::lock;
+use queue::name::{decoded, encoded, hash};
+use queue::{Content, File, Meta, Submitted, Version};
+
+use super::Each;
+use super::results::{self, NamedOutputs};
+use super::rows::NOTHING;
+use crate::rows::{Row, check_columns};
+use crate::walk::{self, FoundFile, Skipped, walk};
+
+/// A file that has not changed for this time is complete.
+const AT_REST: Duration = Duration::from_secs(1);
+/// Longest name in the id of an item. The queue accepts ids of up to 1024 bytes, and 17 of them are for the
+/// version of the file.
+const NAME_IN_ID_BYTES_MAX: usize = 1024 - 17;
+
+/// A file or a row. A run keeps all of them in memory, so items and paths are derived on demand.
+pub(crate) struct Planned {
+    pub(crate) id: Arc<str>,
+    input: Input,
+    /// The file has not changed for a while, so no other program is writing it.
+    pub(crate) at_rest: bool,
+}
+
+enum Input {
+    File { name: Box<str>, size: u64 },
+    Row { index: usize },
+}
+
+impl Each {
+    /// Finds all files that are to be processed, in the order of their names.
+    ///
+    /// # Errors
+    /// The folder cannot be read, or two files would have the same output.
+    pub(crate) fn plan(&self) -> Result<Vec<Planned>> {
+        let mut planned = match &self.rows {
+            Some(rows) => self.plan_rows(rows)?,
+            None => self.plan_folder()?,
+        };
+        self.check_commands(&planned)?;
+
+        if self.only_missing {
+            let outputs: Vec<_> = planned.iter().map(|it| self.named_outputs(it)).collect();
+            let existing = results::existing(outputs.iter());
+            planned.retain(|it| !self.named_outputs(it).are_among(&existing));
+            self.count_skipped(outputs.len() - planned.len());
+        }
+        Ok(planned)
+    }
+
+    fn plan_rows(&self, rows: &[Row]) -> Result<Vec<Planned>> {
+        let columns = rows.iter().map(|row| (row, row.meta()));
+        for warning in check_columns(&self.command, columns).context(NOTHING)? {
+            self.display.message(&warning);
+        }
+        let planned = rows.iter().enumerate().map(|(index, row)| Planned {
+            id: self.register(row.name_in_id(), &row.text),
+            input: Input::Row { index },
+            at_rest: true,
+        });
+        Ok(planned.collect())
+    }
+
+    fn plan_folder(&self) -> Result<Vec<Planned>> {
+        let found = walk(&self.input, &self.filter, &[&self.output])
+            .with_context(|| format!("reading the folder {} failed", self.input.display()))?;
+        walk::print_skipped(&found.skipped);
+        if found.files.is_empty() && self.filter.has_include() {
+            let input = self.input.display();
+            self.display
+                .message(&format!("no file in {input} matches --include"));
+        }
+        let has_errors = found.skipped.iter().any(Skipped::is_error);
+        self.has_unreadable.store(has_errors, Ordering::Relaxed);
+
+        let plan = |file: FoundFile| {
+            self.plan_file(&encoded(file.name.as_os_str().as_bytes()), &file.metadata)
+        };
+        Ok(found.files.into_iter().map(plan).collect())
+    }
+
+    /// Describes a file again that was being written before. There is no value if the file is gone.
+    pub(crate) fn plan_again(&self, planned: &Planned) -> Option<Planned> {
+        let metadata = fs::metadata(self.path(planned)).ok()?;
+        Some(self.plan_file(self.name(planned), &metadata))
+    }
+
+    fn plan_file(&self, name: &str, metadata: &fs::Metadata) -> Planned {
+        let size = metadata.len();
+        let version = format!("{} {} {size}", metadata.mtime(), metadata.mtime_nsec());
+        // A modification time in the future says nothing.
+        let is_old = |at: SystemTime| at.elapsed().map_or(true, |age| age >= AT_REST);
+        Planned {
+            id: self.register(name, &version),
+            input: Input::File {
+                name: name.into(),
+                size,
+            },
+            at_rest: metadata.modified().is_ok_and(is_old),
+        }
+    }
+
+    /// Notes that this version of an input exists, and returns its id.
+    fn register(&self, name: &str, version: &str) -> Arc<str> {
+        // Another command makes other outputs.
+        let id = item_id(name, &format!("{version} {:?}", self.command)).into();
+        lock(&self.known).insert(Arc::clone(&id));
+        id
+    }
+
+    fn row(&self, index: usize) -> &Row {
+        &self.rows.as_deref().unwrap_or_default()[index]
+    }
+
+    fn name<'a>(&'a self, planned: &'a Planned) -> &'a str {
+        match &planned.input {
+            Input::File { name, .. } => name,
+            Input::Row { index } => &self.row(*index).name,
+        }
+    }
+
+    /// For a row, only messages show this path. The file of a row is written when its command starts.
+    pub(crate) fn path(&self, planned: &Planned) -> PathBuf {
+        self.input
+            .join(OsStr::from_bytes(&decoded(self.name(planned))))
+    }
+
+    pub(crate) fn file_name(&self, planned: &Planned) -> String {
+        let path = self.path(planned);
+        path.file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned()
+    }
+
+    pub(crate) fn submitted(&self, planned: &Planned) -> Submitted {
+        let (size, content, meta) = match planned.input {
+            Input::File { size, .. } => {
+                let path = encoded(self.path(planned).as_os_str().as_bytes());
+                (size, Content::Path(path), Meta::new())
+            }
+            Input::Row { index } => {
+                let row = self.row(index);
+                (
+                    row.text.len() as u64,
+                    Content::Text(row.text.clone()),
+                    row.meta(),
+                )
+            }
+        };
+        Submitted {
+            id: planned.id.to_string(),
+            files: vec![File {
+                name: self.name(planned).to_owned(),
+                size,
+                content,
+                ..File::default()
+            }],
+            meta,
+            version: Some(Version::default()),
+            ..Submitted::default()
+        }
+    }
+
+    pub(super) fn named_outputs(&self, planned: &Planned) -> NamedOutputs {
+        self.with_paths(
+            &self.submitted(planned),
+            &self.path(planned),
+            |item_paths| NamedOutputs::new(&self.command, item_paths),
+        )
+    }
+
+    /// Fails if two inputs have the same output, or if the name of a file would change the command.
+    fn check_commands(&self, planned: &[Planned]) -> Result<()> {
+        let mut inputs_by_output: HashMap<u64, &Planned> = HashMap::new();
+        for input in planned {
+            let path = self.path(input);
+            let submitted = self.submitted(input);
+            let command = match self.filled(&submitted, &path) {
+                Ok(command) => command,
+                // Only this item fails, when its turn comes.
+                Err(error) if error.is_sqlite() && !self.dry_run => continue,
+                Err(error) => bail!(
+                    "{NOTHING}, because the command is not safe with the name of the file {}: {error}",
+                    path.display()
+                ),
+            };
+
+            let arguments = self.output_arguments(&command).into_iter();
+            let together = self.with_paths(&submitted, &path, |item_paths| {
+                item_paths.outputs(&self.command)
+            });
+            for mut outputs in arguments.map(|output| vec![output]).chain(together) {
+                let key = inputs_by_output.hasher().hash_one(&outputs);
+                if let Some(other) = inputs_by_output.insert(key, input)
+                    && other.id != input.id
+                {
+                    bail!(
+                        "{NOTHING}: {} and {} would both become {}; {}",
+                        self.path(other).display(),
+                        path.display(),
+                        outputs.pop().unwrap_or_default().display(),
+                        self.advice_for_names()
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Says how to write the command so that `a.png` and `a.jpg` have different outputs.
+    fn advice_for_names(&self) -> String {
+        const WITHOUT_EXTENSION: &str = "{out.}";
+        let arguments = self.command.iter();
+        let output = arguments.filter_map(|word| Some(&word[word.find(WITHOUT_EXTENSION)?..]));
+        let output = output
+            .map(|text| {
+                text.split([' ', '\'', '"', ';', '|', '&', ')', '\n'])
+                    .next()
+            })
+            .find(|text| text.is_some_and(|text| text != WITHOUT_EXTENSION));
+        match output.flatten() {
+            Some(output) => {
+                let longer = output.replace(WITHOUT_EXTENSION, "{out}");
+                format!("write {longer} instead of {output} to get different names")
+            }
+            None => "put the new extension after {out}, as in {out}.jpg, to get different names"
+                .to_owned(),
+        }
+    }
+
+    /// The command of a file.
+    fn filled(&self, submitted: &Submitted, path: &Path) -> Result<Vec<OsString>, NameInProgram> {
+        self.with_paths(submitted, path, |item_paths| {
+            item_paths.command(&self.command)
+        })
+    }
+
+    /// The arguments that are paths of outputs.
+    fn output_arguments(&self, filled: &[OsString]) -> Vec<PathBuf> {
+        let words = self.command.iter().zip(filled);
+        words
+            .filter(|(word, path)| word.starts_with("{out") && *path != self.output.as_os_str())
+            .map(|(_, path)| path.into())
+            .collect()
+    }
+}
+
+/// Id of a file in a certain version. Long names are replaced by a hash.
+fn item_id(name: &str, version: &str) -> String {
+    let version = hash(version);
+    if name.len() <= NAME_IN_ID_BYTES_MAX {
+        return format!("{name}@{version:016x}");
+    }
+    let start = name.floor_char_boundary(NAME_IN_ID_BYTES_MAX - 20);
+    format!("{}~{:016x}@{version:016x}", &name[..start], hash(name))
+}

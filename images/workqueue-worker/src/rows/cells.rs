@@ -1,0 +1,119 @@
+//! Splits a CSV or TSV text into rows and cells, and reports how each row uses quotation marks.
+//!
+//! The crate `csv` accepts any quoting, so each row is compared with the text that it came from.
+
+use csv::{ReaderBuilder, StringRecord};
+
+#[derive(Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) delimiter: u8,
+    /// Whether quotation marks enclose values. Otherwise they are ordinary characters.
+    pub(super) has_quoting: bool,
+}
+
+/// The values of a row, and the line on which the row begins.
+pub(super) struct Cells {
+    pub(super) line: usize,
+    pub(super) values: Vec<String>,
+    pub(super) quoting: Quoting,
+}
+
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Quoting {
+    None,
+    /// Values are quoted although they would not need it.
+    Optional,
+    /// A quoted value has a character for which CSV writers add quotation marks.
+    Needed,
+    /// The quotation mark that opens a value on this line is not closed at the end of that value.
+    Stray(usize),
+}
+
+impl Dialect {
+    /// The dialect of a text with this delimiter.
+    ///
+    /// TSV has no quoting, but spreadsheets, pandas and R apply that of CSV. A file counts as theirs only if its header
+    /// is quoted, or if it needs quoting and that swallows no complete rows.
+    pub(super) fn detect(text: &str, delimiter: u8) -> Dialect {
+        let [plain, quoted] = [false, true].map(|has_quoting| Dialect {
+            delimiter,
+            has_quoting,
+        });
+        let Some(header) = quoted.rows(text).next().filter(|_| delimiter == b'\t') else {
+            return quoted;
+        };
+        let swallows_rows = || {
+            plain
+                .rows(text)
+                .all(|row| row.values.len() == header.values.len())
+                && plain.rows(text).count() > quoted.rows(text).count()
+        };
+        let has_quoting = matches!(header.quoting, Quoting::Optional | Quoting::Needed)
+            || (quoted.rows(text).map(|row| row.quoting).max() == Some(Quoting::Needed)
+                && !swallows_rows());
+        Dialect {
+            delimiter,
+            has_quoting,
+        }
+    }
+
+    /// The rows that are not empty.
+    pub(super) fn rows(self, text: &str) -> impl Iterator<Item = Cells> {
+        let reader = ReaderBuilder::new()
+            .delimiter(self.delimiter)
+            .quoting(self.has_quoting)
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(text.as_bytes());
+        // Text in memory with rows of any length cannot cause an error.
+        let rows = reader.into_records().flatten().map(move |record| {
+            // The position of a row is that of the empty lines before it.
+            let (line, byte) = record
+                .position()
+                .map_or((1, 0), |at| (at.line(), at.byte()));
+            let rest = &text[byte as usize..];
+            let raw = rest.trim_start_matches(['\r', '\n']);
+            let line = line as usize + rest.len() - raw.len();
+            Cells {
+                line,
+                values: record.iter().map(str::to_owned).collect(),
+                quoting: if self.has_quoting {
+                    quoting_of(&record, raw, line)
+                } else {
+                    Quoting::None
+                },
+            }
+        });
+        rows.filter(|row| {
+            row.quoting > Quoting::Needed || row.values.iter().any(|value| !value.trim().is_empty())
+        })
+    }
+}
+
+/// Compares a row with `raw`, the text from its beginning on.
+fn quoting_of(record: &StringRecord, mut raw: &str, mut line: usize) -> Quoting {
+    let mut quoting = Quoting::None;
+    for value in record {
+        let mut length = value.len();
+        if let Some(quoted) = raw.strip_prefix('"') {
+            // Spaces may stand on either side of the closing quotation mark.
+            let content = value.trim_end_matches(' ').replace('"', "\"\"");
+            let end = quoted
+                .strip_prefix(&content)
+                .map(|it| it.trim_start_matches(' '));
+            if !end.is_some_and(|end| end.starts_with('"')) {
+                return Quoting::Stray(line);
+            }
+            length += 2 + value.matches('"').count();
+            line += value.matches('\n').count();
+            let is_needed = value.contains(['"', '\t', '\n', ',']);
+            quoting = quoting.max(if is_needed {
+                Quoting::Needed
+            } else {
+                Quoting::Optional
+            });
+        }
+        raw = raw.get(length + 1..).unwrap_or_default();
+    }
+    quoting
+}

@@ -1,0 +1,293 @@
+//! After any sequence of edits and crashes, a rerun gives the same outputs as a run from scratch.
+
+#![expect(
+    clippy::print_stderr,
+    reason = "a failed test shows its seed and its steps"
+)]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use testing::redis::Redis;
+use testing::rng::{Rng, seeds};
+use testing::{Child, http, seaweed, wait};
+
+use crate::harness::{CREDENTIALS, Folder, Served, program};
+
+const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+const ROUNDS: usize = 5;
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Files,
+    Rows,
+    Objects(SocketAddr),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mode {
+    Each,
+    Submit,
+    SubmitOnRedis,
+}
+
+/// The inputs and the command. Each has few versions, so that edits often revert to an earlier one.
+struct Project {
+    kind: Kind,
+    seed: u64,
+    folder: Folder,
+    versions: BTreeMap<&'static str, usize>,
+    command: usize,
+}
+
+/// A queue with its output directory.
+struct Installation {
+    mode: Mode,
+    /// The process of the queue, and the version of its command.
+    queue: Option<(Child, usize)>,
+    redis: Option<Redis>,
+    served: Served,
+}
+
+impl Project {
+    fn edit(&mut self, rng: &mut Rng) {
+        let name = *rng.pick(&NAMES);
+        match rng.below(5) {
+            0 => self.command = 1 - self.command,
+            1 if self.versions.len() > 1 => self.set(name, None),
+            _ => self.set(name, Some(rng.below(2))),
+        }
+        eprintln!("command {}, inputs {:?}", self.command, self.versions);
+    }
+
+    fn set(&mut self, name: &'static str, version: Option<usize>) {
+        self.versions.remove(name);
+        self.versions.extend(version.map(|it| (name, it)));
+        let text = version.map_or_else(String::new, |it| format!("{name} {it}\n"));
+        let path = self.folder.path("in").join(name);
+        match (self.kind, version) {
+            (Kind::Files, None) => drop(fs::remove_file(path)),
+            (Kind::Files, Some(version)) => {
+                // A reverted file has its old time again, as after `cp -p`.
+                let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000 + version as u64);
+                fs::write(&path, text).unwrap();
+                fs::File::open(path).unwrap().set_modified(time).unwrap();
+            }
+            (Kind::Rows, _) => {
+                let rows: Vec<_> = self
+                    .versions
+                    .iter()
+                    .map(|(id, value)| format!("{id},{value}\n"))
+                    .collect();
+                self.folder
+                    .write("rows.csv", &format!("id,value\n{}", rows.concat()));
+            }
+            (Kind::Objects(store), _) => {
+                let method = version.map_or("DELETE", |_| "PUT");
+                let output = Command::new("curl")
+                    .args(["--silent", "--fail-with-body", "--noproxy", "*"])
+                    .args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "any:any"])
+                    .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+                    .args(["--header", "content-type: text/plain"])
+                    .args(["--request", method, "--data-binary", &text])
+                    .arg(format!("http://{store}/bucket/{}/{name}", self.seed))
+                    .output()
+                    .unwrap();
+                assert!(output.status.success(), "{output:?}");
+            }
+        }
+    }
+
+    fn location(&self) -> String {
+        match self.kind {
+            Kind::Files => self.folder.path("in").display().to_string(),
+            Kind::Rows => self.folder.path("rows.csv").display().to_string(),
+            Kind::Objects(_) => format!("s3://bucket/{}/", self.seed),
+        }
+    }
+}
+
+impl Installation {
+    fn new(mode: Mode) -> Self {
+        let redis = (mode == Mode::SubmitOnRedis).then(|| Redis::start(&[]));
+        Self {
+            mode,
+            queue: None,
+            redis,
+            served: Served::new(""),
+        }
+    }
+
+    fn script(&self, project: &Project) -> String {
+        let starts = self.served.folder.path("starts");
+        format!(
+            "echo >> {}; echo {} | cat - {{in}} > {{out}}",
+            starts.display(),
+            project.command
+        )
+    }
+
+    /// How many commands have started for inputs.
+    fn starts(&self) -> usize {
+        fs::read(self.served.folder.path("starts")).map_or(0, |it| it.len())
+    }
+
+    /// Makes sure that the queue runs with the current command.
+    fn start_queue(&mut self, project: &Project) {
+        if self
+            .queue
+            .as_ref()
+            .is_some_and(|(_, command)| *command == project.command)
+        {
+            return;
+        }
+        self.queue = None;
+        let settings = "publish: out, replace: true, lease: 2s, retry: {base: 10ms, crashes: 20}";
+        let one = format!("run: [sh, -c, '{}']", self.script(project));
+        let all = "kind: reduce, run: [sh, -c, 'cat {in_dir}/* > {out_dir}/total']";
+        let pipeline = match project.seed % 5 {
+            1 => format!(
+                "stages: {{one: {{{one}, {settings}}}, all: {{needs: [one], {all}, {settings}}}}}"
+            ),
+            2 => format!(
+                "stages: {{one: {{{one}, lease: 2s}}, all: {{needs: [one], {all}, {settings}}}}}"
+            ),
+            3 => format!("stages: {{all: {{{all}, {settings}}}}}"),
+            _ => format!("stages: {{one: {{{one}, {settings}}}}}"),
+        };
+        self.served.folder.write("pipeline.yaml", &pipeline);
+
+        let url = self.redis.as_ref().map(Redis::url);
+        let flags: Vec<&str> = url.iter().flat_map(|url| ["--store", url]).collect();
+        self.queue = Some((self.served.start("run", "queue", &flags), project.command));
+        wait::until("the process owns the queue", || {
+            http::get(self.served.at, "/v1/status").is_ok_and(|it| it.status == 200)
+        });
+    }
+
+    fn call(&mut self, project: &Project) -> Command {
+        let flags: &[&str] = match project.kind {
+            Kind::Rows => &["--csv", "--name", "{meta.id}"],
+            _ => &[],
+        };
+        if self.mode == Mode::Each {
+            let mut call = program(&["run", "--each", &project.location()]);
+            call.arg(self.served.folder.path("out")).args(flags);
+            call.args(["--", "sh", "-c", &self.script(project)])
+                .env("PATH", "/usr/bin:/bin");
+            return call;
+        }
+
+        self.start_queue(project);
+        let mut call = program(&[
+            "submit",
+            "--wait",
+            "--url",
+            &self.served.url(),
+            &project.location(),
+        ]);
+        call.args(flags).envs(CREDENTIALS);
+        if let Kind::Objects(store) = project.kind {
+            call.env("AWS_ENDPOINT_URL", format!("http://{store}"));
+        }
+        call
+    }
+
+    /// Kills a call after some of its commands have started, and sometimes the queue too.
+    fn crash(&mut self, project: &Project, rng: &mut Rng) {
+        let starts = self.starts() + 1 + rng.below(2);
+        let mut call = Child::start(self.call(project));
+        wait::until("commands have started", || {
+            self.starts() >= starts || !call.is_running()
+        });
+        drop(call);
+        if rng.one_in(2) {
+            self.queue = None;
+        }
+        eprintln!("killed; the queue runs: {}", self.queue.is_some());
+    }
+
+    /// Runs a call to its end, and returns all outputs.
+    fn finish(&mut self, project: &Project) -> BTreeMap<String, String> {
+        let mut call = Child::start(self.call(project));
+        assert!(call.end().success(), "{:?}", call.log());
+        self.served.folder.files("out")
+    }
+}
+
+fn check(seed: u64, kind: Kind, mode: Mode) {
+    eprintln!("TEST_SEED={seed}: {kind:?}, {mode:?}");
+    let mut rng = Rng::new(seed);
+    let mut project = Project {
+        kind,
+        seed,
+        folder: Folder::new(),
+        versions: BTreeMap::new(),
+        command: 0,
+    };
+    project.set("a", Some(0));
+    project.set("b", Some(0));
+    let mut installation = Installation::new(mode);
+
+    for _ in 0..ROUNDS {
+        project.edit(&mut rng);
+        if rng.one_in(3) {
+            installation.crash(&project, &mut rng);
+        }
+        project.edit(&mut rng);
+
+        let mut outputs = installation.finish(&project);
+        let scratch_mode = if mode == Mode::Each {
+            mode
+        } else {
+            Mode::Submit
+        };
+        let expected = Installation::new(scratch_mode).finish(&project);
+        assert!(!expected.is_empty());
+        outputs.retain(|name, _| expected.contains_key(name));
+        assert_eq!(outputs, expected);
+        eprintln!("equal");
+    }
+
+    let starts = installation.starts();
+    installation.finish(&project);
+    assert_eq!(installation.starts(), starts, "unchanged inputs ran again");
+}
+
+fn files_or_rows(seed: u64) -> Kind {
+    [Kind::Files, Kind::Rows][seed as usize % 2]
+}
+
+#[test]
+fn run_each_equals_a_run_from_scratch() {
+    seeds(6).for_each(|seed| check(seed, files_or_rows(seed), Mode::Each));
+}
+
+#[test]
+fn submit_equals_a_run_from_scratch() {
+    seeds(4).for_each(|seed| check(seed, files_or_rows(seed), Mode::Submit));
+}
+
+#[test]
+fn submit_to_a_queue_on_redis_equals_a_run_from_scratch() {
+    seeds(2).for_each(|seed| check(seed, files_or_rows(seed), Mode::SubmitOnRedis));
+}
+
+#[test]
+fn submit_of_objects_equals_a_run_from_scratch() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(folder.path()) else {
+        return;
+    };
+    let objects = Kind::Objects(SocketAddr::from(([127, 0, 0, 1], port)));
+    for seed in seeds(2) {
+        check(
+            seed,
+            objects,
+            [Mode::Submit, Mode::SubmitOnRedis][seed as usize % 2],
+        );
+    }
+}
