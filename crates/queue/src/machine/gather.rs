@@ -107,14 +107,15 @@ impl Transaction<'_> {
     /// the command. The record itself has no results.
     pub(super) fn collector_of(&self, item: &Item) -> Option<String> {
         let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
-        let is_record = item.state == State::Done && item.epoch == 0 && stage.run.is_some();
-        match stage.kind {
+        let scope = match stage.kind {
             Kind::Gather {
                 per: Scope::Run, ..
-            } if is_record => Some(below(&item.run, &stage.name)),
-            Kind::Gather { .. } if is_record => Some(below(&item.root, &stage.name)),
-            _ => None,
-        }
+            } => &item.run,
+            Kind::Gather { .. } => &item.root,
+            _ => return None,
+        };
+        let id = below(scope, &stage.name);
+        (stage.run.is_some() && !item.partial && item.id != id).then_some(id)
     }
 
     /// Adds the files of an item to its group.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
+use super::order::place_below;
 use super::report::{below, following};
 use super::{
     Again, Changed, Choice, File, Item, Part, Reply, State, Transaction, key, read, write,
@@ -67,6 +68,37 @@ impl Transaction<'_> {
         let Some(stage) = self.stage_of(&item) else {
             return Ok(());
         };
+
+        // These are removed like followers. Their groups must wait until they are back.
+        let siblings = self.other_entries(&item)?;
+        for (at, sibling) in &siblings {
+            self.enter_groups(Some(*at), sibling)?;
+            self.withdraw_results(*at, sibling)?;
+        }
+        self.restart(stage, item.clone())?;
+        if !siblings.is_empty() {
+            self.complete_entries(&item)?;
+        }
+        for (at, sibling) in &siblings {
+            self.leave_entered(Some(*at), sibling)?;
+        }
+        Ok(())
+    }
+
+    /// For a submitted item that may have results: its items in the other first stages.
+    fn other_entries(&self, item: &Item) -> Result<Vec<(usize, Item)>> {
+        let pipeline = &self.queue.pipeline;
+        let mut others = Vec::new();
+        if item.id == item.root && item.state != State::Dead {
+            for at in pipeline.entries().skip(1) {
+                let other = self.item(&below(&item.id, &pipeline.stages[at].name))?;
+                others.extend(other.map(|other| (at, other)));
+            }
+        }
+        Ok(others)
+    }
+
+    fn restart(&mut self, stage: usize, item: Item) -> Result<()> {
         self.enter_groups_again(stage, &item)?;
         self.withdraw_results(stage, &item)?;
         if self.queue.pipeline.stages[stage].run.is_none() {
@@ -99,7 +131,26 @@ impl Transaction<'_> {
             // The files were collected from other items, and are still the same.
             return self.leave_groups(stage, &item, |_| true);
         }
+
+        // A submitted item is removed with its joins, which must keep waiting for all that have entered them.
+        let mut joins = Vec::new();
+        for (at, scope, _) in self.groups(Some(stage), &item) {
+            let key = key::group(self.number(at), &scope);
+            let group = read::<Group>(self.records, &key)?.filter(|_| scope == item.id);
+            joins.extend(group.map(|group| (key, group.pending)));
+        }
         self.remove(&item.id)?;
+        for (key, pending) in joins {
+            write(
+                self.records,
+                &key,
+                &Group {
+                    pending,
+                    ..Group::default()
+                },
+            )?;
+        }
+
         let like_new = Item {
             id: item.id.clone(),
             place: item.place.clone(),
@@ -151,6 +202,7 @@ impl Transaction<'_> {
             };
             if position > 0 {
                 item.id = below(&known.id, &pipeline.stages[stage].name);
+                item.place = place_below("", position);
             }
             match self.item(&item.id)? {
                 Some(first) => first_items.push(first),

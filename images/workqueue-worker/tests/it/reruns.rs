@@ -19,6 +19,18 @@ use crate::harness::{CREDENTIALS, Folder, Served, program};
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 const ROUNDS: usize = 5;
+/// Stages, with abbreviations that [`Installation::start_queue`] expands.
+const PIPELINES: [&str; 7] = [
+    "one: {EDITED, PUBLISH}",
+    "one: {EDITED, PUBLISH}, all: {needs: [one], REDUCE, PUBLISH}",
+    "one: {EDITED}, all: {needs: [one], REDUCE, PUBLISH}",
+    "all: {REDUCE, PUBLISH}",
+    "one: {EDITED}, two: {COPY}, both: {needs: [one, two], JOIN, PUBLISH}, \
+     all: {needs: [both], REDUCE, PUBLISH}",
+    "any: {kind: filter, when: 'name=*'}, one: {needs: [any], EDITED}, two: {needs: [any], COPY}, \
+     both: {needs: [one, two], JOIN, PUBLISH}",
+    "one: {EDITED, PUBLISH}, two: {EDITED}, all: {needs: [two], REDUCE, PUBLISH}",
+];
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -145,19 +157,23 @@ impl Installation {
             return;
         }
         self.queue = None;
-        let settings = "publish: out, replace: true, lease: 2s, retry: {base: 10ms, crashes: 20}";
-        let one = format!("run: [sh, -c, '{}']", self.script(project));
-        let all = "kind: reduce, run: [sh, -c, 'cat {in_dir}/* > {out_dir}/total']";
-        let pipeline = match project.seed % 5 {
-            1 => format!(
-                "stages: {{one: {{{one}, {settings}}}, all: {{needs: [one], {all}, {settings}}}}}"
-            ),
-            2 => format!(
-                "stages: {{one: {{{one}, lease: 2s}}, all: {{needs: [one], {all}, {settings}}}}}"
-            ),
-            3 => format!("stages: {{all: {{{all}, {settings}}}}}"),
-            _ => format!("stages: {{one: {{{one}, {settings}}}}}"),
-        };
+        let pipeline = format!(
+            "stages: {{{}}}",
+            PIPELINES[project.seed as usize % PIPELINES.len()]
+        )
+        .replace("PUBLISH", "publish: out, replace: true")
+        .replace("JOIN", "kind: join, RUN 'cat {in_dir}/* > {out}']")
+        .replace(
+            "REDUCE",
+            "kind: reduce, RUN 'cat {in_dir}/* > {out_dir}/total']",
+        )
+        .replace("COPY", "RUN 'cat {in} > {out}']")
+        .replace("EDITED", "RUN 'SCRIPT']")
+        .replace(
+            "RUN",
+            "lease: 2s, retry: {base: 10ms, crashes: 20}, run: [sh, -c,",
+        )
+        .replace("SCRIPT", &self.script(project));
         self.served.folder.write("pipeline.yaml", &pipeline);
 
         let url = self.redis.as_ref().map(Redis::url);
@@ -168,14 +184,16 @@ impl Installation {
         });
     }
 
-    fn call(&mut self, project: &Project) -> Command {
+    fn call(&mut self, project: &Project, extra_flags: &[&str]) -> Command {
         let flags: &[&str] = match project.kind {
             Kind::Rows => &["--csv", "--name", "{meta.id}"],
             _ => &[],
         };
         if self.mode == Mode::Each {
             let mut call = program(&["run", "--each", &project.location()]);
-            call.arg(self.served.folder.path("out")).args(flags);
+            call.arg(self.served.folder.path("out"))
+                .args(flags)
+                .args(extra_flags);
             call.args(["--", "sh", "-c", &self.script(project)])
                 .env("PATH", "/usr/bin:/bin");
             return call;
@@ -189,7 +207,7 @@ impl Installation {
             &self.served.url(),
             &project.location(),
         ]);
-        call.args(flags).envs(CREDENTIALS);
+        call.args(flags).args(extra_flags).envs(CREDENTIALS);
         if let Kind::Objects(store) = project.kind {
             call.env("AWS_ENDPOINT_URL", format!("http://{store}"));
         }
@@ -199,7 +217,7 @@ impl Installation {
     /// Kills a call after some of its commands have started, and sometimes the queue too.
     fn crash(&mut self, project: &Project, rng: &mut Rng) {
         let starts = self.starts() + 1 + rng.below(2);
-        let mut call = Child::start(self.call(project));
+        let mut call = Child::start(self.call(project, &[]));
         wait::until("commands have started", || {
             self.starts() >= starts || !call.is_running()
         });
@@ -211,8 +229,8 @@ impl Installation {
     }
 
     /// Runs a call to its end, and returns all outputs.
-    fn finish(&mut self, project: &Project) -> BTreeMap<String, String> {
-        let mut call = Child::start(self.call(project));
+    fn finish(&mut self, project: &Project, flags: &[&str]) -> BTreeMap<String, String> {
+        let mut call = Child::start(self.call(project, flags));
         assert!(call.end().success(), "{:?}", call.log());
         self.served.folder.files("out")
     }
@@ -239,21 +257,22 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
         }
         project.edit(&mut rng);
 
-        let mut outputs = installation.finish(&project);
+        let flags = rng.one_in(3).then_some("--again");
+        eprintln!("call with {flags:?}");
+        let mut outputs = installation.finish(&project, flags.as_slice());
         let scratch_mode = if mode == Mode::Each {
             mode
         } else {
             Mode::Submit
         };
-        let expected = Installation::new(scratch_mode).finish(&project);
+        let expected = Installation::new(scratch_mode).finish(&project, &[]);
         assert!(!expected.is_empty());
         outputs.retain(|name, _| expected.contains_key(name));
         assert_eq!(outputs, expected);
-        eprintln!("equal");
     }
 
     let starts = installation.starts();
-    installation.finish(&project);
+    installation.finish(&project, &[]);
     assert_eq!(installation.starts(), starts, "unchanged inputs ran again");
 }
 
@@ -268,7 +287,7 @@ fn run_each_equals_a_run_from_scratch() {
 
 #[test]
 fn submit_equals_a_run_from_scratch() {
-    seeds(4).for_each(|seed| check(seed, files_or_rows(seed), Mode::Submit));
+    seeds(7).for_each(|seed| check(seed, files_or_rows(seed), Mode::Submit));
 }
 
 #[test]
