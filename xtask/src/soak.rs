@@ -131,7 +131,7 @@ const RUNS: [Run; 20] = [
         image: "workqueue-worker",
         repetitions: 1,
         amount: FEW_SEEDS,
-        cargo: "test --release -p queue -p command-quoting -p workqueue-worker --lib",
+        cargo: "test --release -p queue -p queue-store -p command-quoting -p workqueue-worker --lib",
     },
     Run {
         image: "leader-elector",

@@ -25,6 +25,9 @@ use management::{
 };
 use queue::ask;
 use queue::pipeline::Resources;
+use queue_store::is_full;
+use queue_store::kept;
+use queue_store::redis::TemporaryError;
 use serde_json::json;
 use tokio::net::TcpStream;
 
@@ -40,9 +43,6 @@ use crate::exec::shim::Shim;
 use crate::exec::{ExecTarget, memory, supervisor};
 use crate::local::Local;
 use crate::source::Source;
-use crate::store::disk::is_full;
-use crate::store::kept;
-use crate::store::redis::TemporaryError;
 use crate::tokens::Tokens;
 use crate::traffic::{ApiTraffic, QueueTraffic};
 use crate::worker::{Machine, Worker};

@@ -32,8 +32,8 @@ use self::home::{Home, is_named_by_queue};
 pub(crate) use self::place::place;
 pub(crate) use self::upload::upload;
 use crate::answer::Unavailable;
-use crate::store::queue_store::QueueStore;
-use crate::store::redis::Differences;
+use queue_store::QueueStore;
+use queue_store::redis::Differences;
 
 /// Files are read in pieces of this size.
 const CHUNK_BYTES: usize = 64 * 1024;

@@ -27,9 +27,9 @@ use self::thread::QueueThread;
 use self::workers::WaitingWorkers;
 pub(crate) use self::workers::WorkerList;
 use crate::answer::{Answer, Pending, ReplyTo, Unavailable};
-use crate::store::queue_store::QueueStore;
-use crate::store::redis::Differences;
 use crate::tokens::Tokens;
+use queue_store::QueueStore;
+use queue_store::redis::Differences;
 
 /// Longest wait for the end of the thread.
 const ENDED_WITHIN: Duration = Duration::from_secs(1);

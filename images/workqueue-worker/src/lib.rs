@@ -16,7 +16,6 @@ mod config;
 mod answer;
 mod broker;
 mod notify;
-mod store;
 
 mod attempt;
 mod blobs;

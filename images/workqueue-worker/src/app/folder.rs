@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use management::settings::Source;
 use management::{Builder, Handle, Loaded, lock};
 use queue::{Choice, Item, Pause, State, Submission, ask};
+use queue_store::QueueStore;
 
 use super::run_page::RunPage;
 use super::{STOP_TIMEOUT, Work, machine, observe, watch};
@@ -21,7 +22,6 @@ use crate::each::earlier::{forget_others, has_other_items, name_crashing_items, 
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
 use crate::local::Local;
 use crate::outcome::RunOutcome;
-use crate::store::queue_store::QueueStore;
 use crate::tokens::Tokens;
 use crate::worker::Worker;
 use crate::{IMAGE, print};

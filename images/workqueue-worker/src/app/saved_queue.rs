@@ -10,10 +10,10 @@ use anyhow::{Context, Result, bail};
 use management::{Handle, SavedState, State, lock};
 use queue::has_had_items;
 use queue::records::INCOMPLETE;
+use queue_store::QueueStore;
+use queue_store::export;
 
 use crate::broker::Broker;
-use crate::store::export;
-use crate::store::queue_store::QueueStore;
 use crate::worker::Worker;
 
 /// The state of a process that serves a queue. It has the same content as the file of `export`.

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use management::{Critical, Handle};
+use queue_store::kept;
 
 use crate::broker::Broker;
-use crate::store::kept;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 

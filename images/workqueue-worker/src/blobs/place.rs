@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use object_storage::StoreConfig;
+use queue_store::redis::BlobPlace;
 
 use super::QUEUES_FOLDER;
-use crate::store::redis::BlobPlace;
 
 /// File beside the folders of the queues, with a random name for the whole folder.
 const ID_FILE: &str = "folder-id";

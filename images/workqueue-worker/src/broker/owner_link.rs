@@ -8,12 +8,12 @@ use std::time::Duration;
 use http_client::Error;
 use management::{LoggedReasons, lock};
 use queue::{Reply, Request, ask};
+use queue_store::redis::other_pipeline;
 use tokio::runtime::Handle;
 use tracing::error;
 
 use crate::answer::{AskError, typed};
 use crate::client::Client;
-use crate::store::redis::other_pipeline;
 use crate::tokens::Tokens;
 
 /// Time between two tests.

@@ -25,6 +25,9 @@ use queue::records::MemoryRecords;
 use queue::{
     Claim, Counters, Item, Outcome, Page, Queue, Reply, Report, Request, Status, TransactionResult,
 };
+use queue_store::QueueStore;
+use queue_store::export;
+use queue_store::redis::RENEW_EVERY;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
@@ -35,9 +38,6 @@ use super::workers::WaitingWorkers;
 use super::{AnswerSender, Broker, Latest, Message, PendingExport, PendingRequest, Service};
 use crate::answer::Unavailable;
 use crate::notify::Notifier;
-use crate::store::export;
-use crate::store::queue_store::QueueStore;
-use crate::store::redis::RENEW_EVERY;
 use crate::tokens::Tokens;
 
 /// Most requests in one transaction.

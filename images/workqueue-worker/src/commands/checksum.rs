@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use anyhow::{Result, ensure};
 use flate2::{Crc, CrcReader, CrcWriter};
 
-use crate::store::export;
+use queue_store::export;
 
 /// Lets `write_records` write the content of a file, and adds the checksum.
 pub(super) fn write<W: Write, T>(
@@ -48,7 +48,7 @@ mod tests {
     use std::io::Write;
 
     use super::{verify, write};
-    use crate::store::export;
+    use queue_store::export;
 
     /// A file of an earlier version with one record.
     const OLD_FILE: &[u8] = b"workqueue-worker export 1\n\0\0\0\x03\0\0\0\x05keyvalue\

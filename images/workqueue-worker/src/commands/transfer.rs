@@ -9,11 +9,11 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
 use queue::IMPORT_UNFINISHED;
 use queue::records::{INCOMPLETE, LAST_KEY};
+use queue_store::QueueStore;
+use queue_store::export;
 
 use super::checksum;
 use crate::config::Args;
-use crate::store::export;
-use crate::store::queue_store::QueueStore;
 use crate::{IMAGE, print};
 
 /// Writes all records of the queue in `--store` to a file, and prints the number of items.

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
+use queue_store::QueueStore;
+use queue_store::redis::Contact;
+use queue_store::redis::url::RedisUrl;
 use reqwest::Url;
 
 use super::Args;
-use crate::store::queue_store::QueueStore;
-use crate::store::redis::Contact;
-use crate::store::redis::url::RedisUrl;
 
 /// Value of `--store`.
 #[derive(Clone, Debug)]

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use rustls::pki_types::ServerName;
 
-use crate::store::redis::url::RedisUrl;
-use crate::store::redis::{Contact, Durability, RedisConfig, TlsSettings};
+use queue_store::redis::url::RedisUrl;
+use queue_store::redis::{Contact, Durability, RedisConfig, TlsSettings};
 
 /// Names of the flags of [`RedisArgs`].
 pub(super) const REDIS_FLAGS: &[&str] = &[

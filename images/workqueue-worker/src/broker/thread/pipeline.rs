@@ -4,9 +4,9 @@ use anyhow::Result;
 use queue::pipeline::Pipeline;
 use queue::records::MemoryRecords;
 use queue::{Counters, Queue};
+use queue_store::QueueStore;
 
 use super::QueueThread;
-use crate::store::queue_store::QueueStore;
 
 /// Reads the queue from its records. A queue on Redis may have a later pipeline than this one, and keeps it.
 pub(super) fn open_queue(

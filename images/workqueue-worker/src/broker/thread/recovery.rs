@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use management::duration::millis;
 use queue::{Changed, Reply, Request, Status};
+use queue_store::redis::{Owner, TemporaryError};
 use tracing::{error, info};
 
 use super::pipeline::open_queue;
@@ -12,7 +13,6 @@ use super::{QueueClock, QueueThread, refuse};
 use crate::broker::owner_link::OwnerLink;
 use crate::broker::{AnswerSender, PendingRequest, Service};
 use crate::client::Client;
-use crate::store::redis::{Owner, TemporaryError};
 
 /// Pause after a disk error, before the queue is opened again.
 const RETRY_FILES: Duration = Duration::from_secs(1);

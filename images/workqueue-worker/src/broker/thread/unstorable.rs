@@ -9,11 +9,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Error, Result};
 use queue::{Failure, Outcome, Reply, Report, Request, TransactionResult, Verdict};
+use queue_store::is_full;
 use tracing::error;
 
 use super::{QueueThread, refuse};
 use crate::broker::PendingRequest;
-use crate::store::disk::is_full;
 
 /// A result or a submission cannot be stored when this number of transactions with nothing else have failed.
 const FAILURES_MAX: u32 = 3;

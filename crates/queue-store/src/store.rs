@@ -1,6 +1,5 @@
 //! Where the records of a queue are: in files, or on a Redis server with a copy on this machine.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -9,25 +8,19 @@ use anyhow::{Context, Result};
 use queue::pipeline::Pipeline;
 use queue::records::{MemoryRecords, Records};
 
-use super::disk::Disk;
-use super::pieces::Pieces;
-use super::redis::{BlobPlace, Contact, Differences, Owner, Purpose, RedisConfig, TemporaryError};
-use super::shared::{Constant, Shared};
+use crate::disk::Disk;
+use crate::redis::{BlobPlace, Contact, Differences, Owner, Purpose, RedisConfig, TemporaryError};
+use crate::shared::{Constant, Shared};
 
 /// Error when the records are needed, and this process does not have them.
 const NOT_OPEN: &str = "another process serves the queue";
 
-/// New values by their keys. `None` removes the record.
-pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
 /// The records of a queue.
-pub(crate) struct QueueStore {
+pub struct QueueStore {
     /// The files of the queue, or a copy of the records on the Redis server. `None` while this process does not own
     /// them.
     disk: Option<Disk>,
     redis: Option<Shared>,
-    /// Whether `disk` is a copy of a queue on Redis, which has large records in pieces.
-    is_copy: bool,
 }
 
 impl QueueStore {
@@ -35,25 +28,11 @@ impl QueueStore {
     ///
     /// # Errors
     /// See [`Disk::open`].
-    pub(crate) fn files(state: &Path) -> Result<Self> {
+    pub fn files(state: &Path) -> Result<Self> {
         Ok(Self {
             disk: Some(Disk::open(state)?),
             redis: None,
-            is_copy: false,
         })
-    }
-
-    /// Uses the copy of a queue on Redis without its server.
-    pub(super) fn over_copy(disk: Option<Disk>) -> Self {
-        Self {
-            disk,
-            redis: None,
-            is_copy: true,
-        }
-    }
-
-    pub(super) fn into_disk(self) -> Option<Disk> {
-        self.disk
     }
 
     /// Connects to a Redis server. A process with an API must call [`QueueStore::join`] next. One without an API takes
@@ -61,11 +40,10 @@ impl QueueStore {
     ///
     /// # Errors
     /// The server cannot be used. If a later call may succeed, the error is [`TemporaryError`].
-    pub(crate) fn redis(config: &RedisConfig, state: &Path) -> Result<Self> {
+    pub fn redis(config: &RedisConfig, state: &Path) -> Result<Self> {
         let mut store = Self {
             disk: None,
             redis: Some(Shared::connect(config, state)?),
-            is_copy: true,
         };
         if matches!(config.contact, Contact::Unreachable) {
             store.open_if_free()?;
@@ -78,12 +56,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The settings do not fit the queue, or see [`QueueStore::redis`].
-    pub(crate) fn join(
-        &mut self,
-        pipeline: &Pipeline,
-        blobs: BlobPlace,
-        keep_ms: u64,
-    ) -> Result<()> {
+    pub fn join(&mut self, pipeline: &Pipeline, blobs: BlobPlace, keep_ms: u64) -> Result<()> {
         let Some(shared) = &mut self.redis else {
             return Ok(());
         };
@@ -111,13 +84,13 @@ impl QueueStore {
 
     /// Whether other processes can take over the queue.
     #[must_use]
-    pub(crate) fn is_shared(&self) -> bool {
+    pub fn is_shared(&self) -> bool {
         self.redis.is_some()
     }
 
     /// Whether this process has the records. Otherwise another process owns them.
     #[must_use]
-    pub(crate) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.disk.is_some()
     }
 
@@ -125,10 +98,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// `change` or the store has failed. The store must be opened again.
-    pub(crate) fn write<T>(
-        &mut self,
-        change: impl FnOnce(&mut dyn Records) -> Result<T>,
-    ) -> Result<T> {
+    pub fn write<T>(&mut self, change: impl FnOnce(&mut dyn Records) -> Result<T>) -> Result<T> {
         self.write_for(Purpose::Requests, change)
     }
 
@@ -137,7 +107,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// See [`QueueStore::write`].
-    pub(crate) fn write_at_opening<T>(
+    pub fn write_at_opening<T>(
         &mut self,
         change: impl FnOnce(&mut dyn Records) -> Result<T>,
     ) -> Result<T> {
@@ -151,7 +121,6 @@ impl QueueStore {
     ) -> Result<T> {
         let disk = self.disk.as_mut().context(NOT_OPEN)?;
         match &mut self.redis {
-            None if self.is_copy => disk.write(|records| change(&mut Pieces::new(records)?)),
             None => disk.write(|records| change(records)),
             Some(shared) => shared.write(disk, purpose, change),
         }
@@ -162,7 +131,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// `create` or the store has failed, or the owner has not written the record yet ([`TemporaryError`]).
-    pub(crate) fn constant<T>(
+    pub fn constant<T>(
         &mut self,
         key: &[u8],
         create: impl FnOnce(&mut dyn Records) -> Result<T>,
@@ -191,7 +160,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The Redis server cannot be used, or has the queue of another pipeline.
-    pub(crate) fn take_over(&mut self, still_alive: &dyn Fn()) -> Result<Owner> {
+    pub fn take_over(&mut self, still_alive: &dyn Fn()) -> Result<Owner> {
         match &mut self.redis {
             None => Ok(Owner::This),
             Some(shared) => shared.take_over(self.disk.take(), still_alive),
@@ -202,7 +171,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// See [`QueueStore::files`] and [`QueueStore::redis`].
-    pub(crate) fn open_again(&mut self, still_alive: &dyn Fn()) -> Result<()> {
+    pub fn open_again(&mut self, still_alive: &dyn Fn()) -> Result<()> {
         let Some(shared) = &mut self.redis else {
             return self.disk.as_mut().context(NOT_OPEN)?.open_again();
         };
@@ -214,7 +183,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The Redis server cannot be used.
-    pub(crate) fn pipeline_to_serve(&mut self) -> Result<Option<Pipeline>> {
+    pub fn pipeline_to_serve(&mut self) -> Result<Option<Pipeline>> {
         match &mut self.redis {
             None => Ok(None),
             Some(shared) => shared.records.pipeline_to_serve(),
@@ -225,7 +194,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// See [`QueueStore::renew`].
-    pub(crate) fn publish(&mut self, pipeline: &Pipeline) -> Result<()> {
+    pub fn publish(&mut self, pipeline: &Pipeline) -> Result<()> {
         if let Some(shared) = &mut self.redis {
             shared.records.publish(pipeline)?;
             shared.update_differences();
@@ -237,7 +206,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The Redis server cannot be used, or has the queue of another pipeline.
-    pub(crate) fn reload(&mut self, pipeline: &Pipeline) -> Result<()> {
+    pub fn reload(&mut self, pipeline: &Pipeline) -> Result<()> {
         if let Some(shared) = &mut self.redis {
             shared.records.reload(pipeline)?;
             if self.disk.is_none() {
@@ -249,14 +218,14 @@ impl QueueStore {
 
     /// How the settings of this process differ from those with which the queue is served, now and later.
     #[must_use]
-    pub(crate) fn differences(&self) -> Arc<Mutex<Differences>> {
+    pub fn differences(&self) -> Arc<Mutex<Differences>> {
         let shared = self.redis.as_ref();
         shared.map_or_else(Arc::default, |shared| Arc::clone(&shared.differences))
     }
 
     /// A text that all processes of a queue on Redis share, and that differs for other queues on that server.
     #[must_use]
-    pub(crate) fn shared_name(&self) -> Option<String> {
+    pub fn shared_name(&self) -> Option<String> {
         let prefix = &self.redis.as_ref()?.records.config.prefix;
         // Any prefix must fit into an HTTP header.
         Some(prefix.as_bytes().escape_ascii().to_string())
@@ -264,21 +233,21 @@ impl QueueStore {
 
     /// Whether the owner has stored its settings on the Redis server. Earlier versions do not.
     #[must_use]
-    pub(crate) fn knows_settings_of_owner(&self) -> bool {
+    pub fn knows_settings_of_owner(&self) -> bool {
         let shared = self.redis.as_ref();
         shared.is_some_and(|shared| shared.records.differences().is_some())
     }
 
     /// End of the lease of the other process that owns the queue, in milliseconds. Each renewal changes it.
     #[must_use]
-    pub(crate) fn lease_of_owner_ms(&self) -> u64 {
+    pub fn lease_of_owner_ms(&self) -> u64 {
         let shared = self.redis.as_ref();
         shared.map_or(0, |shared| shared.records.owner_until_ms)
     }
 
     /// Whether this process has served the queue, and waits for the Redis server in order to go on.
     #[must_use]
-    pub(crate) fn waits_with_copy(&self) -> bool {
+    pub fn waits_with_copy(&self) -> bool {
         self.redis.as_ref().is_some_and(Shared::has_copy)
     }
 
@@ -286,7 +255,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The server does not answer, or another process has taken over the queue.
-    pub(crate) fn renew(&mut self) -> Result<()> {
+    pub fn renew(&mut self) -> Result<()> {
         match &mut self.redis {
             None => Ok(()),
             Some(shared) => shared.records.renew(),
@@ -294,7 +263,7 @@ impl QueueStore {
     }
 
     /// Lets another process take over the queue at once.
-    pub(crate) fn release(&mut self) {
+    pub fn release(&mut self) {
         if let Some(shared) = &mut self.redis {
             shared.records.release();
         }
@@ -302,7 +271,7 @@ impl QueueStore {
 
     /// Does the same as [`QueueStore::release`] at the end of the process. If the Redis server may lack changes, leaves
     /// the copy for the next process in the same state folder.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         if let Some(shared) = &mut self.redis {
             shared.close(self.disk.take());
         }
@@ -311,7 +280,7 @@ impl QueueStore {
     /// A flag for another thread to set when the process ends. The store then stops waiting for the Redis server, so
     /// that there is time for [`QueueStore::close`].
     #[must_use]
-    pub(crate) fn ending_flag(&self) -> Arc<AtomicBool> {
+    pub fn ending_flag(&self) -> Arc<AtomicBool> {
         let shared = self.redis.as_ref();
         shared.map_or_else(Arc::default, |shared| shared.records.ending_flag())
     }
@@ -320,7 +289,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The Redis server does not answer.
-    pub(crate) fn has_free_memory(&mut self) -> Result<bool> {
+    pub fn has_free_memory(&mut self) -> Result<bool> {
         match &mut self.redis {
             None => Ok(true),
             Some(shared) => shared.records.has_free_memory(),
@@ -332,7 +301,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// See [`QueueStore::write`].
-    pub(crate) fn repair(&mut self, still_alive: &dyn Fn()) -> Result<u64> {
+    pub fn repair(&mut self, still_alive: &dyn Fn()) -> Result<u64> {
         let Some(shared) = &mut self.redis else {
             return Ok(0);
         };
@@ -342,7 +311,7 @@ impl QueueStore {
 
     /// Number of confirmed transactions of this process that the Redis server has lost.
     #[must_use]
-    pub(crate) fn lost_transactions(&self) -> u64 {
+    pub fn lost_transactions(&self) -> u64 {
         let shared = self.redis.as_ref();
         shared.map_or(0, |shared| shared.records.lost_transactions)
     }

@@ -4,12 +4,12 @@ use std::fs;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use management::lock;
 use queue::pipeline::{Pipeline, Stage};
 use queue::{
     Checked, Claim, Content, File, Outcome, Page, Queue, Reply, Report, Request, Submission,
     Submitted,
 };
+use telemetry::lock;
 use testing::Rng;
 
 use super::*;

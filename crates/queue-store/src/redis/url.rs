@@ -8,7 +8,7 @@ const SENTINEL_PORT: u16 = 26379;
 
 /// Addresses of Redis servers, and the login.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct RedisUrl {
+pub struct RedisUrl {
     pub(super) kind: Kind,
     pub(super) has_tls: bool,
     pub(super) user: Option<String>,
@@ -36,7 +36,7 @@ impl RedisUrl {
     ///
     /// # Errors
     /// The URL is wrong. The error says what was expected instead.
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
+    pub fn parse(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once("://").ok_or("expected a URL")?;
         let scheme = scheme.to_ascii_lowercase();
         let (protocol, kind) = scheme.split_once('+').unwrap_or((&scheme, ""));

@@ -11,17 +11,17 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// Beginning of a record that has pieces. Their number follows.
 const MARK: &[u8] = b"\0pieces ";
 /// Greater than all keys, including those of pieces.
-pub(super) const END_OF_PIECES: &[u8] = &[0xff, 0xff];
+pub(crate) const END_OF_PIECES: &[u8] = &[0xff, 0xff];
 
 /// Shows whole records, and keeps the large ones in pieces.
-pub(super) struct Pieces<'a> {
+pub(crate) struct Pieces<'a> {
     stored: &'a mut dyn Records,
     /// While this is false, a change need not look for old pieces.
     may_have_pieces: bool,
 }
 
 impl<'a> Pieces<'a> {
-    pub(super) fn new(stored: &'a mut dyn Records) -> Result<Self> {
+    pub(crate) fn new(stored: &'a mut dyn Records) -> Result<Self> {
         Ok(Self {
             may_have_pieces: has_pieces(stored)?,
             stored,
@@ -96,12 +96,12 @@ impl Records for Pieces<'_> {
 }
 
 /// Whether any of these stored records has pieces.
-pub(super) fn has_pieces(stored: &dyn Records) -> Result<bool> {
+pub(crate) fn has_pieces(stored: &dyn Records) -> Result<bool> {
     Ok(!stored.scan(LAST_KEY, END_OF_PIECES, 1)?.is_empty())
 }
 
 /// Whether this is the key of a piece.
-pub(super) fn is_piece(key: &[u8]) -> bool {
+pub(crate) fn is_piece(key: &[u8]) -> bool {
     key.starts_with(LAST_KEY)
 }
 
@@ -120,7 +120,7 @@ mod tests {
     use queue::records::MemoryRecords;
 
     use super::*;
-    use crate::store::recorder::Recorder;
+    use crate::recorder::Recorder;
 
     #[test]
     fn a_record_of_any_size_is_read_whole_and_leaves_no_pieces() {

@@ -13,7 +13,7 @@ use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
     sync_folder,
 };
-use crate::store::wal::Wal;
+use crate::wal::Wal;
 
 /// Name of the database in the state folder.
 const COPY_FILE: &str = "copy.redb";
@@ -52,7 +52,7 @@ impl Disk {
 
     /// Writes this copy to the disk with a label, for [`Disk::saved_copy`]. The records must not change until
     /// [`Disk::forget_saved_copy`] is called.
-    pub(in crate::store) fn save_copy(&mut self, folder: &Path, label: &[u8]) -> Result<()> {
+    pub(crate) fn save_copy(&mut self, folder: &Path, label: &[u8]) -> Result<()> {
         let files = self
             .open
             .take()
@@ -67,7 +67,7 @@ impl Disk {
     }
 
     /// Opens the copy that an earlier process has saved in this folder, and returns it with its label.
-    pub(in crate::store) fn saved_copy(folder: &Path) -> Result<Option<(Self, Vec<u8>)>> {
+    pub(crate) fn saved_copy(folder: &Path) -> Result<Option<(Self, Vec<u8>)>> {
         let path = folder.join(SAVED_FILE);
         if !path.exists() {
             return Ok(None);
@@ -82,7 +82,7 @@ impl Disk {
     }
 
     /// Lets the next process ignore the copy in this folder.
-    pub(in crate::store) fn forget_saved_copy(folder: &Path) -> Result<()> {
+    pub(crate) fn forget_saved_copy(folder: &Path) -> Result<()> {
         let path = folder.join(SAVED_FILE);
         ignore_missing(fs::rename(&path, folder.join(COPY_FILE)))
             .and_then(|()| sync_folder(folder))

@@ -29,25 +29,25 @@ pub(super) struct LoadedPipeline {
 
 /// Where a process stores blobs.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct BlobPlace {
+pub struct BlobPlace {
     /// URL of the bucket or folder, without secrets.
-    pub(crate) url: String,
+    pub url: String,
     /// Random name that is stored in a folder. Two machines may have different folders at one path, or one folder at
     /// different paths.
-    pub(crate) folder_id: Option<String>,
+    pub folder_id: Option<String>,
     /// Whether the file of the pipeline has the key `blobs`.
-    pub(crate) is_configured: bool,
+    pub is_configured: bool,
 }
 
 /// How the settings of this process differ from those with which the queue is served.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Differences {
+pub struct Differences {
     /// Set if the pipeline of this process is not the one in use. Says why, as the other fields do.
-    pub(crate) pipeline: Option<String>,
+    pub pipeline: Option<String>,
     /// Set if the owner could not read the blobs that this process would store.
-    pub(crate) blobs: Option<String>,
+    pub blobs: Option<String>,
     /// Settings that would change if this process took over.
-    pub(crate) others: Vec<String>,
+    pub others: Vec<String>,
 }
 
 // === impl Settings ===
@@ -151,7 +151,7 @@ impl LoadedPipeline {
 }
 
 /// Why a process with the pipeline `own_name` must not use a queue.
-pub(crate) fn other_pipeline(own_name: &str, queue_name: &str) -> String {
+pub fn other_pipeline(own_name: &str, queue_name: &str) -> String {
     format!(
         "the queue on Redis belongs to the pipeline `{queue_name}`, and this process has the pipeline `{own_name}`; \
          give each queue its own --redis-prefix. To rename a pipeline, reload the process that serves it first"
@@ -186,7 +186,7 @@ impl BlobPlace {
 
 impl Differences {
     /// All differences as sentences.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &str> {
+    pub fn all(&self) -> impl Iterator<Item = &str> {
         let all = self.pipeline.iter().chain(&self.blobs).chain(&self.others);
         all.map(String::as_str)
     }

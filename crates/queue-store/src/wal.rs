@@ -14,27 +14,28 @@ use flate2::Crc;
 use redb::StorageBackend;
 use tracing::warn;
 
+const LOG_TARGET: &str = "workqueue_worker::store::wal";
 const HEADER_BYTES: usize = 16;
 /// Stands in place of the length of the value if the record was removed.
 const REMOVED: u32 = u32::MAX;
 
 /// The open log.
-pub(super) struct Wal {
+pub(crate) struct Wal {
     file: Box<dyn StorageBackend>,
     /// Largest size of the file.
     bytes_max: usize,
-    pub(super) generation: u64,
+    pub(crate) generation: u64,
     /// Position of the next entry.
     end: usize,
 }
 
 /// The changes of an entry.
-pub(super) struct Changes(Vec<u8>);
+pub(crate) struct Changes(Vec<u8>);
 
 // === impl Changes ===
 
 impl Changes {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(vec![0; HEADER_BYTES])
     }
 
@@ -42,7 +43,7 @@ impl Changes {
     ///
     /// # Errors
     /// The key or the value is larger than 4 GiB.
-    pub(super) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+    pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let length = value.map_or(Ok(REMOVED), |value| u32::try_from(value.len()))?;
         self.0.extend(u32::try_from(key.len())?.to_be_bytes());
         self.0.extend(length.to_be_bytes());
@@ -51,7 +52,7 @@ impl Changes {
         Ok(())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.len() == HEADER_BYTES
     }
 }
@@ -59,7 +60,7 @@ impl Changes {
 // === impl Wal ===
 
 impl Wal {
-    pub(super) fn new(file: impl StorageBackend, bytes_max: usize, generation: u64) -> Self {
+    pub(crate) fn new(file: impl StorageBackend, bytes_max: usize, generation: u64) -> Self {
         Self {
             file: Box::new(file),
             bytes_max,
@@ -69,7 +70,7 @@ impl Wal {
     }
 
     /// Begins a new generation. The changes of the last one must be in the database before the next entry.
-    pub(super) fn advance(&mut self) -> Result<()> {
+    pub(crate) fn advance(&mut self) -> Result<()> {
         // A random number, so that the log cannot fit a database that was restored from a backup.
         self.generation = getrandom::u64()?;
         self.write(Changes::new())?;
@@ -78,13 +79,13 @@ impl Wal {
     }
 
     /// Whether the file has no entries, because it is new or the first start was interrupted.
-    pub(super) fn is_new(&self) -> Result<bool> {
+    pub(crate) fn is_new(&self) -> Result<bool> {
         Ok(self.file.len()? <= HEADER_BYTES as u64)
     }
 
     /// Calls `change` for all changes of the generation, in their order. Returns false if the file does not
     /// have this generation. The last entry may be incomplete. Its requests were not answered.
-    pub(super) fn replay(
+    pub(crate) fn replay(
         &mut self,
         mut change: impl FnMut(&[u8], Option<&[u8]>) -> Result<()>,
     ) -> Result<bool> {
@@ -108,6 +109,7 @@ impl Wal {
             let more = next_entry(&mut &bytes[at..], self.generation);
             if at == self.end && more.is_none() {
                 warn!(
+                    target: LOG_TARGET,
                     "the last entry of queue.wal is incomplete and is ignored; after a crash this \
                      is normal, and no confirmed change is lost"
                 );
@@ -123,7 +125,7 @@ impl Wal {
     }
 
     /// Writes changes, and waits until they are on the disk. Returns false if the log is full.
-    pub(super) fn append(&mut self, changes: Changes) -> Result<bool> {
+    pub(crate) fn append(&mut self, changes: Changes) -> Result<bool> {
         let fits = self.end + changes.0.len() <= self.bytes_max;
         if fits {
             self.write(changes)?;

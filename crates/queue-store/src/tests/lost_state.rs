@@ -10,8 +10,8 @@ use tempfile::TempDir;
 
 use super::model::submitted;
 use super::*;
-use crate::store::redis::Owner;
-use crate::store::{export, kept};
+use crate::redis::Owner;
+use crate::{export, kept};
 
 const STEPS: usize = 120;
 

@@ -47,7 +47,7 @@ pub(super) type Fields = Vec<(&'static str, String)>;
 
 /// The queue that a server has. Without a queue, all texts are empty.
 #[derive(Debug, Default)]
-pub(in crate::store) struct Description {
+pub(crate) struct Description {
     /// Time of the server, in milliseconds since 1970.
     pub(super) now_ms: u64,
     /// Whether the server may have records in pieces.
@@ -85,7 +85,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The server cannot be used, or a later version has written the queue.
-    pub(in crate::store) fn describe(&mut self) -> Result<Description> {
+    pub(crate) fn describe(&mut self) -> Result<Description> {
         let key = keys::description(&self.config.prefix);
         let mut script = DESCRIBE.prepare_invoke();
         script.key(&key).arg(LEASE.as_millis() as u64).arg(&FIELDS);

@@ -23,8 +23,9 @@ use redb::{
 };
 use tracing::error;
 
-use super::wal::{Changes, Wal};
+use crate::wal::{Changes, Wal};
 
+const LOG_TARGET: &str = "workqueue_worker::store::disk";
 /// Name of the database in the state folder.
 const DATABASE_FILE: &str = "queue.redb";
 /// Name of the write-ahead log in the state folder.
@@ -73,7 +74,7 @@ pub(crate) struct Writing<'txn> {
 }
 
 /// Whether an error only says that there is no room for further bytes, which may change.
-pub(crate) fn is_full(error: &anyhow::Error) -> bool {
+pub fn is_full(error: &anyhow::Error) -> bool {
     let is_full = |error: &io::Error| {
         matches!(
             error.kind(),
@@ -178,6 +179,7 @@ impl Disk {
         );
         if !is_complete {
             error!(
+                target: LOG_TARGET,
                 "{LOG_FILE} is missing; the queue continues without the latest changes, which it \
                  had confirmed"
             );
@@ -310,12 +312,12 @@ impl OpenFiles {
 }
 
 /// Creates the state folder if it is missing.
-pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
+pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
 /// Keeps other processes out of a state folder, as long as the returned file is open.
-pub(super) fn lock(folder: &Path) -> Result<File> {
+pub(crate) fn lock(folder: &Path) -> Result<File> {
     let failed = || format!("locking the state folder {} failed", folder.display());
     let lock = open_file(&folder.join("lock")).with_context(failed)?;
     match lock.try_lock() {

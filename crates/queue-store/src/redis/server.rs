@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use management::{ConfigError, Location, read_text};
 use redis::{ErrorKind, FromRedisValue, RedisError, RedisResult, ServerErrorKind, cmd};
+use settings::{ConfigError, Location, read_text};
 
 use super::certificates::{Connector, TlsSettings, explain};
 use super::connection::{ANSWER_WITHIN, Connection};

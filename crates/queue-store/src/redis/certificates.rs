@@ -5,28 +5,30 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use management::{ConfigError, Location, read_text};
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{CertificateError, ClientConfig};
+use settings::{ConfigError, Location, read_text};
 use tls::{Identity, NameCheck, Setup, Verifier};
 
 use super::connection::Connection;
 
+const LOG_TARGET: &str = "workqueue_worker::store::redis::certificates";
 /// Largest file with certificates or a key, in bytes.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// The flags for TLS.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct TlsSettings {
+pub struct TlsSettings {
     /// Authorities or self-signed certificates that are trusted, in the place of those of the system.
-    pub(crate) ca_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// The client certificate, and its private key.
-    pub(crate) cert_file: Option<PathBuf>,
-    pub(crate) key_file: Option<PathBuf>,
+    pub cert_file: Option<PathBuf>,
+    /// The private key of that certificate.
+    pub key_file: Option<PathBuf>,
     /// The name that the certificates of all servers must have.
-    pub(crate) server_name: Option<ServerName<'static>>,
+    pub server_name: Option<ServerName<'static>>,
 }
 
 /// Opens TLS connections.
@@ -85,6 +87,7 @@ impl Connector {
                 let error = Some(error.to_string());
                 if error != self.file_error {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         error,
                         "the certificates for Redis cannot be used; going on with the last valid ones"
                     );

@@ -9,26 +9,28 @@ use super::url::RedisUrl;
 
 /// Where the server is, and when a transaction counts as stored.
 #[derive(Clone, Debug)]
-pub(crate) struct RedisConfig {
+pub struct RedisConfig {
     /// Addresses and login.
-    pub(crate) url: RedisUrl,
+    pub url: RedisUrl,
     /// File with the password. The file is read for each new connection.
-    pub(crate) password_file: Option<PathBuf>,
+    pub password_file: Option<PathBuf>,
     /// The user for Sentinel, and the file with its password, if they are not those of the servers.
-    pub(crate) sentinel_user: Option<String>,
-    pub(crate) sentinel_password_file: Option<PathBuf>,
-    pub(crate) tls: TlsSettings,
+    pub sentinel_user: Option<String>,
+    /// File with the password for the Sentinels.
+    pub sentinel_password_file: Option<PathBuf>,
+    /// Certificates for a `rediss://` URL.
+    pub tls: TlsSettings,
     /// Beginning of all keys of the queue.
-    pub(crate) prefix: String,
+    pub prefix: String,
     /// When a transaction counts as stored.
-    pub(crate) durability: Durability,
+    pub durability: Durability,
     /// Where other processes reach this one while it owns the queue.
-    pub(crate) contact: Contact,
+    pub contact: Contact,
 }
 
 /// When a transaction counts as stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Durability {
+pub enum Durability {
     /// The primary server has the transaction in memory.
     Async,
     /// This number of replicas has the transaction as well.
@@ -39,7 +41,7 @@ pub(crate) enum Durability {
 
 /// Where the other processes of a queue reach this one.
 #[derive(Clone, Debug)]
-pub(crate) enum Contact {
+pub enum Contact {
     /// This process has no API, as in `export`.
     Unreachable,
     /// The API listens on this address, which may be `0.0.0.0`.
@@ -55,7 +57,7 @@ impl Durability {
     ///
     /// # Errors
     /// The value is neither `async` nor `wait:N` nor `waitaof`.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim().to_ascii_lowercase();
         let replicas = text
             .strip_prefix("wait:")

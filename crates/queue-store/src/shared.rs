@@ -10,46 +10,46 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, bail};
-use management::lock;
 use queue::has_had_items;
 use queue::records::{Record, Records};
+use telemetry::lock;
 use tracing::{error, warn};
 
-use super::disk::{self, Disk};
-use super::kept;
-use super::pieces::{Pieces, has_pieces, is_piece};
-use super::queue_store::QueueStore;
-use super::recorder::{Recorder, apply};
-use super::redis::{
+use crate::disk::{self, Disk};
+use crate::kept;
+use crate::pieces::{Pieces, has_pieces, is_piece};
+use crate::recorder::{Recorder, apply};
+use crate::redis::{
     CopyState, Description, Differences, Owner, Purpose, RedisConfig, RedisRecords, TemporaryError,
     random_name,
 };
-use super::sorter::Sorter;
+use crate::sorter::Sorter;
 
+const LOG_TARGET: &str = "workqueue_worker::store::shared";
 /// File in the state folder with the name under which the last process was known to the Redis server.
 const PROCESS_FILE: &str = "process";
 /// How often a takeover is tried at once if the queue changes between the decision and the call.
 const ATTEMPTS_MAX: u32 = 5;
 
 /// Records that other processes can take over.
-pub(super) struct Shared {
-    pub(super) records: RedisRecords,
+pub(crate) struct Shared {
+    pub(crate) records: RedisRecords,
     /// Folder for the copy.
     state: PathBuf,
     /// The copy from the time when this process was the owner, until it was compared with the server.
     copy: Option<Disk>,
     /// Whether the next process in the same state folder would find this copy.
     is_copy_saved: bool,
-    pub(super) constant: Option<Constant>,
-    pub(super) differences: Arc<Mutex<Differences>>,
+    pub(crate) constant: Option<Constant>,
+    pub(crate) differences: Arc<Mutex<Differences>>,
     /// Lock that keeps other processes out of this folder, as long as the file is open.
     _lock: File,
 }
 
 /// A record that all processes need, and that only changes when the whole queue is replaced.
-pub(super) struct Constant {
-    pub(super) record: Record,
-    pub(super) on_change: Box<OnChange>,
+pub(crate) struct Constant {
+    pub(crate) record: Record,
+    pub(crate) on_change: Box<OnChange>,
 }
 
 /// Gets the new value of a [`Constant`].
@@ -62,7 +62,7 @@ struct OnServer<'a>(RefCell<&'a mut RedisRecords>);
 
 impl Shared {
     /// Connects to the server, and opens the copy that an earlier process has saved in the folder `state`.
-    pub(super) fn connect(config: &RedisConfig, state: &Path) -> Result<Self> {
+    pub(crate) fn connect(config: &RedisConfig, state: &Path) -> Result<Self> {
         disk::create_folder(state)
             .with_context(|| format!("creating the state folder {} failed", state.display()))?;
         let lock = disk::lock(state)?;
@@ -88,7 +88,7 @@ impl Shared {
     }
 
     /// Lets the next process in the same state folder know that this one has ended.
-    pub(super) fn write_process_file(&self) -> Result<()> {
+    pub(crate) fn write_process_file(&self) -> Result<()> {
         let path = self.state.join(PROCESS_FILE);
         fs::write(&path, &self.records.process).with_context(|| {
             format!(
@@ -98,12 +98,12 @@ impl Shared {
         })
     }
 
-    pub(super) fn has_copy(&self) -> bool {
+    pub(crate) fn has_copy(&self) -> bool {
         self.copy.is_some()
     }
 
     /// Makes changes to the copy and on the server. If the server does not confirm them, the copy stays as it was.
-    pub(super) fn write<T>(
+    pub(crate) fn write<T>(
         &mut self,
         copy: &mut Disk,
         purpose: Purpose,
@@ -126,7 +126,7 @@ impl Shared {
     }
 
     /// Tries to become the owner. `copy` has the records if this process has served the queue until now.
-    pub(super) fn take_over(
+    pub(crate) fn take_over(
         &mut self,
         copy: Option<Disk>,
         still_alive: &dyn Fn(),
@@ -200,7 +200,7 @@ impl Shared {
     }
 
     /// Returns the records after a takeover: the copy that was kept, or a new one. Afterwards the server has the same.
-    pub(super) fn open(&mut self, still_alive: &dyn Fn()) -> Result<Disk> {
+    pub(crate) fn open(&mut self, still_alive: &dyn Fn()) -> Result<Disk> {
         if let Some(copy) = &mut self.copy {
             // The other processes need this record while the rest is written, so it comes first.
             if let Some(constant) = &self.constant {
@@ -235,7 +235,7 @@ impl Shared {
     }
 
     /// Ends the lease. If the server does not confirm that it has all transactions, saves the copy.
-    pub(super) fn close(&mut self, copy: Option<Disk>) {
+    pub(crate) fn close(&mut self, copy: Option<Disk>) {
         if !self.records.release() {
             self.copy = copy.or(self.copy.take()).filter(Disk::is_open);
             self.save_copy();
@@ -252,6 +252,7 @@ impl Shared {
         let label = self.records.copy_label();
         if let Err(error) = label.and_then(|label| copy.save_copy(&self.state, &label)) {
             warn!(
+                target: LOG_TARGET,
                 error = format!("{error:#}"),
                 "the copy of the queue could not be saved; if this process ends and the Redis server comes back \
                  without its latest changes, they are lost"
@@ -275,12 +276,12 @@ impl Shared {
 
     /// Moves the copy into a file for `import`. After an error, the copy stays.
     fn keep_copy_in_file(&mut self, still_alive: &dyn Fn()) -> Result<()> {
-        let mut copy = QueueStore::over_copy(self.copy.take());
-        let written = kept::write(&mut copy, &self.state, still_alive);
-        self.copy = copy.into_disk();
-
-        let (file, items) = written?;
-        error!(items, "{}", kept::advice(&file));
+        let copy = self
+            .copy
+            .as_mut()
+            .context("this process has no copy of the queue")?;
+        let (file, items) = kept::write(copy, &self.state, still_alive)?;
+        error!(target: LOG_TARGET, items, "{}", kept::advice(&file));
         self.discard_copy()
     }
 
@@ -306,12 +307,13 @@ impl Shared {
 
     /// Logs new differences between the settings of this process and those of the queue, and shows them to other
     /// threads.
-    pub(super) fn update_differences(&self) {
+    pub(crate) fn update_differences(&self) {
         let differences = self.records.differences().unwrap_or_default();
         let previous = std::mem::replace(&mut *lock(&self.differences), differences.clone());
         for difference in differences.all() {
             if previous.all().all(|known| known != difference) {
                 warn!(
+                    target: LOG_TARGET,
                     difference,
                     "the processes of the queue have different settings"
                 );

@@ -1,20 +1,23 @@
 //! Lists the changes of a transaction, so that they can be sent to a Redis server, or be undone if that fails.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use queue::records::{Record, Records};
 
-use super::queue_store::Changes;
+/// New values by their keys. `None` removes the record.
+pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// Records within a transaction.
-pub(super) struct Recorder<'a> {
+pub(crate) struct Recorder<'a> {
     records: &'a mut dyn Records,
-    pub(super) changes: Changes,
+    pub(crate) changes: Changes,
     /// The changes that undo the transaction.
-    pub(super) undo: Changes,
+    pub(crate) undo: Changes,
 }
 
 impl<'a> Recorder<'a> {
-    pub(super) fn new(records: &'a mut dyn Records) -> Self {
+    pub(crate) fn new(records: &'a mut dyn Records) -> Self {
         Self {
             records,
             changes: Changes::new(),
@@ -52,7 +55,7 @@ impl Records for Recorder<'_> {
 }
 
 /// Makes these changes to the records.
-pub(super) fn apply(records: &mut dyn Records, changes: &Changes) -> Result<()> {
+pub(crate) fn apply(records: &mut dyn Records, changes: &Changes) -> Result<()> {
     for (key, value) in changes {
         match value {
             Some(value) => records.put(key, value)?,

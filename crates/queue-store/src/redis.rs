@@ -21,43 +21,44 @@ mod repair;
 mod script_call;
 mod server;
 mod settings;
-pub(crate) mod url;
+pub mod url;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ::settings::{ConfigError, Location};
 use anyhow::{Result, bail, ensure};
-use management::{ConfigError, Location};
 use queue::records::{Record, Records as _};
 use redis::{Script, cmd};
 use tracing::{error, info, warn};
 
-pub(crate) use self::certificates::TlsSettings;
-pub(crate) use self::config::{Contact, Durability, RedisConfig};
-pub(super) use self::description::Description;
+pub use self::certificates::TlsSettings;
+pub use self::config::{Contact, Durability, RedisConfig};
+pub(crate) use self::description::Description;
 use self::description::{FORMAT, FORMAT_WITH_PIECES, Fields};
 use self::fitness::{Info, UnsuitableServer};
 use self::history::{History, Position};
 use self::keys::HASHES;
 use self::membership::Member;
-pub(crate) use self::ownership::Owner;
-pub(super) use self::ownership::{CopyState, random_name};
+pub use self::ownership::Owner;
+pub(crate) use self::ownership::{CopyState, random_name};
 use self::recent::RecentTransactions;
 use self::script_call::ScriptCall;
 use self::server::Server;
-pub(crate) use self::settings::other_pipeline;
-pub(crate) use self::settings::{BlobPlace, Differences};
-use super::disk::Disk;
-use super::pieces::is_piece;
-use super::queue_store::Changes;
-use super::sorter::Sorter;
+pub use self::settings::other_pipeline;
+pub use self::settings::{BlobPlace, Differences};
+use crate::disk::Disk;
+use crate::pieces::is_piece;
+use crate::recorder::Changes;
+use crate::sorter::Sorter;
 
+const LOG_TARGET: &str = "workqueue_worker::store::redis";
 /// Another process can take over the queue after the owner has been silent for this time.
 const LEASE: Duration = Duration::from_secs(10);
 /// Time between two renewals of an owner that has nothing to write.
-pub(crate) const RENEW_EVERY: Duration = Duration::from_millis(500);
+pub const RENEW_EVERY: Duration = Duration::from_millis(500);
 /// A process does not open the queue before the server has been running for this time. An owner that has outlived the
 /// server notices the restart sooner, and writes again what the server has lost.
 const UPTIME_MIN: Duration = Duration::from_secs(2);
@@ -73,17 +74,17 @@ static HAS_FREE_MEMORY: LazyLock<Script> = LazyLock::new(|| Script::new("#!lua\n
 /// An error after which the queue can be opened later.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct TemporaryError(pub(super) String);
+pub struct TemporaryError(pub(crate) String);
 
 /// The records of a queue on a server.
-pub(super) struct RedisRecords {
-    pub(super) config: RedisConfig,
+pub(crate) struct RedisRecords {
+    pub(crate) config: RedisConfig,
     server: Server,
     has_append_only_file: bool,
     /// When the server has been running for [`UPTIME_MIN`].
     settled_at: Instant,
     /// Random name of this process.
-    pub(super) process: String,
+    pub(crate) process: String,
     /// Name of the process that had the same state folder before. Its lease need not be waited for.
     predecessor: String,
     /// URL at which other processes reach this one.
@@ -110,14 +111,14 @@ pub(super) struct RedisRecords {
     /// When this process has last seen that the queue has another owner.
     other_seen: Option<Instant>,
     /// End of the lease of that owner, by the clock of the server.
-    pub(super) owner_until_ms: u64,
+    pub(crate) owner_until_ms: u64,
     /// Confirmed transactions that the server has lost for good.
-    pub(super) lost_transactions: u64,
+    pub(crate) lost_transactions: u64,
 }
 
 /// Why records are changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// The changes are confirmed to clients, and must never be overwritten.
     Requests,
     /// Any process makes such changes when it opens the queue. They do not count in its history.
@@ -156,7 +157,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The server does not answer ([`TemporaryError`]), or is unfit ([`ConfigError`]).
-    pub(super) fn connect(
+    pub(crate) fn connect(
         config: &RedisConfig,
         process: String,
         predecessor: String,
@@ -203,9 +204,10 @@ impl RedisRecords {
     }
 
     /// Waits for a moment if the server has just started, so that a running owner comes first.
-    pub(super) fn wait_after_start_of_server(&self) {
+    pub(crate) fn wait_after_start_of_server(&self) {
         if Instant::now() < self.settled_at {
             info!(
+                target: LOG_TARGET,
                 "the Redis server has just started; waiting a moment, in case another process has to restore the queue"
             );
         }
@@ -215,14 +217,15 @@ impl RedisRecords {
     }
 
     /// A flag with which another thread ends the repetition of calls.
-    pub(super) fn ending_flag(&self) -> Arc<AtomicBool> {
+    pub(crate) fn ending_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.server.is_ending)
     }
 
     /// Warns if a restart of the server would lose changes.
-    pub(super) fn warn_of_risks(&self) {
+    pub(crate) fn warn_of_risks(&self) {
         if !self.has_append_only_file {
             warn!(
+                target: LOG_TARGET,
                 server = %self.config.url,
                 "the Redis server has no append-only file, so the queue is lost if the server restarts while no \
                  process serves the queue; set `appendonly yes`"
@@ -231,7 +234,7 @@ impl RedisRecords {
     }
 
     /// Copies all records to an empty database. Calls `still_alive` from time to time.
-    pub(super) fn copy_to(
+    pub(crate) fn copy_to(
         &mut self,
         disk: &mut Disk,
         mut sorter: Sorter,
@@ -266,6 +269,7 @@ impl RedisRecords {
         let missing = stored.records.unwrap_or(0).saturating_sub(count);
         if missing > 0 {
             error!(
+                target: LOG_TARGET,
                 records = missing,
                 "the Redis server has evicted records of the queue, or another program has deleted them; start the \
                  last owner again with its --state, which may have a copy, or let `fsck` list the damage"
@@ -292,7 +296,7 @@ impl RedisRecords {
     }
 
     /// Reads one record from the server. A process can do this without being the owner.
-    pub(super) fn get(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let hash = keys::records(&self.config.prefix, keys::hash_number(key));
         self.server.call(READ_WITHIN, |connection| {
             cmd("HGET").arg(&hash).arg(key).query(connection)
@@ -300,7 +304,7 @@ impl RedisRecords {
     }
 
     /// Whether the server uses less memory than its `maxmemory`.
-    pub(super) fn has_free_memory(&mut self) -> Result<bool> {
+    pub(crate) fn has_free_memory(&mut self) -> Result<bool> {
         let mut script = HAS_FREE_MEMORY.prepare_invoke();
         script.key(keys::description(&self.config.prefix));
         self.server.call(COMMIT_WITHIN, |connection| {
@@ -312,7 +316,7 @@ impl RedisRecords {
     }
 
     /// Fails if another process may have taken over the queue.
-    pub(super) fn ensure_owned(&mut self) -> Result<()> {
+    pub(crate) fn ensure_owned(&mut self) -> Result<()> {
         match self.renewed {
             Some(renewed) if renewed.elapsed() < LEASE => Ok(()),
             // This process was paused. The server knows whether the queue has another owner by now.
@@ -326,7 +330,7 @@ impl RedisRecords {
     }
 
     /// Renews the lease, unless another call has done so a moment ago.
-    pub(super) fn renew(&mut self) -> Result<()> {
+    pub(crate) fn renew(&mut self) -> Result<()> {
         if self.renewed.is_some_and(|at| at.elapsed() < RENEW_EVERY) {
             return Ok(());
         }
@@ -339,7 +343,7 @@ impl RedisRecords {
 
     /// Ends the lease, so that another process can take over at once. Returns whether the server has confirmed this,
     /// and therefore has all transactions. Otherwise the lease ends by itself.
-    pub(super) fn release(&mut self) -> bool {
+    pub(crate) fn release(&mut self) -> bool {
         if self.renewed.is_none() {
             return false;
         }
@@ -350,7 +354,7 @@ impl RedisRecords {
 
     /// Writes the changes of a transaction, and waits until they are stored as `--redis-durability` says.
     /// `removes_last_piece` says that the queue has had records in pieces, and has none afterwards.
-    pub(super) fn commit(
+    pub(crate) fn commit(
         &mut self,
         changes: Changes,
         purpose: Purpose,
@@ -451,6 +455,7 @@ impl RedisRecords {
             return Ok(false);
         };
         warn!(
+            target: LOG_TARGET,
             missing = self.version - stored_version,
             "the Redis server lacks the latest transactions after a restart or failover; writing them again"
         );

@@ -12,8 +12,9 @@ use super::description::{ATTEMPT_WITHIN, Description, FORMAT, FORMAT_WITH_PIECES
 use super::history::History;
 use super::recent::RecentTransactions;
 use super::{LEASE, RedisRecords, TemporaryError, keys};
-use crate::store::queue_store::Changes;
+use crate::recorder::Changes;
 
+const LOG_TARGET: &str = "workqueue_worker::store::redis::ownership";
 /// After a failover, a restart or a loss of all keys, other processes leave the queue to its last owner for this time.
 /// Only that process can write again what the server lacks.
 const OWNER_FIRST: Duration = Duration::from_secs(4);
@@ -22,7 +23,7 @@ static TAKE_OVER: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("
 
 /// The process that owns a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Owner {
+pub enum Owner {
     /// This process.
     This,
     /// Another process, whose API has this URL.
@@ -33,7 +34,7 @@ pub(crate) enum Owner {
 
 /// How the copy of this process relates to the queue on the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::store) enum CopyState {
+pub(crate) enum CopyState {
     /// The server has no change that the copy lacks, so the copy can be written to it.
     Complete,
     /// The server has all changes of the copy, and another process has gone on from there.
@@ -53,16 +54,13 @@ struct CopyLabel {
 
 impl RedisRecords {
     /// Refuses all transactions until this process has taken over again.
-    pub(in crate::store) fn forget_lease(&mut self) {
+    pub(crate) fn forget_lease(&mut self) {
         self.renewed = None;
     }
 
     /// Returns the changes of the transaction that has failed last, if the server has received it after all. The
     /// caller must add them to its copy.
-    pub(in crate::store) fn take_arrived_changes(
-        &mut self,
-        stored: &Description,
-    ) -> Option<Changes> {
+    pub(crate) fn take_arrived_changes(&mut self, stored: &Description) -> Option<Changes> {
         let changes = if let Some(changes) = self.unconfirmed_opening.take() {
             if stored.owner != self.owner || stored.version != self.version + 1 {
                 return None;
@@ -81,7 +79,7 @@ impl RedisRecords {
         Some(changes)
     }
 
-    pub(in crate::store) fn compare_copy(&self, stored: &Description) -> CopyState {
+    pub(crate) fn compare_copy(&self, stored: &Description) -> CopyState {
         let has_other_owner = self.has_other_owner(stored);
         if has_other_owner && stored.is_being_restored {
             return CopyState::Undecided;
@@ -107,7 +105,7 @@ impl RedisRecords {
     }
 
     /// Accepts the state of the server, and reports transactions of this process that are missing in it.
-    pub(in crate::store) fn continue_from(&mut self, stored: &Description) {
+    pub(crate) fn continue_from(&mut self, stored: &Description) {
         let history = std::mem::take(&mut self.history);
         if stored.history.contains(&history) {
             return;
@@ -115,6 +113,7 @@ impl RedisRecords {
         let lost = history.missing_in(&stored.history);
         self.lost_transactions += lost;
         error!(
+            target: LOG_TARGET,
             transactions = lost,
             "the Redis server has lost transactions that were confirmed, so items may be missing or run again; \
              submit the latest files again. --redis-durability says when a change is confirmed"
@@ -132,7 +131,7 @@ impl RedisRecords {
     }
 
     /// Whether this process, which has no copy, may take over.
-    pub(in crate::store) fn is_free(&self, stored: &Description) -> bool {
+    pub(crate) fn is_free(&self, stored: &Description) -> bool {
         // If another process has owned the queue since, the server has gone back to an older state.
         if self.was_owned_from_here(stored) && self.other_seen.is_none() {
             return true;
@@ -151,7 +150,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The owner is alive, and has the same URL as this process.
-    pub(in crate::store) fn follow(&mut self, stored: &Description) -> Result<Owner> {
+    pub(crate) fn follow(&mut self, stored: &Description) -> Result<Owner> {
         self.owner.clear();
         let has_renewed = self.other_seen.is_some() && stored.until_ms > self.owner_until_ms;
         if !stored.process.is_empty() {
@@ -183,7 +182,7 @@ impl RedisRecords {
     }
 
     /// Becomes the owner in order to read the records. Returns false if the description is out of date.
-    pub(in crate::store) fn take_over_to_read(&mut self, stored: &Description) -> Result<bool> {
+    pub(crate) fn take_over_to_read(&mut self, stored: &Description) -> Result<bool> {
         let owner = random_name()?;
         self.equal_owners.clear();
         let mut fields = vec![("read_by", owner.clone())];
@@ -195,7 +194,7 @@ impl RedisRecords {
 
     /// Becomes the owner in order to write the copy of this process to the server, also if another process has a valid
     /// lease. Returns false if the description is out of date.
-    pub(in crate::store) fn take_over_to_restore(&mut self, stored: &Description) -> Result<bool> {
+    pub(crate) fn take_over_to_restore(&mut self, stored: &Description) -> Result<bool> {
         let owner = random_name()?;
         let is_equal = self.equal_owners.contains(&stored.owner) && stored.version == self.version;
         self.equal_owners.clear();
@@ -277,7 +276,7 @@ impl RedisRecords {
     }
 
     /// Describes the copy of this process for [`RedisRecords::adopt_copy`].
-    pub(in crate::store) fn copy_label(&self) -> Result<Vec<u8>> {
+    pub(crate) fn copy_label(&self) -> Result<Vec<u8>> {
         let label = CopyLabel {
             prefix: self.config.prefix.clone(),
             history: self.history.clone(),
@@ -286,7 +285,7 @@ impl RedisRecords {
     }
 
     /// Takes the history of a copy that an earlier process has left. Returns false if it is a copy of another queue.
-    pub(in crate::store) fn adopt_copy(&mut self, label: &[u8]) -> Result<bool> {
+    pub(crate) fn adopt_copy(&mut self, label: &[u8]) -> Result<bool> {
         let label: CopyLabel = serde_json::from_slice(label)?;
         let is_same_queue = label.prefix == self.config.prefix;
         if is_same_queue {
@@ -297,6 +296,6 @@ impl RedisRecords {
 }
 
 /// A name that no other process has.
-pub(in crate::store) fn random_name() -> Result<String> {
+pub(crate) fn random_name() -> Result<String> {
     Ok(format!("{:016x}", getrandom::u64()?))
 }

@@ -9,9 +9,9 @@ use testing::redis::{Cluster, Redis, Sentinel};
 use testing::wait;
 
 use self::model::{Model, pipeline};
-use super::queue_store::QueueStore;
-use super::redis::url::RedisUrl;
-use super::redis::{Contact, Durability, RedisConfig, TlsSettings};
+use crate::redis::url::RedisUrl;
+use crate::redis::{Contact, Durability, RedisConfig, TlsSettings};
+use crate::store::QueueStore;
 
 const REDIS: [&str; 2] = ["redis-server", "redis-cli"];
 

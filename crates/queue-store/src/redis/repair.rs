@@ -11,9 +11,9 @@ use tracing::warn;
 use super::description::Fields;
 use super::keys::{self, HASHES};
 use super::{READ_WITHIN, RedisRecords, Transaction};
-use crate::store::disk::Disk;
-use crate::store::pieces::END_OF_PIECES;
-use crate::store::queue_store::Changes;
+use crate::disk::Disk;
+use crate::pieces::END_OF_PIECES;
+use crate::recorder::Changes;
 
 /// Records that are read from the copy at a time.
 const CHUNK: usize = 10_000;
@@ -36,11 +36,7 @@ struct Repairs {
 
 impl RedisRecords {
     /// Writes what the server lacks after a takeover with a copy. Calls `still_alive` from time to time.
-    pub(in crate::store) fn restore(
-        &mut self,
-        copy: &mut Disk,
-        still_alive: &dyn Fn(),
-    ) -> Result<()> {
+    pub(crate) fn restore(&mut self, copy: &mut Disk, still_alive: &dyn Fn()) -> Result<()> {
         // Until the last record is written, the description keeps the history of the older state.
         let mut fields = self.history.fields()?;
         fields.push(("restored_by", String::new()));
@@ -66,11 +62,7 @@ impl RedisRecords {
 
     /// Makes the records on the server equal to those of the copy, and returns how many were different. Calls
     /// `still_alive` from time to time.
-    pub(in crate::store) fn repair(
-        &mut self,
-        copy: &mut Disk,
-        still_alive: &dyn Fn(),
-    ) -> Result<u64> {
+    pub(crate) fn repair(&mut self, copy: &mut Disk, still_alive: &dyn Fn()) -> Result<u64> {
         let repairs = self.compare(copy, still_alive)?;
         self.finish(repairs, copy, Fields::new())
     }

@@ -4,14 +4,16 @@
 //! in use, so a process with an earlier one serves the queue with the pipeline that it finds on the server.
 
 use anyhow::{Context, Result, bail};
-use management::{ConfigError, Location};
 use queue::pipeline::Pipeline;
 use redis::cmd;
+use settings::{ConfigError, Location};
 use tracing::{error, warn};
 
 use super::description::{Description, Fields};
 use super::settings::{BlobPlace, Differences, LoadedPipeline, Settings};
 use super::{READ_WITHIN, RedisRecords, Transaction, keys};
+
+const LOG_TARGET: &str = "workqueue_worker::store::redis::membership";
 
 /// A process that serves the queue, or is ready to. `export` and `import` have no settings.
 pub(super) struct Member {
@@ -29,7 +31,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The server cannot be used, or the settings do not fit the queue ([`ConfigError`]).
-    pub(in crate::store) fn join(
+    pub(crate) fn join(
         &mut self,
         pipeline: &Pipeline,
         blobs: BlobPlace,
@@ -61,7 +63,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The server cannot be used, or the pipeline belongs to another queue.
-    pub(in crate::store) fn reload(&mut self, pipeline: &Pipeline) -> Result<()> {
+    pub(crate) fn reload(&mut self, pipeline: &Pipeline) -> Result<()> {
         let stored = self.describe()?;
         let loaded = loaded_now(pipeline, &stored);
         if let Some(objection) = self.objection_to_name(&loaded, &stored) {
@@ -78,7 +80,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The queue has another pipeline, so this process must neither use it nor take it over.
-    pub(in crate::store) fn compare_settings(&mut self, stored: &Description) -> Result<()> {
+    pub(crate) fn compare_settings(&mut self, stored: &Description) -> Result<()> {
         let own_pipeline = self.member.as_ref().map(|member| &member.settings.pipeline);
         if let Some(objection) = own_pipeline.and_then(|own| self.objection_to_name(own, stored)) {
             bail!(objection);
@@ -99,7 +101,7 @@ impl RedisRecords {
     }
 
     /// How the settings of this process differ from those of the queue. `None` if the owner does not store them.
-    pub(in crate::store) fn differences(&self) -> Option<Differences> {
+    pub(crate) fn differences(&self) -> Option<Differences> {
         let member = self.member.as_ref()?;
         Some(member.settings.differences(member.queue_settings.as_ref()?))
     }
@@ -108,7 +110,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The server cannot be used, or its pipeline cannot be read.
-    pub(in crate::store) fn pipeline_to_serve(&mut self) -> Result<Option<Pipeline>> {
+    pub(crate) fn pipeline_to_serve(&mut self) -> Result<Option<Pipeline>> {
         let Some(member) = &self.member else {
             return Ok(None);
         };
@@ -139,7 +141,7 @@ impl RedisRecords {
     ///
     /// # Errors
     /// The server cannot be used, or another process has taken over.
-    pub(in crate::store) fn publish(&mut self, pipeline: &Pipeline) -> Result<()> {
+    pub(crate) fn publish(&mut self, pipeline: &Pipeline) -> Result<()> {
         let Some(member) = &mut self.member else {
             return Ok(());
         };
@@ -183,6 +185,7 @@ fn loaded_now(pipeline: &Pipeline, stored: &Description) -> LoadedPipeline {
 fn log_changes(previous: &Settings, settings: &Settings) {
     if previous.pipeline.version != settings.pipeline.version {
         warn!(
+            target: LOG_TARGET,
             previous = previous.pipeline.version,
             version = settings.pipeline.version,
             "the queue goes on with another version of the pipeline, which this process has loaded"
@@ -190,6 +193,7 @@ fn log_changes(previous: &Settings, settings: &Settings) {
     }
     if settings.blobs.difference(&previous.blobs).is_some() {
         error!(
+            target: LOG_TARGET,
             previous = previous.blobs.url,
             store = settings.blobs.url,
             "this process has another store for files above 32 KiB (blobs) than the last one; copy the blobs to it, \

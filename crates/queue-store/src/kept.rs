@@ -5,10 +5,12 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use queue::records::{LAST_KEY, Records};
 
-use super::export;
-use super::queue_store::QueueStore;
-use super::redis::random_name;
+use crate::disk::Disk;
+use crate::pieces::Pieces;
+use crate::redis::random_name;
+use crate::stream::{self, CHUNK};
 
 const NAME_START: &str = "kept-queue-";
 const NAME_END: &str = ".export";
@@ -16,8 +18,8 @@ const NAME_END: &str = ".export";
 const PART_FILE: &str = "kept-queue.part";
 
 /// Writes the records to a new file in the state folder, as `export` does. Returns the file and the number of items.
-pub(super) fn write(
-    copy: &mut QueueStore,
+pub(crate) fn write(
+    copy: &mut Disk,
     state: &Path,
     still_alive: &dyn Fn(),
 ) -> Result<(PathBuf, u64)> {
@@ -32,17 +34,21 @@ pub(super) fn write(
     Ok((path, items))
 }
 
-fn write_file(copy: &mut QueueStore, path: &Path, still_alive: &dyn Fn()) -> Result<u64> {
+fn write_file(copy: &mut Disk, path: &Path, still_alive: &dyn Fn()) -> Result<u64> {
     let part = path.with_file_name(PART_FILE);
     let mut output = BufWriter::new(File::create(&part)?);
-    let items = export::write(copy, &mut output, still_alive)?;
+    let scan = |from: &[u8]| {
+        still_alive();
+        copy.write(|records| Pieces::new(records)?.scan(from, LAST_KEY, CHUNK))
+    };
+    let items = stream::write(scan, &mut output)?;
     output.into_inner()?.sync_all()?;
     fs::rename(&part, path)?;
     Ok(items)
 }
 
 /// The files with kept copies in a state folder. They stay until the user removes them.
-pub(crate) fn files(state: &Path) -> Vec<PathBuf> {
+pub fn files(state: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(state).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -55,7 +61,7 @@ pub(crate) fn files(state: &Path) -> Vec<PathBuf> {
 }
 
 /// Tells the user what a kept copy is, and what to do with it.
-pub(crate) fn advice(file: &Path) -> String {
+pub fn advice(file: &Path) -> String {
     format!(
         "the Redis server has lost items or changes, and another process has gone on without them; the copy of this \
          process is kept in {}. Read it into an empty queue with `workqueue-worker import`, or submit the files \

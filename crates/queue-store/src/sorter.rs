@@ -19,7 +19,7 @@ const FILE: &str = "sorting";
 const BATCH_BYTES: usize = 1024 * 1024;
 
 /// Collects records in any order.
-pub(super) struct Sorter {
+pub(crate) struct Sorter {
     file: File,
     /// Position in the file at which each run ends.
     run_ends: Vec<u64>,
@@ -35,7 +35,7 @@ struct Run<'a> {
 // === impl Sorter ===
 
 impl Sorter {
-    pub(super) fn new(folder: &Path) -> Result<Self> {
+    pub(crate) fn new(folder: &Path) -> Result<Self> {
         let path = folder.join(FILE);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
@@ -49,7 +49,7 @@ impl Sorter {
         })
     }
 
-    pub(super) fn add(&mut self, mut records: Vec<Record>) -> Result<()> {
+    pub(crate) fn add(&mut self, mut records: Vec<Record>) -> Result<()> {
         records.sort_unstable();
         let mut output = BufWriter::new(&self.file);
         for (key, value) in &records {
@@ -63,7 +63,7 @@ impl Sorter {
     }
 
     /// Calls `take` with all records in the order of their keys, some at a time.
-    pub(super) fn finish(self, mut take: impl FnMut(&[Record]) -> Result<()>) -> Result<()> {
+    pub(crate) fn finish(self, mut take: impl FnMut(&[Record]) -> Result<()>) -> Result<()> {
         let mut runs = Vec::new();
         let mut next_records = BinaryHeap::new();
         let mut position = 0;

@@ -1,0 +1,22 @@
+//! Keeps the records of a work queue in files or on a Redis server.
+//!
+//! [`QueueStore`] offers transactions on either. A queue on [`redis`] also has a local copy in files.
+//! [`export`] moves a whole queue between stores.
+
+mod disk;
+pub mod export;
+pub mod kept;
+mod pieces;
+mod recorder;
+pub mod redis;
+mod shared;
+mod sorter;
+mod store;
+mod stream;
+mod wal;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::disk::is_full;
+pub use self::store::QueueStore;
