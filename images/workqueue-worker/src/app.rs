@@ -34,19 +34,20 @@ use tokio::net::TcpStream;
 use self::saved_queue::SavedQueue;
 use self::tokens::{check_token_file, check_token_is_accepted, read_tokens};
 use self::work::Work;
-use crate::api::{self, Api};
-use crate::blobs::{self, Blobs};
-use crate::broker::Broker;
 use crate::client::Client;
 use crate::config::{self, Args, Config};
-use crate::exec::shim::Shim;
-use crate::exec::{ExecTarget, memory, supervisor};
-use crate::local::Local;
-use crate::source::Source;
-use crate::tokens::Tokens;
-use crate::traffic::{ApiTraffic, QueueTraffic};
+use crate::protocol::source::Source;
+use crate::protocol::tokens::Tokens;
+use crate::protocol::traffic::{ApiTraffic, QueueTraffic};
+use crate::server::api::{self, Api};
+use crate::server::broker::Broker;
+use crate::server::local::Local;
+use crate::server::metrics;
+use crate::storage::blobs::{self, Blobs};
+use crate::worker::exec::shim::Shim;
+use crate::worker::exec::{ExecTarget, memory, supervisor};
 use crate::worker::{Machine, Worker};
-use crate::{IMAGE, commands, metrics};
+use crate::{IMAGE, cli};
 
 /// Clients and workers that are connected to the API at the same time.
 const CONNECTIONS_MAX: usize = 1000;
@@ -76,7 +77,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     match &loaded.subcommand {
         Subcommand::Run => serve(&loaded, true, true),
         Subcommand::Check(_) => {
-            commands::check(&Config::load(loaded.shared.config.as_deref())?.pipeline);
+            cli::check(&Config::load(loaded.shared.config.as_deref())?.pipeline);
             Ok(ExitCode::SUCCESS)
         }
         Subcommand::Other(name, matches) => match name.as_str() {
@@ -87,13 +88,13 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
             },
             "serve" => serve(&loaded, true, false),
             "work" => serve(&loaded, false, true),
-            "install" => commands::install(matches),
-            "export" => commands::export(matches, &loaded.args),
-            "import" => commands::import(matches, &loaded.args),
+            "install" => cli::install(matches),
+            "export" => cli::export(matches, &loaded.args),
+            "import" => cli::import(matches, &loaded.args),
             "scale" => scaling::run(&loaded, matches),
             "shim" => shim(&loaded, matches),
             "docs" => document(matches),
-            name => commands::run(name, matches, &loaded.args),
+            name => cli::run(name, matches, &loaded.args),
         },
     }
 }
@@ -168,7 +169,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             let client = client.waiting_for_valid_token();
             check_token_is_accepted(&handle, &client);
             observe_client(&handle, &client);
-            pipeline = runtime.block_on(commands::pipeline(&client));
+            pipeline = runtime.block_on(cli::pipeline(&client));
             source = Arc::new(client);
         }
     }
@@ -178,7 +179,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         if let Err(error) = stages::check(&machine.stages, &pipeline) {
             return Ok(folder::misconfigured(&error));
         }
-        let watcher = Box::new(commands::log_attempt);
+        let watcher = Box::new(cli::log_attempt);
         let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;
         watch(&handle, &worker);
         saved_queue.set_worker(&worker);

@@ -25,12 +25,12 @@ use tokio::time::timeout;
 pub(crate) use self::failover::may_be_repeated;
 use self::limits::{AnswerLimits, ClaimTimeouts};
 use self::routes::{Route, Routes};
-use crate::answer::{Answer, ReplyTo, UNAVAILABLE, Unavailable, typed};
-use crate::blobs::{chunks, with_retries};
-use crate::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
-use crate::source::Source;
-use crate::tokens::Tokens;
-use crate::traffic::QueueTraffic;
+use crate::protocol::answer::{Answer, ReplyTo, UNAVAILABLE, Unavailable, typed};
+use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
+use crate::protocol::source::Source;
+use crate::protocol::tokens::Tokens;
+use crate::protocol::traffic::QueueTraffic;
+use crate::storage::blobs::{chunks, with_retries};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 

@@ -32,12 +32,12 @@ use self::joblog::JobLog;
 pub(crate) use self::owners::EachSource;
 pub(crate) use self::plan::Planned;
 use self::results::NamedOutputs;
-use crate::attempt::{Finished, ItemPaths};
-use crate::notify::send_with_retries;
-use crate::outcome::RunOutcome;
+use crate::inputs::rows::Row;
+use crate::inputs::walk::{self, FileFilter};
 use crate::print;
-use crate::rows::Row;
-use crate::walk::{self, FileFilter};
+use crate::protocol::outcome::RunOutcome;
+use crate::server::notify::send_with_retries;
+use crate::worker::attempt::{Finished, ItemPaths};
 
 /// The only stage.
 const STAGE: &str = "each";

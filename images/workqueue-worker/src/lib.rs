@@ -3,41 +3,25 @@
 //! An item of work is a file, and a command that makes other files of it. Each result counts once,
 //! however often workers crash, hang or come back.
 //!
-//! The crate `queue` makes the decisions, and the crate `command-quoting` puts file names into commands.
+//! The crate `queue` makes the decisions, `queue-store` keeps its records, and `command-quoting` puts file names into
+//! commands.
 //!
-//! Reading order: `config` (what was asked for), `store` and `broker` (where the queue is kept, and asked), `answer`
-//! (what comes back), `notify` (webhooks), `worker`, `attempt` and `exec` (running commands), `blobs`, `bucket`,
-//! `rows` and `walk` (files), `calls`, `api` and `client` (over HTTP), `each` and `commands` (the command line), `scale` (the number of
-//! workers). [`app`] wires them.
+//! The binary has four jobs: `server` owns the queue, `worker` runs commands, `cli` has the client commands, and `each`
+//! is `run --each`. They share `protocol`, `client`, `storage` and `inputs`. [`app`] connects them as `config` says.
 
 pub mod app;
 mod config;
 
-mod answer;
-mod broker;
-mod notify;
-
-mod attempt;
-mod blobs;
-mod bucket;
-mod exec;
-mod local;
-mod rows;
-mod source;
-mod walk;
+mod cli;
+mod each;
+mod server;
 mod worker;
 
-mod api;
-mod calls;
 mod client;
-mod commands;
-mod each;
-mod metrics;
-mod outcome;
+mod inputs;
 mod print;
-mod scale;
-mod tokens;
-mod traffic;
+mod protocol;
+mod storage;
 
 use management::Image;
 

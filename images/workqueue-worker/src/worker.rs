@@ -6,7 +6,9 @@
 //! A thread needs a slot only while its command runs. So a worker with more items than slots runs the next command
 //! while the results of the last ones are written to the disk.
 
+pub(crate) mod attempt;
 mod backoff;
+pub(crate) mod exec;
 mod slots;
 
 use std::collections::BTreeMap;
@@ -34,14 +36,14 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use self::attempt::{Attempt, AttemptFolder, Executors, Finished, GROUP_SIZE, SyncGroups};
 use self::backoff::Backoff;
+use self::exec::memory::MemoryNote;
+use self::exec::persistent::Persistent;
+use self::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
 use self::slots::{Slot, Slots};
-use crate::answer::AskError;
-use crate::attempt::{self, Attempt, AttemptFolder, Executors, Finished, GROUP_SIZE, SyncGroups};
-use crate::exec::memory::MemoryNote;
-use crate::exec::persistent::Persistent;
-use crate::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
-use crate::source::{RETRY, Source, is_held};
+use crate::protocol::answer::AskError;
+use crate::protocol::source::{RETRY, Source, is_held};
 
 /// How long the queue may wait for an item before it answers a request for work.
 const WAIT_MS: u64 = 20_000;

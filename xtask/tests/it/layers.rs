@@ -42,7 +42,7 @@ const IMPURE: [&str; 7] = [
 
 /// Modules that may read the environment, beside `config`. Commands of the work queue get the
 /// environment of their worker.
-const READERS: [&str; 1] = ["images/workqueue-worker/src/exec.rs"];
+const READERS: [&str; 1] = ["images/workqueue-worker/src/worker/exec.rs"];
 
 /// Modules that may build a tokio runtime.
 const BUILD_RUNTIMES: [&str; 1] = ["crates/resource-limits/src/blocking.rs"];

@@ -14,15 +14,15 @@ use queue_store::QueueStore;
 
 use super::run_page::RunPage;
 use super::{STOP_TIMEOUT, Work, machine, observe, watch};
-use crate::answer::AskError;
-use crate::blobs::Blobs;
-use crate::broker::Broker;
 use crate::config::Args;
 use crate::each::earlier::{forget_others, has_other_items, name_crashing_items, was_killed};
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
-use crate::local::Local;
-use crate::outcome::RunOutcome;
-use crate::tokens::Tokens;
+use crate::protocol::answer::AskError;
+use crate::protocol::outcome::RunOutcome;
+use crate::protocol::tokens::Tokens;
+use crate::server::broker::Broker;
+use crate::server::local::Local;
+use crate::storage::blobs::Blobs;
 use crate::worker::Worker;
 use crate::{IMAGE, print};
 

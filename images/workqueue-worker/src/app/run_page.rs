@@ -10,11 +10,11 @@ use management::{Handle, Listener, Loaded};
 use tokio::sync::watch;
 
 use super::{read_tokens, serve_api};
-use crate::api::Api;
-use crate::blobs::Blobs;
-use crate::broker::Broker;
 use crate::config::Args;
-use crate::outcome::RunOutcome;
+use crate::protocol::outcome::RunOutcome;
+use crate::server::api::Api;
+use crate::server::broker::Broker;
+use crate::storage::blobs::Blobs;
 
 /// How long an open page may delay the end of the process. A page on the same machine gets the result
 /// within a millisecond.

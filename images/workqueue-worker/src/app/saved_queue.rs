@@ -13,7 +13,7 @@ use queue::records::INCOMPLETE;
 use queue_store::QueueStore;
 use queue_store::export;
 
-use crate::broker::Broker;
+use crate::server::broker::Broker;
 use crate::worker::Worker;
 
 /// The state of a process that serves a queue. It has the same content as the file of `export`.

@@ -13,9 +13,9 @@ use tracing::warn;
 
 use super::{observe_client, read_tokens};
 use crate::IMAGE;
+use crate::cli::scale::Scaler;
 use crate::client::Client;
 use crate::config::{Args, ScaleConfig};
-use crate::scale::Scaler;
 
 /// Connects the task of the scaler with the life cycle of the process.
 struct Scaling {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use management::{Critical, Handle};
 use queue_store::kept;
 
-use crate::broker::Broker;
+use crate::server::broker::Broker;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 

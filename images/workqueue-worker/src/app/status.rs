@@ -9,8 +9,8 @@ use queue::pipeline::{Pipeline, Stage};
 use queue::{StageStatus, State, Status, ask};
 use serde_json::{Value, json};
 
-use crate::answer::AskError;
-use crate::broker::{Broker, WorkerList};
+use crate::protocol::answer::AskError;
+use crate::server::broker::{Broker, WorkerList};
 use crate::worker::Worker;
 
 /// How long the queue may take to tell its workers and stages.

@@ -8,7 +8,7 @@ use management::{Critical, Handle};
 
 use crate::client::Client;
 use crate::config::Args;
-use crate::tokens::Tokens;
+use crate::protocol::tokens::Tokens;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 

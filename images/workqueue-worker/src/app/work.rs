@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use management::{Drain, Listener, Load};
 
-use crate::broker::Broker;
+use crate::server::broker::Broker;
 use crate::worker::Worker;
 
 /// The parts of the process that finish their work before it ends.

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::Client;
 use super::limits::TIMEOUT;
 use super::routes::Route;
-use crate::answer::Unavailable;
+use crate::protocol::answer::Unavailable;
 
 /// How long the first try of a request may take before a second one starts beside it. Each further try gets this much
 /// more time.

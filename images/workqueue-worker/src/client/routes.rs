@@ -10,7 +10,7 @@ use management::secret::redact_text;
 use reqwest::Url;
 use tower::util::MapResponseLayer;
 
-use crate::traffic::QueueTraffic;
+use crate::protocol::traffic::QueueTraffic;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -15,7 +15,7 @@ pub(crate) struct Args {
     pub(crate) listen: SocketAddr,
     /// Folder for the data of the queue and for the files of running commands. Each queue and each
     /// worker needs its own. Default of `run --each`: OUT/.workqueue
-    #[arg(long, value_name = "DIR", default_value = "workqueue", value_parser = crate::bucket::local_path())]
+    #[arg(long, value_name = "DIR", default_value = "workqueue", value_parser = crate::storage::bucket::local_path())]
     pub(crate) state: PathBuf,
     /// Where the queue keeps its items: `redb:DIR` for files in a folder, or the URL of a Redis or Valkey server, such
     /// as `redis://localhost:6379`. With a server, several processes can serve the queue, and it goes on if one

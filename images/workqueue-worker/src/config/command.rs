@@ -206,7 +206,7 @@ fn notify(when: &str) -> Arg {
     Arg::new("notify")
         .long("notify")
         .value_name("URL|COMMAND")
-        .value_parser(crate::notify::read_flag)
+        .value_parser(crate::server::notify::read_flag)
         .help(help)
 }
 
@@ -219,5 +219,5 @@ fn set(name: &'static str, help: &'static str) -> Arg {
 }
 
 fn path() -> clap::builder::ValueParser {
-    crate::bucket::local_path()
+    crate::storage::bucket::local_path()
 }

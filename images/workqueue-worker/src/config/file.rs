@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::stage;
 use super::stage::keys::AnyStage;
-use crate::notify::NotifyKeys;
+use crate::server::notify::NotifyKeys;
 
 const STAGES_MAX: usize = 1000;
 
@@ -114,7 +114,7 @@ impl Config {
         mark_passed_on(&mut stages);
         let mut pipeline = Pipeline::new(&keys.pipeline.0, stages);
         if let Some(notify) = keys.notify {
-            pipeline.notify = crate::notify::read(&notify.field(top))?;
+            pipeline.notify = crate::server::notify::read(&notify.field(top))?;
         }
         if let Some(retention) = top.get("retention") {
             retention.finish()?;

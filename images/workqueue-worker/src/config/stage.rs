@@ -20,7 +20,7 @@ use self::keys::{
 };
 use self::values::{COMMAND, CommandValue};
 pub(super) use self::values::{NAME, name};
-use crate::bucket;
+use crate::storage::bucket;
 
 const EXIT_CODES: &str = "an exit code from 0 to 255, or a range such as 10-19";
 const PORTS: &str = "a condition for each port, such as `images: \"name=*.png\"`";

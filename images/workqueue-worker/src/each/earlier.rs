@@ -7,7 +7,7 @@ use queue::name::decoded;
 use queue::{Choice, Item, Page, State, ask};
 
 use super::{Each, Planned};
-use crate::broker::Broker;
+use crate::server::broker::Broker;
 
 const UNFINISHED: [State; 5] = [
     State::Held,

@@ -13,12 +13,12 @@ use queue::name::decoded;
 use queue::{Item, Request, State};
 
 use super::earlier::pages;
-use crate::answer::Answer;
-use crate::attempt::same_content;
-use crate::broker::Broker;
 use crate::each::Each;
-use crate::local::Local;
-use crate::source::{Output, OutputTaken, Source};
+use crate::protocol::answer::Answer;
+use crate::protocol::source::{Output, OutputTaken, Source};
+use crate::server::broker::Broker;
+use crate::server::local::Local;
+use crate::worker::attempt::same_content;
 
 /// The queue of this process, for a worker whose outputs go to one folder.
 pub(crate) struct EachSource {

@@ -20,8 +20,8 @@ use queue::{Content, File, Meta, Submitted, Version};
 use super::Each;
 use super::results::{self, NamedOutputs};
 use super::rows::NOTHING;
-use crate::rows::{Row, check_columns};
-use crate::walk::{self, FoundFile, Skipped, walk};
+use crate::inputs::rows::{Row, check_columns};
+use crate::inputs::walk::{self, FoundFile, Skipped, walk};
 
 /// A file that has not changed for this time is complete.
 const AT_REST: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::attempt::ItemPaths;
+use crate::worker::attempt::ItemPaths;
 
 /// The outputs that the command of one file names.
 #[derive(Debug)]

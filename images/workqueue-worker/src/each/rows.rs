@@ -10,7 +10,7 @@ use queue::Submitted;
 use queue::name::decoded;
 
 use super::{Each, STATE, quoted};
-use crate::rows::{Row, RowReader};
+use crate::inputs::rows::{Row, RowReader};
 
 pub(super) const NOTHING: &str = "nothing was run";
 /// Folder in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.

@@ -3,7 +3,7 @@
 use clap::{Arg, Command};
 
 use super::{flag, notify, path, set};
-use crate::walk::FileFilter;
+use crate::inputs::walk::FileFilter;
 
 pub(super) fn command() -> Command {
     let number = |name, help| {
@@ -57,7 +57,7 @@ pub(super) fn command() -> Command {
             notify("When the run of --each has ended").requires("each"),
         ])
         .args(FileFilter::args());
-    crate::rows::with_flags(command).mut_group("rows", |group| {
+    crate::inputs::rows::with_flags(command).mut_group("rows", |group| {
         group
             .requires("each")
             .conflicts_with_all(["include", "exclude"])

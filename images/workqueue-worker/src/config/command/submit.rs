@@ -3,8 +3,8 @@
 use clap::{Arg, ArgAction, Command};
 
 use super::{asking, flag, notify, set};
-use crate::rows;
-use crate::walk::FileFilter;
+use crate::inputs::rows;
+use crate::inputs::walk::FileFilter;
 
 pub(super) fn command() -> Command {
     let command = asking("submit", "Add files to the queue at --url")

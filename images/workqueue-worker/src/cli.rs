@@ -1,0 +1,413 @@
+//! Runs the commands that ask a queue, such as `status` and `requeue`.
+
+mod checksum;
+mod content;
+mod gc;
+mod inputs;
+pub(crate) mod scale;
+mod sources;
+mod submit;
+mod transfer;
+mod versions;
+mod wait;
+mod watch;
+
+use std::fs;
+use std::io;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::ArgMatches;
+use queue::ask::Ask;
+use queue::pipeline::{Kind, Pipeline, Scope};
+use queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, State, ask};
+use serde_json::{Value, json};
+use supervision::own_program;
+use tokio::time::sleep;
+use tracing::info;
+
+use crate::client::Client;
+use crate::config::Args;
+use crate::protocol::answer::{Unavailable, unless_refused};
+use crate::protocol::tokens::Tokens;
+use crate::worker::attempt::Finished;
+use crate::{IMAGE, print};
+
+pub(crate) use transfer::{export, import};
+
+const LOG_TARGET: &str = "workqueue_worker::commands";
+/// Exit code if items were given up, or `fsck` has found problems.
+const FINDING: u8 = 1;
+/// Exit code if the queue does not answer: `EX_UNAVAILABLE` of sysexits.h.
+const QUEUE_UNAVAILABLE: u8 = 69;
+/// Exit code when the time of `--timeout` is over, as that of the program `timeout`.
+const TIMED_OUT: u8 = 124;
+/// Pause between two questions to the queue while a command waits for a change.
+const LOOK_EVERY: Duration = Duration::from_millis(300);
+
+/// A command that asks the queue.
+struct QueueCommand<'a> {
+    matches: &'a ArgMatches,
+    client: Client,
+    /// Whether the answer is printed as JSON.
+    json: bool,
+}
+
+/// Runs a command, and returns its exit code. If the queue does not answer, that is an exit code too.
+///
+/// # Errors
+/// The command is wrong, or the queue has refused it.
+pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
+    let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
+    let tokens = args
+        .token_file
+        .as_deref()
+        .map(Tokens::read)
+        .transpose()?
+        .unwrap_or_default();
+    let client = Client::new(&args.url, &tokens, runtime.handle().clone())?;
+    let command = QueueCommand {
+        matches,
+        client,
+        json: matches.get_flag("json"),
+    };
+    let result = runtime.block_on(async {
+        match name {
+            "submit" => command.submit().await,
+            "status" => command.status().await,
+            "wait" => command.wait().await,
+            "logs" => command.logs().await,
+            "requeue" => {
+                let choice = command.choice_with_stage().await?;
+                command.change(choice, ask::Requeue).await
+            }
+            "cancel" if command.choice().is_all() => {
+                bail!("no items chosen to cancel; give their ids, or use --stage, --run or --error")
+            }
+            "cancel" => command.change(command.choice(), ask::Cancel).await,
+            "pause" => {
+                command
+                    .pause(Some("requested by `workqueue-worker pause`"))
+                    .await
+            }
+            "resume" => command.pause(None).await,
+            "drain" => command.drain().await,
+            "gc" => command.collect().await,
+            _ => command.check().await,
+        }
+    });
+    match result {
+        Ok(code) => Ok(code.into()),
+        Err(error) if error.downcast_ref::<Unavailable>().is_some() => {
+            management::logging::last_words(IMAGE.name, &error);
+            Ok(QUEUE_UNAVAILABLE.into())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Asks a queue for its pipeline, and waits until the queue answers.
+pub(crate) async fn pipeline(client: &Client) -> Pipeline {
+    loop {
+        match client.ask(ask::Pipeline).await {
+            Ok(pipeline) => return pipeline,
+            Err(error) => {
+                info!(target: LOG_TARGET, %error, "waiting for the queue at --url; trying again every second")
+            }
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Logs how an attempt has ended, with the end of the command's output.
+pub(crate) fn log_attempt(item: &Item, finished: &Finished) {
+    let took_ms = finished.took.as_millis();
+    let log = finished.log.end(4096);
+    let code = finished.code;
+    let stage = &item.stage;
+    let item = &item.id;
+    match &finished.outcome {
+        Outcome::Done(files) => info!(
+            target: LOG_TARGET,
+            item,
+            stage,
+            outputs = files.len(),
+            took_ms,
+            log,
+            "command succeeded"
+        ),
+        Outcome::Failed(failure) => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                item,
+                stage,
+                code,
+                cause = failure.cause,
+                took_ms,
+                log,
+                "attempt failed; the queue tries again or gives the item up"
+            );
+        }
+        Outcome::Released => info!(
+            target: LOG_TARGET,
+            item,
+            stage,
+            took_ms,
+            "attempt interrupted; the queue starts the item again unless it was cancelled"
+        ),
+    }
+}
+
+/// Prints the graph of a pipeline.
+pub(crate) fn check(pipeline: &Pipeline) {
+    for (at, stage) in pipeline.stages.iter().enumerate() {
+        let kind = match &stage.kind {
+            Kind::Run => "run",
+            Kind::Filter(_) => "filter",
+            Kind::Split(_) => "split",
+            Kind::Shard { .. } => "shard",
+            Kind::Gather {
+                per: Scope::Root, ..
+            } => "join",
+            Kind::Gather {
+                per: Scope::Run, ..
+            } => "reduce",
+        };
+        let needs = stage.needs.iter().map(|need| match &need.port {
+            Some(port) => format!("{}.{port}", need.stage),
+            None => need.stage.clone(),
+        });
+        let needs: Vec<String> = needs.collect();
+        let from = if needs.is_empty() {
+            "submitted files".to_owned()
+        } else {
+            needs.join(", ")
+        };
+        // There may be no reader.
+        let _ = print::result(format!("{} {} ({kind}) <- {from}", at + 1, stage.name));
+    }
+}
+
+/// Copies this program into a folder, and tries whether it can be started there.
+///
+/// # Errors
+/// The program cannot be copied or started.
+pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
+    let folder = matches
+        .get_one::<PathBuf>("folder")
+        .context("missing argument DIR: the folder to copy this program to")?;
+    let path = own_program::install(IMAGE.name, folder)?;
+    print::result(path.display())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+impl QueueCommand<'_> {
+    fn text(&self, name: &str) -> Option<String> {
+        self.matches
+            .try_get_one::<String>(name)
+            .ok()
+            .flatten()
+            .cloned()
+    }
+
+    /// The stage of `pause`, `resume` and `drain`, which is an argument or the value of `--stage`.
+    fn stage(&self) -> Option<String> {
+        self.text("stage").or_else(|| self.text("stage-flag"))
+    }
+
+    fn choice(&self) -> Choice {
+        let ids = self
+            .matches
+            .get_many::<String>("id")
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect();
+        let [stage, run, error] = ["stage", "run", "error"].map(|name| self.text(name));
+        Choice {
+            ids,
+            stage,
+            run,
+            error,
+            ..Choice::default()
+        }
+    }
+
+    /// The chosen items. A single argument that is the name of a stage, and of no item, stands for that
+    /// stage, as in `pause STAGE`.
+    async fn choice_with_stage(&self) -> Result<Choice> {
+        let mut choice = self.choice();
+        let [name] = choice.ids.as_slice() else {
+            return Ok(choice);
+        };
+        if choice.stage.is_some() {
+            return Ok(choice);
+        }
+        let status = self.client.ask(ask::Status).await?;
+        let is_stage = status.stages.iter().any(|stage| stage.name == *name);
+        let item = self.client.ask(ask::Item(name.clone())).await;
+        let is_item = unless_refused(item)?.is_some();
+        if is_stage && !is_item {
+            choice.stage = choice.ids.pop();
+        }
+        Ok(choice)
+    }
+
+    /// Prints a line as text or, with `--json`, as JSON.
+    fn print_result(&self, text: &str, value: &Value) -> Result<()> {
+        match self.json {
+            true => print::result(value)?,
+            false => print::result(text)?,
+        }
+        Ok(())
+    }
+
+    async fn status(&self) -> Result<u8> {
+        let status = self.client.ask(ask::Status).await?;
+        if self.json {
+            self.print_result("", &json!(status))?;
+            return Ok(0);
+        }
+        for stage in &status.stages {
+            let items = State::ALL.map(|state| {
+                format!(
+                    "{}={}",
+                    state.as_str(),
+                    stage.items.get(&state).unwrap_or(&0)
+                )
+            });
+            let mut text = format!("{}: {}", stage.name, items.join(" "));
+            if stage.unrouted > 0 {
+                text.push_str(&format!(" unrouted={}", stage.unrouted));
+            }
+            if stage.outdated > 0 {
+                text.push_str(&format!(" outdated={}", stage.outdated));
+            }
+            if let Some(reason) = &stage.paused {
+                text.push_str(&format!(" paused: {reason}"));
+            }
+            self.print_result(&text, &Value::Null)?;
+        }
+
+        let outdated: u64 = status.stages.iter().map(|stage| stage.outdated).sum();
+        if outdated > 0 {
+            wait::explain(&format!(
+                "{outdated} results were made before the pipeline was changed; to make them again, \
+                 submit their files with --again"
+            ));
+        }
+        Ok(0)
+    }
+
+    async fn logs(&self) -> Result<u8> {
+        let mut choice = self.choice_with_stage().await?;
+        if choice.ids.is_empty() {
+            choice.state = Some(State::Dead);
+        }
+        loop {
+            let Page { items, next } = self.client.ask(ask::List(choice.clone())).await?;
+            for item in items {
+                if self.json {
+                    self.print_result("", &json!(item))?;
+                    continue;
+                }
+                self.print_result(
+                    &format!("{} {} {}", item.id, item.stage, item.state.as_str()),
+                    &Value::Null,
+                )?;
+                for attempt in &item.attempts {
+                    // What was kept is told whole below.
+                    let log = if item.logs.is_empty() {
+                        attempt.log.trim_end()
+                    } else {
+                        ""
+                    };
+                    self.print_result(
+                        &format!("  {} after {} ms\n{log}", attempt.cause, attempt.took_ms),
+                        &Value::Null,
+                    )?;
+                }
+                for key in &item.logs {
+                    let out = fs::File::from(io::stdout().as_fd().try_clone_to_owned()?);
+                    self.client
+                        .download(key, &mut tokio::fs::File::from_std(out))
+                        .await?;
+                }
+            }
+            match next {
+                Some(_) => choice.after = next,
+                None => return Ok(0),
+            }
+        }
+    }
+
+    /// Changes all chosen items, some with each request, and prints their number.
+    async fn change<A: Ask<Reply = Changed>>(
+        &self,
+        mut choice: Choice,
+        request: fn(Choice) -> A,
+    ) -> Result<u8> {
+        let mut changed = 0;
+        loop {
+            let more = self.client.ask(request(choice.clone())).await?;
+            changed += more.changed;
+            choice.after = more.next;
+            if choice.after.is_none() {
+                self.print_result(&format!("items={changed}"), &json!({ "items": changed }))?;
+                return Ok(0);
+            }
+        }
+    }
+
+    async fn pause(&self, reason: Option<&str>) -> Result<u8> {
+        let pause = Pause {
+            stage: self.stage(),
+            reason: reason.map(str::to_owned),
+        };
+        let Changed {
+            changed: stages, ..
+        } = self.client.ask(ask::Pause(pause)).await?;
+        self.print_result(&format!("stages={stages}"), &json!({ "stages": stages }))?;
+        Ok(0)
+    }
+
+    async fn drain(&self) -> Result<u8> {
+        self.pause(Some("requested by `workqueue-worker drain`"))
+            .await?;
+        let stage = self.stage();
+        loop {
+            let status = self.client.ask(ask::Status).await?;
+            let meant = |name: &str| stage.as_ref().is_none_or(|stage| stage == name);
+            let stages = status.stages.iter().filter(|stage| meant(&stage.name));
+            let leased = stages.filter_map(|stage| stage.items.get(&State::Leased));
+            if leased.sum::<u64>() == 0 {
+                return Ok(0);
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn check(&self) -> Result<u8> {
+        let Checked {
+            checked: items,
+            problems,
+            mended,
+        } = self.client.ask(ask::Check).await?;
+        for problem in &problems {
+            print::note(problem);
+        }
+        let mut result = json!({"items": items, "problems": problems});
+        if mended > 0 {
+            wait::explain(&format!(
+                "{mended} records were changed or deleted on the Redis server by another program, and were restored"
+            ));
+            result["mended"] = mended.into();
+        }
+        let text = format!("fsck: items={items} problems={}", problems.len());
+        self.print_result(&text, &result)?;
+        Ok(FINDING * u8::from(!problems.is_empty()))
+    }
+}

@@ -1,0 +1,84 @@
+//! Brings the content of an input to the queue: small texts in the request, others as blobs.
+
+use anyhow::{Context, Result};
+use object_store::ObjectMeta;
+use queue::Content;
+use queue::name::hash;
+use reqwest::Body;
+
+use super::QueueCommand;
+use super::inputs::{Input, Origin};
+use crate::protocol::calls::SUBMITTED;
+use crate::storage::bucket::Bucket;
+use crate::worker::attempt::{INLINE_BYTES_MAX, inline};
+
+impl QueueCommand<'_> {
+    /// The content of an input as the queue gets it. `moment` is a name that no other call has.
+    pub(super) async fn content(
+        &self,
+        input: &Input,
+        moment: &str,
+        is_known: bool,
+    ) -> Result<Content> {
+        if is_known {
+            // The queue has the content already.
+            return Ok(Content::default());
+        }
+        // Two folders of one call may have files with the same name.
+        let key = format!(
+            "{SUBMITTED}{moment}/{:016x}/{}",
+            hash(&input.id),
+            input.name
+        );
+        match &input.origin {
+            Origin::File(path) => {
+                if let Some(text) = inline(path, input.size) {
+                    return Ok(Content::Text(text));
+                }
+                let uploaded = self.client.upload(path, &key).await;
+                uploaded
+                    .with_context(|| format!("uploading {} to the queue failed", path.display()))?;
+                Ok(Content::Blob(key))
+            }
+            Origin::Object(bucket, object) => {
+                let content = self.copy_object(bucket, object, key).await;
+                content.with_context(|| {
+                    format!(
+                        "reading the bucket object {} or storing it in the queue failed",
+                        bucket.url_of(&object.location)
+                    )
+                })
+            }
+            Origin::Row(row) => self.text_or_blob(row.text.clone().into_bytes(), key).await,
+        }
+    }
+
+    async fn copy_object(
+        &self,
+        bucket: &Bucket,
+        object: &ObjectMeta,
+        key: String,
+    ) -> Result<Content> {
+        if object.size <= INLINE_BYTES_MAX {
+            return self.text_or_blob(bucket.read(object).await?, key).await;
+        }
+        let open = async || {
+            let content = bucket.get(object).await?.into_stream();
+            Ok((object.size, Body::wrap_stream(content)))
+        };
+        self.client.upload_from(open, &key).await?;
+        Ok(Content::Blob(key))
+    }
+
+    async fn text_or_blob(&self, bytes: Vec<u8>, key: String) -> Result<Content> {
+        let length = bytes.len() as u64;
+        if length <= INLINE_BYTES_MAX
+            && let Ok(text) = str::from_utf8(&bytes)
+        {
+            return Ok(Content::Text(text.to_owned()));
+        }
+        let open = async || Ok((length, Body::from(bytes.clone())));
+        self.client.upload_from(open, &key).await?;
+        Ok(Content::Blob(key))
+    }
+}

@@ -1,0 +1,97 @@
+//! `gc`: removes items that ended long ago and the blobs that no item needs, or lists these blobs.
+
+use anyhow::{Result, bail};
+use queue::{Collected, Leftover, Leftovers, ask};
+use reqwest::StatusCode;
+use serde_json::json;
+
+use super::QueueCommand;
+use crate::print;
+use crate::protocol::answer::AskError;
+
+impl QueueCommand<'_> {
+    pub(super) async fn collect(&self) -> Result<u8> {
+        if self.matches.get_flag("dry-run") {
+            return self.list_leftovers().await;
+        }
+        let Collected {
+            changed: items,
+            blobs,
+            bytes,
+        } = self.client.ask(ask::Collect).await?;
+        self.print_result(
+            &format!("gc: items={items}"),
+            &json!({"items": items, "blobs": blobs, "bytes": bytes}),
+        )?;
+        self.explain(&format!(
+            "removed {} that had expired, and {} ({bytes} bytes) that no item needs",
+            count(items, "item"),
+            count(blobs, "blob")
+        ));
+        Ok(0)
+    }
+
+    async fn list_leftovers(&self) -> Result<u8> {
+        let leftovers = match self.client.ask(ask::Leftovers).await {
+            Err(AskError::Refused(reason)) if reason == StatusCode::METHOD_NOT_ALLOWED.as_str() => {
+                bail!(
+                    "the queue is of an earlier version, which cannot list what `gc` would remove; \
+                 nothing was removed"
+                )
+            }
+            reply => reply?,
+        };
+        if self.json {
+            self.print_result("", &json!(leftovers))?;
+            return Ok(0);
+        }
+
+        let Leftovers {
+            blobs,
+            bytes,
+            removable,
+            unclear_blobs,
+            unclear,
+            other_queues,
+        } = leftovers;
+        for Leftover { name, bytes } in &removable {
+            print::result(format!("remove {bytes} {name}"))?;
+        }
+        for Leftover { name, bytes } in &unclear {
+            print::result(format!("keep {bytes} {name}"))?;
+        }
+
+        self.explain(&format!(
+            "`gc` would remove {} ({bytes} bytes) that no item needs",
+            count(blobs, "blob")
+        ));
+        if unclear_blobs > 0 {
+            self.explain(&format!(
+                "`gc` would keep {} that an earlier version may have left, or that may belong to \
+                 another queue or program; if you know that they are not needed, remove them with \
+                 the tools of the store",
+                count(unclear_blobs, "object")
+            ));
+        }
+        for folder in other_queues {
+            self.explain(&format!(
+                "`gc` would keep the folder {folder}, which belongs to another queue; if the state \
+                 of that queue is gone, remove the folder with the tools of the store"
+            ));
+        }
+        Ok(0)
+    }
+
+    /// Prints a sentence for people to standard error. Programs read the answer from standard output.
+    fn explain(&self, sentence: &str) {
+        if !self.json {
+            print::note(sentence);
+        }
+    }
+}
+
+/// A number with its noun, as in `1 file` and `2 files`.
+pub(super) fn count(number: u64, what: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{number} {what}{plural}")
+}

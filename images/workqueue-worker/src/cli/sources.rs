@@ -1,0 +1,165 @@
+//! Finds the items that the arguments of `submit` name: files, objects of buckets, or rows of tables.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use clap::ArgMatches;
+use object_store::ObjectMeta;
+use queue::Meta;
+use queue::name::{encoded, hash};
+
+use super::inputs::{Input, Inputs, Origin, read_inputs};
+use crate::inputs::rows::{Row, RowReader};
+use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
+use crate::storage::bucket::{self, Bucket};
+
+/// Finds all items of a call. Nothing is sent before all of them are known.
+pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
+    const NOTHING: &str = "nothing was submitted";
+    let paths: Vec<&PathBuf> = matches.get_many("path").into_iter().flatten().collect();
+    let filter = FileFilter::new(matches)?;
+    if let Some(reader) = RowReader::new(matches) {
+        return read_rows(reader, &paths, &filter).await.context(NOTHING);
+    }
+
+    let local_paths = paths.iter().copied().filter(|path| url(path).is_none());
+    let mut inputs = read_inputs(local_paths, &filter)?;
+    for url in paths.iter().filter_map(|path| url(path)) {
+        let (bucket, objects) = list(url, &filter, &mut inputs.skipped)
+            .await
+            .context(NOTHING)?;
+        for (name, object) in objects {
+            inputs.files.push(input_of_object(&bucket, &name, object));
+        }
+    }
+
+    // A file may be named, and be in a folder that is named too.
+    let mut ids = BTreeSet::new();
+    inputs.files.retain(|input| ids.insert(input.id.clone()));
+    Ok(inputs)
+}
+
+/// The values of `--meta`.
+pub(super) fn flag_meta(matches: &ArgMatches) -> Meta {
+    let pairs = matches
+        .get_many::<(String, String)>("meta")
+        .into_iter()
+        .flatten();
+    pairs
+        .map(|(name, value)| (name.clone(), value.as_str().into()))
+        .collect()
+}
+
+/// Adds the values of `--meta` to an item. With other values it is another item, because it may have other results.
+pub(super) fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
+    if meta.is_empty() {
+        return Ok(());
+    }
+    for (name, value) in meta {
+        let column = input.meta.insert(name.clone(), value.clone());
+        ensure!(
+            column.is_none(),
+            "nothing was submitted: --meta sets {name}, which the rows have too; choose another name"
+        );
+    }
+    let version = format!("{} {}", input.id, serde_json::to_string(meta)?);
+    let (name, _) = input.id.rsplit_once('@').unwrap_or_default();
+    input.id = id(name, &version);
+    Ok(())
+}
+
+fn url(path: &Path) -> Option<&str> {
+    path.to_str().filter(|text| bucket::is_url(text))
+}
+
+/// The objects at a URL that the filter wants. Those that cannot be addressed are added to `skipped`.
+async fn list(
+    url: &str,
+    filter: &FileFilter,
+    skipped: &mut Vec<Skipped>,
+) -> Result<(Arc<Bucket>, Vec<(String, ObjectMeta)>)> {
+    let bucket = Bucket::open(url)?;
+    let mut objects = bucket
+        .files()
+        .await
+        .with_context(|| format!("listing the objects in the bucket {url} failed"))?;
+    let unusable = bucket.unusable_files();
+    ensure!(
+        !objects.is_empty() || !unusable.is_empty(),
+        "{url} has no objects; name an object or a whole folder, and choose files with --include"
+    );
+
+    objects.retain(|(name, _)| filter.wants(Path::new(name)));
+    for (name, url) in unusable {
+        if filter.wants(Path::new(&name)) {
+            let reason = "its key has a control character, or a segment that is empty, `.` or `..`; rename the object";
+            skipped.push(Skipped {
+                path: url.into(),
+                reason: SkipReason::Unreadable(io::Error::other(reason)),
+            });
+        }
+    }
+    Ok((Arc::new(bucket), objects))
+}
+
+async fn read_rows(
+    mut reader: RowReader,
+    paths: &[&PathBuf],
+    filter: &FileFilter,
+) -> Result<Inputs> {
+    let mut skipped = Vec::new();
+    for path in paths {
+        let Some(url) = url(path) else {
+            reader.add_file(path)?;
+            continue;
+        };
+        let (bucket, objects) = list(url, filter, &mut skipped).await?;
+        for (_, object) in objects {
+            let url = bucket.url_of(&object.location);
+            let bytes = bucket.read(&object).await;
+            reader.add(
+                &url,
+                &url,
+                &bytes
+                    .with_context(|| format!("reading rows from the bucket object {url} failed"))?,
+            )?;
+        }
+    }
+    let files = reader.into_rows().into_iter().map(input_of_row).collect();
+    Ok(Inputs { files, skipped })
+}
+
+fn input_of_row(row: Row) -> Input {
+    Input {
+        id: id(row.name_in_id(), &row.text),
+        name: row.name.clone(),
+        size: row.text.len() as u64,
+        source: row.table.source.clone(),
+        meta: row.meta(),
+        origin: Origin::Row(row),
+    }
+}
+
+fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Input {
+    let name = encoded(name.as_bytes());
+    let version = format!(
+        "{} {}",
+        bucket.url_of(&object.location),
+        bucket::version(&object)
+    );
+    Input {
+        id: id(&name, &version),
+        name,
+        size: object.size,
+        source: bucket.url_of(&object.location),
+        origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
+        meta: Meta::new(),
+    }
+}
+
+fn id(name: &str, version: &str) -> String {
+    format!("{name}@{:016x}", hash(version))
+}

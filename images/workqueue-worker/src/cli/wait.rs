@@ -1,0 +1,315 @@
+//! `wait` and `submit --wait`: wait until items have ended, and tell the user what they wait for.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::Result;
+use queue::ask::Ask;
+use queue::notify::{Event, Target};
+use queue::{IDS_MAX, KnownItem, StageStatus, State, Status, ask};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::{FINDING, LOOK_EVERY, QueueCommand, TIMED_OUT};
+use crate::print;
+use crate::protocol::answer::{AskError, ReplyTo, unless_refused};
+use crate::protocol::outcome::RunOutcome;
+use crate::protocol::source::RETRY;
+use crate::server::notify::send_with_retries;
+
+/// How long a change may take before the user is told what it waits for.
+const UNEXPLAINED_MAX: Duration = Duration::from_secs(5);
+/// How long commands that do not wait for items go on when the queue does not answer any more.
+const OUTAGE_MAX: Duration = Duration::from_mins(1);
+/// How often the status of the whole queue is read while items are awaited.
+const EXPLAIN_EVERY: Duration = Duration::from_secs(1);
+
+/// Items that a command waits for.
+#[derive(Default)]
+pub(super) struct Awaited {
+    /// Names of submissions. All of their items are awaited.
+    pub(super) runs: Vec<String>,
+    /// Ids of files that were submitted among many others.
+    pub(super) files: Vec<String>,
+    /// Some files of this call are missing in the submission, so it stays open. Only the others are
+    /// awaited.
+    pub(super) is_incomplete: bool,
+}
+
+/// Number of awaited items in each state.
+#[derive(Default)]
+struct Tally {
+    items: RunOutcome,
+    unrouted: u64,
+    /// Name of a submission to which more items may be added.
+    open: Option<String>,
+}
+
+/// Reasons for waiting that the user was told of. Each is printed once, and again if it comes back.
+#[derive(Default)]
+struct Explanations {
+    printed: BTreeSet<String>,
+}
+
+impl QueueCommand<'_> {
+    pub(super) async fn wait(&self) -> Result<u8> {
+        let run = self.text("run").unwrap_or_default();
+        // A queue that cannot be reached at first is an error. Later the command waits for its return.
+        self.client.ask(ask::Run(run.clone())).await?;
+        let awaited = Awaited {
+            runs: vec![run],
+            ..Awaited::default()
+        };
+        self.wait_for(&awaited).await
+    }
+
+    /// Waits until all awaited items have ended, and prints how many have succeeded.
+    pub(super) async fn wait_for(&self, awaited: &Awaited) -> Result<u8> {
+        let limit = self.matches.try_get_one::<Duration>("timeout");
+        let limit = limit.ok().flatten().copied();
+        let started = Instant::now();
+        let mut last_change = Instant::now();
+        let mut last_explained = Instant::now();
+        let mut progress = management::Progress::new("items ended", 0);
+        let mut explanations = Explanations::default();
+        let mut tally = Tally::default();
+        loop {
+            let left = limit.map_or(Duration::MAX, |limit| {
+                limit.saturating_sub(started.elapsed())
+            });
+            let Ok(counted) = timeout(left, self.tally(awaited)).await else {
+                self.print_tally(&tally)?;
+                return Ok(TIMED_OUT);
+            };
+            let previous_left = tally.items.left;
+            tally = counted?;
+            let ended = tally.items.done + tally.items.dead + tally.items.cancelled;
+            progress.reach(ended as usize, (ended + tally.items.left) as usize);
+
+            let is_complete = tally.open.is_none() || awaited.is_incomplete;
+            if tally.items.left == 0 && is_complete {
+                self.print_tally(&tally)?;
+                self.notify(awaited, &tally).await;
+                return Ok(FINDING * u8::from(tally.items.dead > 0));
+            }
+            if limit.is_some_and(|limit| started.elapsed() > limit) {
+                self.print_tally(&tally)?;
+                return Ok(TIMED_OUT);
+            }
+
+            if tally.items.left != previous_left {
+                last_change = Instant::now();
+            }
+            if last_explained.elapsed() > EXPLAIN_EVERY {
+                last_explained = Instant::now();
+                let is_slow = last_change.elapsed() > UNEXPLAINED_MAX;
+                if let Ok(status) = self.client.ask(ask::Status).await {
+                    explanations.print(reasons(&status, &tally, is_slow));
+                }
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Sends the notification for which `submit --notify` asks.
+    async fn notify(&self, awaited: &Awaited, tally: &Tally) {
+        // `wait` has no flag `--notify`.
+        let target = self.matches.try_get_one::<Target>("notify");
+        let Some(target) = target.ok().flatten() else {
+            return;
+        };
+        let run = awaited.runs.first().map_or("", String::as_str);
+        let event = Event::of_submission(
+            run,
+            tally.items.done,
+            tally.items.dead,
+            tally.items.cancelled,
+        );
+        if let Err(error) = send_with_retries(target, &event).await {
+            explain(&format!("sending the notification failed: {error:#}"));
+        }
+    }
+
+    fn print_tally(&self, tally: &Tally) -> Result<()> {
+        let mut text = tally.items.to_string();
+        let mut value = json!(tally.items);
+        let unrouted = tally.unrouted;
+        if unrouted > 0 {
+            text.push_str(&format!(" unrouted={unrouted}"));
+            value["unrouted"] = json!(unrouted);
+            explain(&format!(
+                "{unrouted} files matched no route of a `split` stage, and were not processed \
+                 there; `status` names the stage"
+            ));
+        }
+        self.print_result(&text, &value)
+    }
+
+    async fn tally(&self, awaited: &Awaited) -> Result<Tally> {
+        let mut tally = Tally::default();
+        for name in &awaited.runs {
+            let request = ask::Run(name.clone());
+            let run = self.ask_until_answered(&request).await?;
+            tally.items.done += run.done;
+            tally.items.dead += run.dead;
+            tally.items.cancelled += run.cancelled;
+            tally.items.left += run.left;
+            tally.unrouted += run.unrouted;
+            if run.open {
+                tally.open = Some(name.clone());
+            }
+        }
+        for ids in awaited.files.chunks(IDS_MAX) {
+            for item in self.known(ids.to_vec()).await?.unwrap_or_default() {
+                tally.items.done += item.done;
+                tally.items.dead += item.dead;
+                tally.items.cancelled += item.cancelled;
+                tally.items.left += item.left;
+            }
+        }
+        Ok(tally)
+    }
+
+    /// Asks for the progress of submitted files. Queues of earlier versions cannot say it.
+    pub(super) async fn known(&self, ids: Vec<String>) -> Result<Option<Vec<KnownItem>>> {
+        let reply = self.ask_until_answered(&ask::Known(ids)).await;
+        Ok(unless_refused(reply)?.map(|known| known.submitted))
+    }
+
+    /// Asks a queue that has answered before. If it cannot be reached now, because it is being restarted,
+    /// the request is repeated.
+    pub(super) async fn ask_until_answered<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
+        // `wait` has no flag `--wait`.
+        let waits = self.matches.try_get_one::<bool>("wait").ok().flatten();
+        let limit = (waits == Some(&false)).then_some(OUTAGE_MAX);
+        let started = Instant::now();
+        let mut is_announced = false;
+        loop {
+            let error = match self.client.ask(request.clone()).await {
+                Err(AskError::Unavailable(error)) => error,
+                reply => {
+                    if is_announced {
+                        explain("the queue answers again");
+                    }
+                    return reply;
+                }
+            };
+            if limit.is_some_and(|limit| started.elapsed() > limit) {
+                return Err(error.into());
+            }
+            if !is_announced {
+                let since = time_of_day(SystemTime::now());
+                explain(&format!(
+                    "{error}; not reachable since {since} UTC, waiting until it answers again"
+                ));
+                is_announced = true;
+            }
+            sleep(RETRY).await;
+        }
+    }
+}
+
+/// Prints a sentence for people. Standard output is for programs.
+pub(super) fn explain(sentence: &str) {
+    print::note(printable(sentence));
+}
+
+/// Says why items do not end, as far as the queue knows it.
+fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
+    let count = |stage: &StageStatus, state| stage.items.get(&state).copied().unwrap_or_default();
+    let mut reasons = Vec::new();
+    if tally.items.left > 0 {
+        for stage in &status.stages {
+            let waiting = [State::Held, State::Delayed, State::Ready];
+            let waiting: u64 = waiting.iter().map(|state| count(stage, *state)).sum();
+            if let (Some(reason), true) = (&stage.paused, waiting > 0) {
+                let name = &stage.name;
+                reasons.push(format!(
+                    "stage {name} is paused, and {waiting} of its items wait: {}; when the cause is \
+                     corrected, continue with `workqueue-worker resume {name}`",
+                    reason.trim()
+                ));
+            }
+        }
+    }
+    if !is_slow || !reasons.is_empty() {
+        return reasons;
+    }
+
+    let ready: u64 = status.stages.iter().map(|it| count(it, State::Ready)).sum();
+    let leased: u64 = status
+        .stages
+        .iter()
+        .map(|it| count(it, State::Leased))
+        .sum();
+    if tally.items.left > 0 && ready > 0 && leased == 0 {
+        reasons.push(
+            "items are ready, but no worker takes them; start one with `workqueue-worker work`"
+                .to_owned(),
+        );
+    }
+    if let (Some(name), 0) = (&tally.open, tally.items.left) {
+        reasons.push(format!(
+            "submission {name} is not complete, because `submit` is still sending files or was \
+             interrupted; repeat that command to complete it"
+        ));
+    }
+    reasons
+}
+
+/// Replaces control characters, which could change what a terminal shows.
+fn printable(text: &str) -> String {
+    let replaced = text.chars().map(|c| match c {
+        '\n' => ' ',
+        c if c.is_control() => char::REPLACEMENT_CHARACTER,
+        c => c,
+    });
+    replaced.collect()
+}
+
+/// The time in UTC, as in `17:04:59`.
+fn time_of_day(time: SystemTime) -> String {
+    let seconds = time
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs()
+        % 86_400;
+    let minutes = seconds / 60;
+    format!(
+        "{:02}:{:02}:{:02}",
+        minutes / 60,
+        minutes % 60,
+        seconds % 60
+    )
+}
+
+// === impl Explanations ===
+
+impl Explanations {
+    fn print(&mut self, reasons: Vec<String>) {
+        for reason in &reasons {
+            if !self.printed.contains(reason) {
+                explain(reason);
+            }
+        }
+        self.printed = reasons.into_iter().collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::{printable, time_of_day};
+
+    #[test]
+    fn texts_of_users_cannot_control_a_terminal() {
+        assert_eq!(printable("a\u{1b}[2Jb\nc"), "a\u{fffd}[2Jb c");
+    }
+
+    #[test]
+    fn times_are_in_utc() {
+        let time = UNIX_EPOCH + Duration::from_secs(86_400 * 3 + 3600 * 17 + 60 * 4 + 59);
+        assert_eq!(time_of_day(time), "17:04:59");
+    }
+}

@@ -1,0 +1,219 @@
+//! `submit --watch`: submits files as they appear in folders, and again when they change.
+//!
+//! The queue remembers the files, so a restart of this command or of the queue repeats nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use queue::ask;
+use tokio::time::sleep;
+
+use super::QueueCommand;
+use super::inputs::{Input, Origin};
+use super::sources::{add_meta, flag_meta};
+use super::submit::SendOptions;
+use super::wait::explain;
+use crate::inputs::walk::{FileFilter, FoundFile, walk};
+use crate::protocol::answer::{AskError, Unavailable};
+
+/// Time between two looks at the folders.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A file that has not changed for this time is complete, unless a process has it open for writing.
+const UNCHANGED_MIN: Duration = Duration::from_secs(2);
+
+/// Size and time of a file. They change when the file does.
+type Version = (u64, i64, i64);
+
+/// A file that was found in a watched folder.
+struct Seen {
+    version: Version,
+    since: Instant,
+    is_submitted: bool,
+}
+
+impl QueueCommand<'_> {
+    /// Watches folders until the process is stopped.
+    pub(super) async fn watch(&self) -> Result<u8> {
+        let folders: Vec<&PathBuf> = self
+            .matches
+            .get_many("path")
+            .into_iter()
+            .flatten()
+            .collect();
+        for folder in &folders {
+            let metadata = fs::metadata(folder)
+                .with_context(|| format!("cannot watch the folder {}", folder.display()))?;
+            ensure!(
+                metadata.is_dir(),
+                "{} cannot be watched, because it is not a folder",
+                folder.display()
+            );
+        }
+        let filter = FileFilter::new(self.matches)?;
+        let meta = flag_meta(self.matches);
+        // A token that is wrong from the start is an error. One that stops working later is being replaced.
+        if let Err(AskError::Refused(reason)) = self.client.ask(ask::Status).await {
+            bail!("{reason}");
+        }
+
+        let mut files: BTreeMap<PathBuf, Seen> = BTreeMap::new();
+        let mut problems = BTreeSet::new();
+        loop {
+            let (found, new_problems) = look(&folders, &filter);
+            for problem in new_problems.difference(&problems) {
+                explain(problem);
+            }
+            // The files of a folder that cannot be read now, such as a lost mount, are still known.
+            if new_problems.is_empty() {
+                let paths: BTreeSet<&PathBuf> = found.iter().map(|file| &file.path).collect();
+                files.retain(|path, _| paths.contains(path));
+            }
+            problems = new_problems;
+
+            let mut complete = complete_files(&found, &mut files);
+            for input in &mut complete {
+                add_meta(input, &meta)?;
+            }
+            if !complete.is_empty() && self.submit_watched(&complete).await? {
+                for input in &complete {
+                    if let Origin::File(path) = &input.origin
+                        && let Some(file) = files.get_mut(path)
+                    {
+                        file.is_submitted = true;
+                    }
+                }
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Submits files. Returns false if the queue could not be reached, so that they are still to submit.
+    async fn submit_watched(&self, files: &[Input]) -> Result<bool> {
+        let submit = async {
+            let options = SendOptions {
+                remember: true,
+                versioning: self.versioning().await?,
+                ..SendOptions::default()
+            };
+            self.submit_files(files, options).await
+        };
+        match submit.await {
+            Ok(_) => Ok(true),
+            Err(error) if error.is::<Unavailable>() => {
+                explain(&format!("{error:#}; trying again"));
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Finds the files of all folders, and describes what cannot be read.
+fn look(folders: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<String>) {
+    let mut files = Vec::new();
+    let mut problems = BTreeSet::new();
+    for folder in folders {
+        match walk(folder, filter, &[]) {
+            Ok(found) => {
+                files.extend(found.files);
+                problems.extend(
+                    found
+                        .skipped
+                        .iter()
+                        .map(|entry| format!("left out: {entry}")),
+                );
+            }
+            Err(error) => {
+                let folder = folder.display();
+                problems.insert(format!("{folder} cannot be read: {error}; trying again"));
+            }
+        }
+    }
+    (files, problems)
+}
+
+/// The files that are not submitted yet, and that are not being written any more.
+fn complete_files(found: &[FoundFile], files: &mut BTreeMap<PathBuf, Seen>) -> Vec<Input> {
+    let mut unchanged = Vec::new();
+    for file in found {
+        let metadata = &file.metadata;
+        let version = (metadata.len(), metadata.mtime(), metadata.mtime_nsec());
+        let new = || Seen {
+            version,
+            since: Instant::now(),
+            is_submitted: false,
+        };
+        let seen = files.entry(file.path.clone()).or_insert_with(new);
+        if seen.version != version {
+            *seen = new();
+        }
+        if !seen.is_submitted && seen.since.elapsed() >= UNCHANGED_MIN {
+            unchanged.push(file);
+        }
+    }
+    if unchanged.is_empty() {
+        return Vec::new();
+    }
+
+    let written = files_open_for_writing();
+    let is_written = |path: &Path| fs::canonicalize(path).is_ok_and(|path| written.contains(&path));
+    unchanged.retain(|file| !is_written(&file.path));
+    // A file that was removed meanwhile, or may not be read, is looked at again.
+    let inputs = unchanged
+        .iter()
+        .map(|file| Input::read(&file.path, &file.name, &file.metadata));
+    inputs.flatten().collect()
+}
+
+/// All files that processes of this user have open for writing. A copy over a slow network can pause for
+/// longer than [`UNCHANGED_MIN`].
+fn files_open_for_writing() -> BTreeSet<PathBuf> {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut files = BTreeSet::new();
+    for process in processes.map(|process| process.path()) {
+        let descriptors = fs::read_dir(process.join("fd"));
+        for descriptor in descriptors.into_iter().flatten().flatten() {
+            let info = process.join("fdinfo").join(descriptor.file_name());
+            if is_for_writing(&fs::read_to_string(info).unwrap_or_default())
+                && let Ok(file) = fs::read_link(descriptor.path())
+            {
+                files.insert(file);
+            }
+        }
+    }
+    files
+}
+
+/// Whether a file in `/proc/PID/fdinfo` describes a descriptor for writing.
+fn is_for_writing(info: &str) -> bool {
+    /// The bits of `open(2)` flags that say how a file may be used. 0 stands for reading only.
+    const ACCESS_MODE: u64 = 0o3;
+    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+    let flags = flags.and_then(|flags| u64::from_str_radix(flags.trim(), 8).ok());
+    flags.is_some_and(|flags| flags & ACCESS_MODE != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+
+    use super::{files_open_for_writing, is_for_writing};
+
+    #[test]
+    fn only_files_that_are_open_for_writing_are_found() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path().canonicalize().unwrap();
+        let _written = File::create(folder.join("written")).unwrap();
+        File::create(folder.join("read")).unwrap();
+        let _read = File::open(folder.join("read")).unwrap();
+
+        let found = files_open_for_writing();
+        assert!(found.contains(&folder.join("written")));
+        assert!(!found.contains(&folder.join("read")));
+        assert!(!is_for_writing("pos:\t0\nflags:\t0100000\n"));
+    }
+}

@@ -1,0 +1,239 @@
+//! Patterns that choose files by their names: `--include` and `--exclude`.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use clap::{Arg, ArgAction, ArgMatches};
+use globset::{Glob, GlobBuilder, GlobSet, GlobSetBuilder};
+
+/// Files and folders that desktops and file systems create by themselves. Users rarely know of them, and
+/// never mean them.
+const SYSTEM_FILES: [&str; 16] = [
+    // macOS
+    ".DS_Store",
+    "._*",
+    ".AppleDouble",
+    ".Spotlight-V100",
+    ".TemporaryItems",
+    ".Trashes",
+    ".fseventsd",
+    // Windows
+    "$RECYCLE.BIN",
+    "System Volume Information",
+    "Thumbs.db",
+    "desktop.ini",
+    // Linux, NFS and network storages
+    ".Trash-*",
+    ".directory",
+    ".fuse_hidden*",
+    ".nfs*",
+    "@eaDir",
+];
+
+/// Decides by their names which files are wanted.
+#[derive(Clone, Debug)]
+pub(crate) struct FileFilter {
+    /// No value stands for all files.
+    include: Option<GlobSet>,
+    include_in_any_case: GlobSet,
+    exclude: GlobSet,
+    system_files: GlobSet,
+    /// System files that the user wants nevertheless.
+    named_system_files: GlobSet,
+}
+
+/// A pattern as in a shell: `*` and `?` do not match `/`, and `**` does.
+#[derive(Clone, Debug)]
+struct Pattern {
+    glob: Glob,
+    in_any_case: Glob,
+    /// The pattern begins with text, so `Thumbs.db` and `.nfs*` mean just these files.
+    names_a_file: bool,
+}
+
+// === impl FileFilter ===
+
+impl FileFilter {
+    /// The flags `--include` and `--exclude`, for each command that walks a folder.
+    pub(crate) fn args() -> [Arg; 2] {
+        let patterns = |name, help| {
+            Arg::new(name)
+                .long(name)
+                .value_name("PATTERN")
+                .help(help)
+                .action(ArgAction::Append)
+                .value_parser(Pattern::parse)
+        };
+        [
+            patterns(
+                "include",
+                "Use only files whose names match, such as '*.jpg' or 'photos/**'. Can be given \
+                 several times",
+            ),
+            patterns(
+                "exclude",
+                "Leave out files and folders whose names match, such as '.*' for hidden ones. Can \
+                 be given several times",
+            ),
+        ]
+    }
+
+    /// Reads the values of [`Self::args`].
+    ///
+    /// # Errors
+    /// The patterns are too large together.
+    pub(crate) fn new(matches: &ArgMatches) -> Result<Self> {
+        let patterns = |name| -> Vec<&Pattern> {
+            let patterns = matches.get_many::<Pattern>(name);
+            patterns.into_iter().flatten().collect()
+        };
+        Self::from_patterns(&patterns("include"), &patterns("exclude"))
+    }
+
+    fn from_patterns(include: &[&Pattern], exclude: &[&Pattern]) -> Result<Self> {
+        let system_files = SYSTEM_FILES.iter();
+        let system_files: Vec<Pattern> = system_files
+            .filter_map(|name| Pattern::parse(name).ok())
+            .collect();
+        let named = include.iter().filter(|pattern| pattern.names_a_file);
+        let include_set = set(include.iter().map(|it| &it.glob))?;
+        Ok(Self {
+            include: (!include.is_empty()).then_some(include_set),
+            include_in_any_case: set(include.iter().map(|it| &it.in_any_case))?,
+            exclude: set(exclude.iter().map(|it| &it.glob))?,
+            system_files: set(system_files.iter().map(|it| &it.glob))?,
+            named_system_files: set(named.map(|it| &it.glob))?,
+        })
+    }
+
+    /// Whether a file or folder is left out, with everything in it.
+    pub(super) fn excludes(&self, name: &Path) -> bool {
+        let is_unwanted_system_file =
+            self.system_files.is_match(name) && !self.named_system_files.is_match(name);
+        is_unwanted_system_file || self.exclude.is_match(name)
+    }
+
+    /// Whether a file is wanted, for a list of names that has no entries for folders.
+    pub(crate) fn wants(&self, name: &Path) -> bool {
+        let mut names = name.ancestors().filter(|name| !name.as_os_str().is_empty());
+        !names.clone().any(|name| self.excludes(name)) && names.any(|name| self.includes(name))
+    }
+
+    /// Whether the user has named the wanted files.
+    pub(crate) fn has_include(&self) -> bool {
+        self.include.is_some()
+    }
+
+    /// Whether a file is wanted, or everything in a folder.
+    pub(super) fn includes(&self, name: &Path) -> bool {
+        self.include
+            .as_ref()
+            .is_none_or(|include| include.is_match(name))
+    }
+
+    /// Whether the file would be wanted if `a` and `A` were the same, as `IMG_1.JPG` with `*.jpg`.
+    pub(super) fn includes_in_other_case(&self, name: &Path) -> bool {
+        self.include_in_any_case.is_match(name)
+    }
+}
+
+/// Patterns of which one has to match.
+fn set<'a>(globs: impl Iterator<Item = &'a Glob>) -> Result<GlobSet> {
+    let mut builder = GlobSetBuilder::new();
+    for glob in globs {
+        builder.add(glob.clone());
+    }
+    builder
+        .build()
+        .context("the patterns of --include and --exclude are too large; use fewer or shorter ones")
+}
+
+// === impl Pattern ===
+
+impl Pattern {
+    /// A pattern without `/` is for names in any folder. Other patterns are for the path below the folder.
+    fn parse(text: &str) -> Result<Self, String> {
+        let path = text.strip_prefix("./").unwrap_or(text);
+        let path = path.trim_end_matches('/');
+        if path.is_empty() {
+            return Err("the pattern is empty; use one such as '*.jpg'".to_owned());
+        }
+        let glob = match path.strip_prefix('/') {
+            Some(path) => path.to_owned(),
+            None if path.contains('/') => path.to_owned(),
+            None => format!("**/{path}"),
+        };
+        let build = |in_any_case| {
+            GlobBuilder::new(&glob)
+                .literal_separator(true)
+                .case_insensitive(in_any_case)
+                .build()
+                .map_err(|error| error.kind().to_string())
+        };
+        let last = path.rsplit('/').next().unwrap_or(path);
+        Ok(Self {
+            glob: build(false)?,
+            in_any_case: build(true)?,
+            names_a_file: !last.starts_with(['*', '?', '[', '{']),
+        })
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::path::Path;
+
+    use clap::Command;
+
+    use super::FileFilter;
+
+    pub(in crate::inputs::walk) fn filter(args: &[&str]) -> FileFilter {
+        let command = Command::new("walk").no_binary_name(true);
+        FileFilter::new(&command.args(FileFilter::args()).get_matches_from(args)).unwrap()
+    }
+
+    fn takes(filter: &FileFilter, name: &str) -> bool {
+        let name = Path::new(name);
+        filter.includes(name) && !filter.excludes(name)
+    }
+
+    #[test]
+    fn patterns_are_those_of_a_shell() {
+        for (args, taken, left_out) in [
+            (
+                &["--include=*.jpg"][..],
+                &["a.jpg", "b/c.jpg"][..],
+                &["a.png", "a.JPG"][..],
+            ),
+            (&["--include=*.{jpg,png}"], &["a.jpg", "a.png"], &["a.gif"]),
+            (
+                &["--include=a/*.jpg"],
+                &["a/x.jpg"],
+                &["x.jpg", "a/b/x.jpg"],
+            ),
+            (&["--include=./a/**"], &["a/x", "a/b/c"], &["b/a/x"]),
+            (&["--exclude=/a"], &["b/a"], &["a"]),
+            (&["--exclude=a/"], &["b"], &["a", "b/a"]),
+            (
+                &["--exclude=.*", "--exclude=*~"],
+                &["a.b"],
+                &[".a", "b/.a", "a~"],
+            ),
+            (
+                &[],
+                &[".profile", "a.tmp"],
+                &["x/.DS_Store", "._a.jpg", "Thumbs.db"],
+            ),
+            (&["--include=*"], &[".profile"], &[".DS_Store"]),
+            (&["--include=.DS_Store"], &["x/.DS_Store"], &["a"]),
+        ] {
+            let filter = filter(args);
+            for name in taken {
+                assert!(takes(&filter, name), "{args:?} leave out {name}");
+            }
+            for name in left_out {
+                assert!(!takes(&filter, name), "{args:?} take {name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Where a worker's items and files come from: the queue of this process, or a server.
+
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use queue::ask::Ask;
+use queue::{Held, Item, Request};
+use tracing::warn;
+
+use crate::protocol::answer::{Answer, AskError, Pending};
+
+const LOG_TARGET: &str = "workqueue_worker::source";
+/// Pause before a request is repeated, if the queue did not answer.
+pub(crate) const RETRY: Duration = Duration::from_secs(1);
+
+/// The queue of a worker: in this process, or at a URL.
+pub(crate) trait Source: Send + Sync {
+    /// Sends a request of any type, and returns a receiver for the answer. Workers call `ask` instead.
+    fn send(&self, request: Request) -> Answer;
+
+    /// Writes a blob to a file. If the store cannot be reached, the error contains [`crate::protocol::answer::Unavailable`].
+    fn fetch(&self, key: &str, to: &Path) -> Result<()>;
+
+    /// Stores a file as a blob, and may remove the file. Errors are those of [`Source::fetch`].
+    fn store(&self, from: &Path, key: &str) -> Result<()>;
+
+    /// Whether the worker may publish without telling the queue, which has no other worker, no client, and no item of
+    /// other inputs or versions.
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
+    /// Asks whether an item may publish these outputs. If another input has made one of them, the error is
+    /// [`OutputTaken`].
+    fn reserve(&self, _item: &Item, _outputs: &[Output]) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// An output that is about to be published.
+pub(crate) struct Output {
+    /// Its encoded name below the folder for outputs.
+    pub(crate) name: String,
+    pub(crate) from: PathBuf,
+    pub(crate) to: PathBuf,
+}
+
+/// Error: two inputs have the same output.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{output} has the result of {owner} already, so the result of {input} was not saved; put the \
+     new extension after {{out}}, as in {{out}}.jpg, to get different names"
+)]
+pub(crate) struct OutputTaken {
+    pub(crate) output: String,
+    pub(crate) input: String,
+    pub(crate) owner: String,
+}
+
+impl dyn Source + '_ {
+    /// Sends a request. The caller may wait for its reply later, or never.
+    pub(crate) fn ask<A: Ask>(&self, request: A) -> Pending<A> {
+        Pending::send(request, |request| self.send(request))
+    }
+}
+
+/// Waits for the answer to a heartbeat or report, and returns whether the worker still has the item. While
+/// the queue cannot be reached, the request is repeated, so that a finished result is not lost.
+pub(crate) fn is_held<A: Ask<Reply = Held> + Clone>(
+    item: &Item,
+    source: &dyn Source,
+    request: &A,
+    mut pending: Pending<A>,
+) -> bool {
+    loop {
+        match pending.blocking_reply() {
+            Ok(Held { held }) => return held == [true],
+            Err(AskError::Unavailable(error)) => {
+                warn!(target: LOG_TARGET, item = item.id, %error, "the queue does not answer; keeping the result and \
+                                               trying again");
+                thread::park_timeout(RETRY);
+            }
+            Err(_) => return false,
+        }
+        pending = source.ask(request.clone());
+    }
+}

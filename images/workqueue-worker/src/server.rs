@@ -1,0 +1,7 @@
+//! The process that owns the queue: its thread, its HTTP API, its metrics and its notifications.
+
+pub(crate) mod api;
+pub(crate) mod broker;
+pub(crate) mod local;
+pub(crate) mod metrics;
+pub(crate) mod notify;

@@ -1,0 +1,541 @@
+//! Serves the queue over HTTP: the calls in [`crate::protocol::calls`], blobs, a stream of events, and the web page.
+
+mod buckets;
+mod members;
+mod openapi;
+mod page;
+mod results;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::Result;
+use axum::body::{Body, Bytes};
+use axum::extract::{DefaultBodyLimit, Extension, Path as Named, Query, RawPathParams, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::map_response;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, on};
+use axum::{Json, Router};
+use futures_util::{TryStreamExt, stream};
+use management::{Problem, Slot, refuse_browsers};
+use queue::{
+    CauseList, Changed, Checked, Collected, Content, Leftovers, Outcome, Reply, Report, Request,
+    RunList, StageStatus, Submission, ask,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::watch;
+
+use crate::protocol::answer::Unavailable;
+use crate::protocol::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
+use crate::protocol::outcome::RunOutcome;
+use crate::protocol::tokens::{Scope, Tokens};
+use crate::server::broker::{Broker, WorkerList};
+use crate::storage::blobs::{Blobs, Removed};
+
+const LOG_TARGET: &str = "workqueue_worker::api";
+/// Longest body of a request, except for blobs.
+const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Age from which on a blob that no item needs is removed. A worker reports its blobs earlier, or never.
+const BLOB_AGE: Duration = Duration::from_hours(1);
+/// How long a request for the causes of failed items may take. After this time, the answer has the causes
+/// that were found so far.
+const CAUSES_WITHIN: Duration = Duration::from_millis(500);
+/// Submissions in one answer.
+const RUNS_LISTED_MAX: usize = 50;
+
+/// The queue, as its HTTP API uses it.
+pub(crate) struct Api {
+    pub(crate) broker: Broker,
+    pub(crate) blobs: Blobs,
+    pub(crate) tokens: Tokens,
+    /// Whether only programs on this machine can reach the API.
+    pub(crate) loopback: bool,
+    /// Time after which finished items are removed, in milliseconds.
+    pub(crate) keep_ms: u64,
+    /// The result of `run --each`, as soon as it has ended. Other queues do not end.
+    pub(crate) outcome: Option<watch::Receiver<Option<RunOutcome>>>,
+}
+
+/// Rights of the token of a request.
+#[derive(JsonSchema, Serialize)]
+struct Access {
+    /// `submit`, `work` or `admin`. Queues without tokens allow everything, which is `admin`.
+    rights: String,
+    /// Whether the queue belongs to `run --each`, and ends when all files were processed.
+    ends: bool,
+}
+
+/// Result of `run --each` with the last state of its queue, which cannot be asked any more.
+#[derive(JsonSchema, Serialize)]
+struct LastState {
+    #[serde(flatten)]
+    outcome: RunOutcome,
+    /// The stage of the run, as in `/v1/status`.
+    stages: Vec<StageStatus>,
+    /// Why files failed, as in `/v1/causes`.
+    failures: CauseList,
+}
+
+// === impl Api ===
+
+impl Api {
+    /// Checks whether a request may do what needs these rights.
+    fn admit(&self, headers: &HeaderMap, scope: Scope) -> Result<(), Problem> {
+        let refused = if is_from_own_page(headers) {
+            let mut without_origin = headers.clone();
+            without_origin.remove(header::ORIGIN);
+            refuse_browsers(&without_origin, self.loopback)
+        } else {
+            refuse_browsers(headers, self.loopback)
+        };
+        refused.map_err(|(status, detail)| Problem::new(status, detail))?;
+
+        if self.tokens.admit(headers, scope) {
+            return Ok(());
+        }
+        if self.tokens.admit(headers, Scope::Submit) {
+            let detail = format!(
+                "the token is valid, but does not allow this request; use a token for `{}`",
+                scope.as_str()
+            );
+            return Err(Problem::new(StatusCode::FORBIDDEN, detail));
+        }
+        Err(Problem::new(
+            StatusCode::UNAUTHORIZED,
+            "missing or unknown token; set --token-file, or send `Authorization: Bearer TOKEN`",
+        ))
+    }
+
+    /// Says what the token of a request allows.
+    fn access(&self, headers: &HeaderMap) -> Result<Access, Problem> {
+        self.admit(headers, Scope::Submit)?;
+        let rights = [Scope::Admin, Scope::Work, Scope::Submit];
+        let rights = rights
+            .into_iter()
+            .find(|scope| self.tokens.admit(headers, *scope));
+        Ok(Access {
+            rights: rights.unwrap_or(Scope::Submit).as_str().to_owned(),
+            ends: self.outcome.is_some(),
+        })
+    }
+
+    async fn call(
+        &self,
+        call: &Call,
+        headers: &HeaderMap,
+        received: &Received,
+    ) -> Result<Response, Problem> {
+        self.admit(headers, call.scope)?;
+        self.ensure_same_queue(headers)?;
+        let request = (call.handler)(received);
+        let mut request = request.map_err(|error| Problem::bad_request(error.to_string()))?;
+        refuse_dangerous(&request)?;
+        if let Request::Claim(claim) = &mut request {
+            buckets::limit(self, claim, headers).await?;
+        }
+
+        let is_claim = matches!(request, Request::Claim(_));
+        let reply = match request {
+            // The worker must learn of a revoked token even if no item comes, or it would stay ready.
+            Request::Claim(_) => tokio::select! {
+                biased;
+                reply = self.broker.relay(request) => reply.map_err(Into::into),
+                refusal = self.until_refused(headers, call.scope) => return Err(refusal),
+            },
+            request if self.broker.is_elsewhere() => {
+                self.broker.relay(request).await.map_err(Into::into)
+            }
+            Request::Collect => self.collect().await.map(Reply::Collected),
+            Request::Leftovers => self.leftovers().await.map(Reply::Leftovers),
+            Request::Check => self.check().await.map(Reply::Checked),
+            Request::Causes => self.causes().await.map(Reply::Causes),
+            Request::Runs(_) => self.latest_runs().await.map(Reply::Runs),
+            request => self.broker.relay(request).await.map_err(Into::into),
+        };
+        match reply {
+            Ok(Reply::Refused(reason)) if !received.name.is_empty() => {
+                Err(Problem::new(StatusCode::NOT_FOUND, reason))
+            }
+            Ok(Reply::Refused(reason)) => Err(Problem::unprocessable(reason)),
+            Ok(reply) => {
+                // A claim may have waited for long, and its token may have been revoked meanwhile.
+                if is_claim && let Err(refusal) = self.admit(headers, call.scope) {
+                    self.release(reply).await;
+                    return Err(refusal);
+                }
+                let reply = members::keep_requested(reply, headers, is_claim);
+                Ok(Json(reply).into_response())
+            }
+            Err(error) => Err(failed(&error)),
+        }
+    }
+
+    /// Waits until the token of a request has lost these rights.
+    async fn until_refused(&self, headers: &HeaderMap, scope: Scope) -> Problem {
+        const CHECK_EVERY: Duration = Duration::from_secs(1);
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            if let Err(refusal) = self.admit(headers, scope) {
+                return refusal;
+            }
+        }
+    }
+
+    /// Refuses a request that a process of another queue has passed on.
+    fn ensure_same_queue(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        let own_name = self.broker.shared_name.as_deref().map(str::trim);
+        match headers.get(QUEUE_HEADER) {
+            Some(name) if name.to_str().ok() != own_name => Err(Problem::new(
+                StatusCode::MISDIRECTED_REQUEST,
+                "the process at this address serves another queue",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the items of a claim to the queue.
+    async fn release(&self, reply: Reply) {
+        let Reply::Items(page) = reply else {
+            return;
+        };
+        let reports = page
+            .items
+            .iter()
+            .map(|item| Report::new(item, Outcome::Released));
+        // If this fails, the leases of the items end by themselves.
+        let _ = self.broker.ask(ask::Report(reports.collect())).await;
+    }
+
+    /// Lists the causes of failed items. The queue reads many items in parts, so that workers get their
+    /// answers in between.
+    async fn causes(&self) -> Result<CauseList> {
+        let start = Instant::now();
+        let mut counted = 0;
+        loop {
+            let list = self.broker.ask(ask::Causes).await?;
+            let is_complete = list.counted >= list.dead || list.counted == counted;
+            if is_complete || start.elapsed() > CAUSES_WITHIN {
+                return Ok(list);
+            }
+            counted = list.counted;
+        }
+    }
+
+    /// Lists the latest submissions, unfinished ones first.
+    async fn latest_runs(&self) -> Result<RunList> {
+        let mut submissions = Vec::new();
+        let mut after = None;
+        loop {
+            let part = self.broker.ask(ask::Runs(after)).await?;
+            submissions.extend(part.submissions);
+            submissions.sort_by_key(|it| {
+                let is_finished = !it.run.open && it.run.left == 0;
+                (is_finished, std::cmp::Reverse(it.run.created_ms))
+            });
+            submissions.truncate(RUNS_LISTED_MAX);
+
+            after = part.next;
+            if after.is_none() {
+                return Ok(RunList {
+                    submissions,
+                    next: None,
+                });
+            }
+        }
+    }
+
+    /// Compares all records with each other, and with the blobs in the store.
+    async fn check(&self) -> Result<Checked> {
+        let mut checked = self.broker.ask(ask::Check).await?;
+        // The blobs of an item with a damaged record are unknown.
+        if checked.problems.is_empty() {
+            let needed = self.broker.ask(ask::Blobs).await?;
+            for key in self.blobs.missing(needed).await? {
+                let problem =
+                    format!("the blob {key} is missing in the store, and an item needs it");
+                checked.problems.push(problem);
+            }
+        }
+        Ok(checked)
+    }
+
+    /// Removes items that ended long ago, and blobs of this queue that no item needs.
+    pub(crate) async fn collect(&self) -> Result<Collected> {
+        if self.blobs.has_to_remember() {
+            self.blobs.remember(self.broker.ask(ask::Blobs).await?);
+        }
+        let Changed { changed, .. } = self.broker.ask(ask::Forget(self.keep_ms)).await?;
+        // The time is read before the list of needed blobs, so blobs that are not on the list yet are newer.
+        let before = SystemTime::now() - BLOB_AGE;
+        let needed = self.broker.ask(ask::Blobs).await?;
+        let Removed { blobs, bytes } = self.blobs.sweep(&needed, before).await?;
+        if blobs > 0 {
+            tracing::info!(
+                target: LOG_TARGET,
+                blobs,
+                bytes,
+                "removed stored files (blobs) that no item needs"
+            );
+        }
+        Ok(Collected {
+            changed,
+            blobs,
+            bytes,
+        })
+    }
+
+    /// Lists blobs that no item needs, and removes nothing.
+    async fn leftovers(&self) -> Result<Leftovers> {
+        let before = SystemTime::now() - BLOB_AGE;
+        let needed = self.broker.ask(ask::Blobs).await?;
+        self.blobs.leftovers(&needed, before).await
+    }
+}
+
+/// Refuses requests with which a client could do harm that its rights or its intention do not cover.
+fn refuse_dangerous(request: &Request) -> Result<(), Problem> {
+    match request {
+        // A client that may submit files must not read all files of a worker.
+        Request::Submit(submission) if names_a_path(submission) => Err(Problem::unprocessable(
+            "a submitted file needs `text` or `blob`; `path` is not allowed, because it could name any \
+             file of a worker",
+        )),
+        // A forgotten field must not cancel all items.
+        Request::Cancel(choice) if choice.is_all() => Err(Problem::bad_request(
+            "no items chosen; expected ids, stage, run, state or error",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn names_a_path(submission: &Submission) -> bool {
+    let mut files = submission.items.iter().flat_map(|item| &item.files);
+    files.any(|file| matches!(file.content, Content::Path(_)))
+}
+
+/// Whether a request comes from the page that this queue serves. Browsers add `Origin` to requests that
+/// change something, also on the same site.
+fn is_from_own_page(headers: &HeaderMap) -> bool {
+    let text = |name| {
+        headers
+            .get(name)
+            .and_then(|value: &HeaderValue| value.to_str().ok())
+    };
+    // A reverse proxy may have changed `Host`. Scripts of other sites cannot set this header.
+    if text(header::HeaderName::from_static("sec-fetch-site")) == Some("same-origin") {
+        return true;
+    }
+    let origin = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
+    match (origin, text(header::HOST)) {
+        (Some((_, origin_host)), Some(host)) => origin_host.eq_ignore_ascii_case(host),
+        _ => false,
+    }
+}
+
+fn failed(error: &impl ToString) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+}
+
+/// The answer when the blob store has an error. Workers repeat a request only after status 503, so other errors,
+/// such as missing rights, must have another status.
+fn blob_problem(error: &anyhow::Error) -> Problem {
+    let detail = format!("{error:#}");
+    if error.is::<Unavailable>() {
+        return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
+    }
+    Problem::unprocessable(detail)
+}
+
+/// Serves all paths.
+pub(crate) fn router(api: &Arc<Api>) -> Router {
+    let mut router = Router::new()
+        .merge(page::router())
+        .route("/openapi.json", get(async || Json(openapi::description())))
+        .route("/v1/access", get(access))
+        .route("/v1/workers", get(workers))
+        .route("/v1/outcome", get(outcome))
+        .route("/v1/results", get(results::fetch))
+        .route("/v1/events", get(events))
+        .route("/v1/blobs/{*key}", get(fetch).put(store));
+    for call in CALLS {
+        let answer = async |State(api): State<Arc<Api>>,
+                            Extension(slot): Extension<Slot>,
+                            names: RawPathParams,
+                            Query(query): Query<Vec<(String, String)>>,
+                            headers: HeaderMap,
+                            body: Bytes| {
+            let name = names
+                .iter()
+                .next()
+                .map(|(_, name)| name.to_owned())
+                .unwrap_or_default();
+            // A worker may wait for a minute until there is an item.
+            let _waiting = (call.path == "/v1/claim").then(|| slot.wait_for_news());
+            api.call(call, &headers, &Received { name, query, body })
+                .await
+        };
+        router = router.route(call.path, on(call.filter(), answer));
+    }
+    router
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(map_response(with_common_headers))
+        .with_state(Arc::clone(api))
+}
+
+/// Adds the headers that all answers need.
+async fn with_common_headers(mut response: Response) -> Response {
+    let status = response.status();
+    let headers = response.headers_mut();
+    // A browser must not take a file for a web page because of its content.
+    let no_sniffing = HeaderValue::from_static("nosniff");
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, no_sniffing);
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        // The client's next connection may reach another process, which still has its Redis server.
+        headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    if status == StatusCode::UNAUTHORIZED {
+        // RFC 9110, 15.5.2: some clients send their token only after this header.
+        let challenge = HeaderValue::from_static("Bearer");
+        headers.insert(header::WWW_AUTHENTICATE, challenge);
+    }
+    response
+}
+
+async fn access(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<Access>, Problem> {
+    api.access(&headers).map(Json)
+}
+
+async fn workers(
+    State(api): State<Arc<Api>>,
+    headers: HeaderMap,
+) -> Result<Json<WorkerList>, Problem> {
+    api.admit(&headers, Scope::Submit)?;
+    let list = api.broker.workers().await;
+    list.map(Json).map_err(|error| failed(&error))
+}
+
+/// Waits until all files of `run --each` were processed, and sends the result.
+async fn outcome(
+    State(api): State<Arc<Api>>,
+    Extension(slot): Extension<Slot>,
+    headers: HeaderMap,
+) -> Result<Json<LastState>, Problem> {
+    api.admit(&headers, Scope::Submit)?;
+    let Some(mut outcome) = api.outcome.clone() else {
+        let detail = "this queue does not end; only `run --each` has an outcome";
+        return Err(Problem::new(StatusCode::NOT_FOUND, detail));
+    };
+
+    let waiting = slot.wait_for_news();
+    let result = match outcome.wait_for(Option::is_some).await {
+        Ok(result) => result.clone(),
+        Err(_) => None,
+    };
+    // From here on, the process waits until the answer was sent.
+    drop(waiting);
+    drop(outcome);
+    let Some(outcome) = result else {
+        return Err(failed(&"the run was stopped"));
+    };
+
+    let failures = api.causes().await.unwrap_or_default();
+    Ok(Json(LastState {
+        outcome,
+        stages: api.broker.statistics().status.stages,
+        failures,
+    }))
+}
+
+/// Sends the status after each change, at most four times a second.
+async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Response, Problem> {
+    const PAUSE: Duration = Duration::from_millis(250);
+    type Subscription = (Arc<Api>, HeaderMap, watch::Receiver<u64>);
+    api.admit(&headers, Scope::Submit)?;
+    let transactions = api.broker.transactions();
+    let next = async move |(api, headers, mut transactions): Subscription| {
+        // The transactions of another process are not announced here.
+        if !api.broker.is_elsewhere() {
+            transactions.changed().await.ok()?;
+        }
+        tokio::time::sleep(PAUSE).await;
+        // The token may have been revoked since the stream began.
+        api.admit(&headers, Scope::Submit).ok()?;
+        transactions.borrow_and_update();
+        let status = if api.broker.is_elsewhere() {
+            json!(api.broker.ask(ask::Status).await.ok()?)
+        } else {
+            json!(api.broker.statistics().status)
+        };
+        Some((
+            Ok::<_, std::convert::Infallible>(format!("data: {status}\n\n")),
+            (api, headers, transactions),
+        ))
+    };
+    let kind = [(header::CONTENT_TYPE, "text/event-stream")];
+    Ok((
+        kind,
+        Body::from_stream(stream::unfold((api, headers, transactions), next)),
+    )
+        .into_response())
+}
+
+async fn fetch(
+    State(api): State<Arc<Api>>,
+    Named(key): Named<String>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    api.admit(&headers, Scope::Submit)?;
+    let found = api.blobs.read(&key).await;
+    let found = found.map_err(|error| blob_problem(&error))?;
+    let absent = || Problem::new(StatusCode::NOT_FOUND, format!("there is no blob {key}"));
+    let (length, content) = found.ok_or_else(absent)?;
+    Ok(file_answer(length, Body::from_stream(content)))
+}
+
+/// The answer with a file of a user.
+fn file_answer(length: u64, content: Body) -> Response {
+    let headers = [
+        (header::CONTENT_LENGTH, length.to_string()),
+        // The file may be a web page. Its scripts must not use the queue.
+        (header::CONTENT_SECURITY_POLICY, "sandbox".to_owned()),
+    ];
+    (headers, content).into_response()
+}
+
+async fn store(
+    State(api): State<Arc<Api>>,
+    Named(key): Named<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, Problem> {
+    let scope = if key.starts_with(SUBMITTED) {
+        Scope::Submit
+    } else {
+        Scope::Work
+    };
+    api.admit(&headers, scope)?;
+    let mut content = body.into_data_stream();
+    let length = headers.get(header::CONTENT_LENGTH);
+    let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+
+    // A worker must not be able to change the results of others.
+    let stored = match api.blobs.read(&key).await.map(|blob| blob.is_some()) {
+        Ok(true) => Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("the blob {key} exists already, and blobs cannot be replaced; use another key"),
+        )),
+        Ok(false) => {
+            let written = api.blobs.write(&key, length, &mut content).await;
+            written.map_err(|error| blob_problem(&error))
+        }
+        Err(error) => Err(blob_problem(&error)),
+    };
+    if stored.is_err() {
+        // Clients read the answer only after they have sent the whole body.
+        while content.try_next().await.is_ok_and(|chunk| chunk.is_some()) {}
+    }
+    stored.map(|()| StatusCode::CREATED)
+}

@@ -1,0 +1,32 @@
+//! Leaves members out of an answer unless the client has asked for them.
+//!
+//! Workers and commands of the first version refuse a whole list of items if a failed attempt has a member that they
+//! do not know. Clients ask with a header, because queues of earlier versions refuse unknown members and parameters.
+//! The old commands send no `User-Agent`. Scripts send one, so their lists keep all members.
+
+use axum::http::HeaderMap;
+use axum::http::header::USER_AGENT;
+use queue::Reply;
+
+use crate::protocol::calls::{INCLUDE_HEADER, USAGE};
+
+/// Removes the optional members that the client of a request may refuse.
+pub(super) fn keep_requested(mut reply: Reply, headers: &HeaderMap, is_claim: bool) -> Reply {
+    let is_script = !is_claim && headers.contains_key(USER_AGENT);
+    if let Reply::Items(page) = &mut reply
+        && !is_script
+        && !is_requested(USAGE, headers)
+    {
+        for attempt in page.items.iter_mut().flat_map(|item| &mut item.attempts) {
+            attempt.usage = None;
+        }
+    }
+    reply
+}
+
+pub(super) fn is_requested(member: &str, headers: &HeaderMap) -> bool {
+    let values = headers.get_all(INCLUDE_HEADER).iter();
+    let lists = values.filter_map(|value| value.to_str().ok());
+    let mut names = lists.flat_map(|list| list.split(','));
+    names.any(|name| name.trim() == member)
+}

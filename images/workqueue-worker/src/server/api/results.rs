@@ -1,0 +1,100 @@
+//! Serves the results that stages have published to folders, if this machine has these folders.
+
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use management::Problem;
+use queue::name::decoded;
+use queue::{Content, File, ask};
+use serde::Deserialize;
+
+use super::{Api, failed, file_answer};
+use crate::protocol::answer::unless_refused;
+use crate::protocol::tokens::Scope;
+use crate::storage::blobs::chunks;
+
+/// Chooses a result.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ResultQuery {
+    /// Id of the item.
+    item: String,
+    /// Name of the output file.
+    name: String,
+}
+
+/// Sends the content of a published file.
+pub(super) async fn fetch(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<ResultQuery>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    api.admit(&headers, Scope::Submit)?;
+    let absent = |detail: String| Problem::new(StatusCode::NOT_FOUND, detail);
+
+    let reply = api.broker.ask(ask::Item(query.item.clone())).await;
+    let Some(item) = unless_refused(reply).map_err(|error| failed(&error))? else {
+        return Err(absent(format!("there is no item {}", query.item)));
+    };
+    let Some(File { content, .. }) = item.outputs.iter().find(|file| file.name == query.name)
+    else {
+        return Err(absent(format!("the item has no result {}", query.name)));
+    };
+    let Content::Path(path) = content else {
+        return Err(absent(format!(
+            "the result {} was not published to a folder; the item has its text or the key of its blob",
+            query.name
+        )));
+    };
+
+    if crate::storage::bucket::is_url(path) {
+        return Err(absent(format!(
+            "the result is in a bucket; download it from {path}"
+        )));
+    }
+    let published = published_file(&api, &item.stage, path).await?;
+    let Some(path) = published else {
+        return Err(absent(format!(
+            "the file {path} is not on the machine of the queue, or outside of the folder `publish` \
+             of its stage"
+        )));
+    };
+    let file = tokio::fs::File::open(&path).await;
+    let file = file.map_err(|error| failed(&format!("opening {}: {error}", path.display())))?;
+    let length = file.metadata().await.map_err(|error| failed(&error))?.len();
+    Ok(file_answer(length, Body::from_stream(chunks(file))))
+}
+
+/// Returns the real path of a file if it is in the folder to which the stage publishes. Workers report
+/// the paths of results, and a worker must not be able to name any other file of this machine.
+async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<PathBuf>, Problem> {
+    let reply = api.broker.ask(ask::Pipeline).await;
+    let Some(pipeline) = unless_refused(reply).map_err(|error| failed(&error))? else {
+        return Ok(None);
+    };
+    let stage = pipeline.index(stage).map(|index| &pipeline.stages[index]);
+    let run = stage.and_then(|stage| stage.run.as_ref());
+    let Some(folder) = run.and_then(|run| run.publish.as_deref()) else {
+        return Ok(None);
+    };
+
+    let [folder, path] =
+        [folder, path].map(|path| PathBuf::from(OsString::from_vec(decoded(path))));
+    let real_paths = async {
+        let folder = tokio::fs::canonicalize(folder).await?;
+        let path = tokio::fs::canonicalize(path).await?;
+        let is_file = tokio::fs::metadata(&path).await?.is_file();
+        std::io::Result::Ok((is_file && path.starts_with(folder)).then_some(path))
+    };
+    match real_paths.await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map_err(|error| failed(&error)),
+    }
+}

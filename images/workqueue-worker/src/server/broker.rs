@@ -1,0 +1,261 @@
+//! The way to the thread that owns the queue. Other threads send it requests, and get answers.
+//!
+//! `thread` handles the requests. If the queue is on Redis and another process serves it, `forward` sends them there.
+
+mod forward;
+mod latencies;
+mod owner_link;
+mod thread;
+mod workers;
+
+use std::io::{self, PipeWriter, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Result;
+use management::{Handle, NamedMutex, lock};
+use queue::ask::Ask;
+use queue::pipeline::Pipeline;
+use queue::{Counters, Reply, Request, Status};
+use tokio::sync::{oneshot, watch};
+
+use self::latencies::Latencies;
+use self::owner_link::OwnerLink;
+use self::thread::QueueThread;
+use self::workers::WaitingWorkers;
+pub(crate) use self::workers::WorkerList;
+use crate::protocol::answer::{Answer, Pending, ReplyTo, Unavailable};
+use crate::protocol::tokens::Tokens;
+use queue_store::QueueStore;
+use queue_store::redis::Differences;
+
+/// Longest wait for the end of the thread.
+const ENDED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Sends requests to the queue. All clones use the same queue.
+#[derive(Clone)]
+pub(crate) struct Broker {
+    messages: Sender<Message>,
+    latest: Arc<Latest>,
+    /// See [`QueueStore::shared_name`].
+    pub(crate) shared_name: Option<Arc<str>>,
+    /// Runs the requests to another process.
+    runtime: tokio::runtime::Handle,
+}
+
+/// The numbers of the queue after its latest transaction in this process.
+#[derive(Clone, Default)]
+pub(crate) struct Statistics {
+    pub(crate) status: Status,
+    pub(crate) counters: Counters,
+    pub(crate) latencies: Latencies,
+    /// Confirmed transactions that the Redis server has lost.
+    pub(crate) lost_transactions: u64,
+    /// How the settings of this process differ from those with which a queue on Redis is served.
+    pub(crate) differences: Vec<String>,
+}
+
+/// The state after the latest transaction. Other threads read it here without waiting for the queue.
+struct Latest {
+    service: watch::Sender<Service>,
+    statistics: NamedMutex<Statistics>,
+    differences: Arc<Mutex<Differences>>,
+    /// Number of transactions. Each one wakes the receivers.
+    transactions: watch::Sender<u64>,
+    /// Whether the process is paused, so that workers get no items.
+    is_paused: AtomicBool,
+    /// Whether the process ends, so that the store must not wait for a Redis server.
+    is_ending: Arc<AtomicBool>,
+}
+
+/// Where requests are answered.
+#[derive(Clone)]
+enum Service {
+    /// This process serves the queue.
+    Here,
+    /// Another process serves the queue, and this link leads to it.
+    Elsewhere(Arc<OwnerLink>),
+    /// The queue cannot be used, for this reason.
+    Failed(String),
+}
+
+type AnswerSender = oneshot::Sender<Result<Reply, Unavailable>>;
+
+/// A message from another thread to the thread of the queue.
+enum Message {
+    Ask(PendingRequest),
+    Export(PendingExport),
+    /// An operator asks which workers wait for an item.
+    WaitingWorkers(oneshot::Sender<WaitingWorkers>),
+    /// The thread must end. It drops the sender then.
+    End(Sender<()>),
+}
+
+struct PendingRequest {
+    request: Request,
+    answer: AnswerSender,
+}
+
+/// A request to write all records.
+struct PendingExport {
+    output: PipeWriter,
+    /// Whether all later requests are refused, so that no confirmed change is missing in the output.
+    is_last: bool,
+    result: Sender<Result<()>>,
+}
+
+// === impl Broker ===
+
+impl Broker {
+    /// Opens the queue with these records, and starts its thread. Requests to another process that serves the queue
+    /// carry one of the `tokens`.
+    pub(crate) fn start(
+        store: QueueStore,
+        pipeline: Pipeline,
+        tokens: &Tokens,
+        handle: &Handle,
+    ) -> Result<Self> {
+        let (sender, receiver) = channel();
+        let broker = Self {
+            messages: sender,
+            latest: Arc::new(Latest {
+                service: watch::Sender::new(Service::Here),
+                statistics: NamedMutex::new("queue figures", Statistics::default()),
+                differences: store.differences(),
+                transactions: watch::Sender::new(0),
+                is_paused: AtomicBool::new(false),
+                is_ending: store.ending_flag(),
+            }),
+            shared_name: store.shared_name().map(Arc::from),
+            runtime: tokio::runtime::Handle::current(),
+        };
+        let thread = QueueThread::open(store, pipeline, &broker, receiver, tokens, handle)?;
+        handle.spawn_thread("queue", move || thread.run())?;
+        Ok(broker)
+    }
+
+    /// Sends a request, and waits for the reply. The changes are on the disk then.
+    pub(crate) async fn ask<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        Pending::send(request, |request| self.send(request))
+            .reply()
+            .await
+    }
+
+    /// Does the same as [`Broker::ask`], in a thread that may block.
+    pub(crate) fn ask_blocking<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        Pending::send(request, |request| self.send(request)).blocking_reply()
+    }
+
+    /// Does the same as [`Broker::ask`] for a client's request of any type.
+    pub(crate) async fn relay(&self, request: Request) -> Result<Reply, Unavailable> {
+        let answer = self.send(request).await;
+        answer.unwrap_or_else(|_| Err(Unavailable::ending()))
+    }
+
+    /// Sends a request, and returns a receiver for the answer.
+    pub(crate) fn send(&self, request: Request) -> Answer {
+        let (answer, receiver) = oneshot::channel();
+        // Each process has its own configuration, which it needs when it takes over.
+        let is_reload = matches!(request, Request::Adopt(_));
+        let pending = PendingRequest { request, answer };
+        if self.is_elsewhere() && !is_reload {
+            self.runtime.spawn(self.clone().forward(pending));
+        } else {
+            self.send_to_thread(pending);
+        }
+        receiver
+    }
+
+    fn send_to_thread(&self, pending: PendingRequest) {
+        // If the thread has ended, the receiver of the answer returns an error.
+        let _ = self.messages.send(Message::Ask(pending));
+    }
+
+    /// Stops giving items to workers, or continues. All other requests are answered as usual.
+    pub(crate) fn pause(&self, is_paused: bool) {
+        self.latest.is_paused.store(is_paused, Ordering::Relaxed);
+        if !is_paused {
+            // Any request starts a transaction, in which the waiting workers get their items.
+            drop(self.send(Request::Status));
+        }
+    }
+
+    /// Writes all records as `export` does. Other requests wait meanwhile, so the records fit together. With `is_last`,
+    /// they are refused afterwards.
+    pub(crate) fn export(&self, to: &mut dyn Write, is_last: bool) -> Result<()> {
+        let (mut records, output) = io::pipe()?;
+        let (result, receiver) = channel();
+        let sent = self.messages.send(Message::Export(PendingExport {
+            output,
+            is_last,
+            result,
+        }));
+        sent.map_err(|_| Unavailable::ending())?;
+
+        io::copy(&mut records, to)?;
+        receiver.recv().map_err(|_| Unavailable::ending())?
+    }
+
+    /// Closes the queue, so that another process can open it at once. All requests must have been answered.
+    pub(crate) fn end(&self) {
+        self.latest.is_ending.store(true, Ordering::Relaxed);
+        let (ended, receiver) = channel();
+        if self.messages.send(Message::End(ended)).is_ok() {
+            // Nothing is ever sent. The thread has ended when the sender is gone.
+            let _ = receiver.recv_timeout(ENDED_WITHIN);
+        }
+    }
+
+    /// Whether another process serves the queue, and gets all requests.
+    pub(crate) fn is_elsewhere(&self) -> bool {
+        matches!(*self.latest.service.borrow(), Service::Elsewhere(_))
+    }
+
+    /// Why the queue cannot be used. `None` if it can.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.latest.error()
+    }
+
+    /// Why requests cannot be passed on to the process that serves the queue.
+    pub(crate) fn forwarding_error(&self) -> Option<String> {
+        self.latest.owner_link()?.problem()
+    }
+
+    /// Why the queue does not run the pipeline that this process has loaded.
+    pub(crate) fn pipeline_difference(&self) -> Option<String> {
+        lock(&self.latest.differences).pipeline.clone()
+    }
+
+    /// The numbers after the latest transaction. The status is empty while another process serves the queue.
+    pub(crate) fn statistics(&self) -> Statistics {
+        let mut statistics = self.latest.statistics.lock().clone();
+        let differences = lock(&self.latest.differences);
+        statistics.differences = differences.all().map(str::to_owned).collect();
+        statistics
+    }
+
+    /// Returns a receiver that is woken by each transaction.
+    pub(crate) fn transactions(&self) -> watch::Receiver<u64> {
+        self.latest.transactions.subscribe()
+    }
+}
+
+// === impl Latest ===
+
+impl Latest {
+    fn error(&self) -> Option<String> {
+        match &*self.service.borrow() {
+            Service::Failed(reason) => Some(reason.clone()),
+            Service::Here | Service::Elsewhere(_) => None,
+        }
+    }
+
+    fn owner_link(&self) -> Option<Arc<OwnerLink>> {
+        match &*self.service.borrow() {
+            Service::Elsewhere(link) => Some(Arc::clone(link)),
+            Service::Here | Service::Failed(_) => None,
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Passes requests on to the process that serves a queue on Redis.
+
+use std::time::{Duration, Instant};
+
+use http_client::Error;
+use queue::{Outcome, Reply, Report, Request};
+
+use super::owner_link::WRONG_ADDRESS;
+use super::{Broker, PendingRequest, Service};
+use crate::client::{Client, may_be_repeated};
+use crate::protocol::answer::Unavailable;
+
+/// How long a request waits if the owner refuses connections. After a crash, its lease ends in this time.
+const TAKEN_OVER_WITHIN: Duration = Duration::from_secs(15);
+/// Pause before a request is sent again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+impl Broker {
+    /// Sends a request to the owner of the queue. If the owner has ended, the request waits for the next one, which
+    /// may be this process.
+    pub(super) async fn forward(self, mut pending: PendingRequest) {
+        let deadline = Instant::now() + TAKEN_OVER_WITHIN;
+        // A worker that has gone must not get items.
+        let is_claim = matches!(pending.request, Request::Claim(_));
+        let mut services = self.latest.service.subscribe();
+        loop {
+            let service = services.borrow_and_update().clone();
+            let Service::Elsewhere(owner) = service else {
+                return self.send_to_thread(pending);
+            };
+
+            let result = tokio::select! {
+                biased;
+                result = owner.call(pending.request.clone()) => result,
+                () = pending.answer.closed(), if is_claim => return,
+                // A process that hangs, or whose machine is gone, would never answer.
+                _ = services.changed() => {
+                    if may_be_repeated(&pending.request) {
+                        continue;
+                    }
+                    Err(Error::Lost("another process has taken its place".to_owned()))
+                }
+            };
+            if matches!(result, Err(Error::NotSent(_))) && Instant::now() < deadline {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+
+            let result = result.map_err(|error| unreachable(&owner.client, &error));
+            if let Err(Ok(reply)) = pending.answer.send(result)
+                && is_claim
+            {
+                release(&owner.client, reply).await;
+            }
+            return;
+        }
+    }
+}
+
+fn unreachable(owner: &Client, error: &Error) -> Unavailable {
+    let Unavailable(reason) = owner.unavailable(error);
+    let remedy = match error {
+        Error::NotSent(_) => WRONG_ADDRESS,
+        Error::Lost(_) => "",
+    };
+    Unavailable(format!(
+        "passing the request on to the process that serves it failed: {reason}{remedy}"
+    ))
+}
+
+/// Returns items to the queue whose worker has disconnected before it got them.
+async fn release(owner: &Client, reply: Reply) {
+    let Reply::Items(page) = reply else {
+        return;
+    };
+    let items = page.items.iter();
+    let reports = items.map(|item| Report::new(item, Outcome::Released));
+    // If this fails, the leases of the items end by themselves.
+    let _ = owner.call(Request::Report(reports.collect())).await;
+}

@@ -1,0 +1,83 @@
+//! Lists the workers of the queue: those that have items, and those that wait for one.
+//!
+//! The queue keeps no register of workers, which each claim would have to update. The list is made on request.
+
+use std::collections::BTreeMap;
+
+use queue::{Choice, State, ask};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::sync::oneshot;
+
+use super::{Broker, Message};
+use crate::protocol::answer::AskError;
+
+/// Running items that are read with one request. Workers get their answers between two requests.
+const ITEMS_PER_REQUEST: u64 = 200;
+/// Most requests for one list.
+const REQUESTS_MAX: usize = 5;
+
+/// The workers of the queue.
+#[derive(Default, JsonSchema, Serialize)]
+pub(crate) struct WorkerList {
+    /// The workers, in the order of their names.
+    pub(crate) workers: Vec<WorkerEntry>,
+    /// False if workers may be missing: more than 1000 items are running, or another process serves the queue and has
+    /// the idle workers.
+    pub(crate) complete: bool,
+}
+
+/// A worker that has items, or waits for one.
+#[derive(Default, JsonSchema, Serialize)]
+pub(crate) struct WorkerEntry {
+    /// Name of the worker, as its own `ctl status` shows it.
+    pub(crate) name: String,
+    /// Number of items that the worker has, for each stage.
+    pub(crate) running: BTreeMap<String, u64>,
+    /// Number of further items that the worker waits for.
+    pub(crate) free: u64,
+}
+
+/// The name of each waiting worker, with the number of items that it would take.
+pub(super) type WaitingWorkers = Vec<(String, u64)>;
+
+impl Broker {
+    /// Lists the workers.
+    pub(crate) async fn workers(&self) -> Result<WorkerList, AskError> {
+        let mut workers: BTreeMap<String, WorkerEntry> = BTreeMap::new();
+        let (sender, waiting) = oneshot::channel();
+        // If the thread has ended, the receiver returns an error.
+        let _ = self.messages.send(Message::WaitingWorkers(sender));
+        for (name, free) in waiting.await.map_err(|_| AskError::Ending)? {
+            workers.entry(name).or_default().free = free;
+        }
+
+        let mut after = None;
+        for _ in 0..REQUESTS_MAX {
+            let choice = Choice {
+                state: Some(State::Leased),
+                limit: Some(ITEMS_PER_REQUEST),
+                brief: Some(true),
+                after,
+                ..Choice::default()
+            };
+            let page = self.ask(ask::List(choice)).await?;
+            for item in page.items {
+                let worker = workers.entry(item.worker).or_default();
+                *worker.running.entry(item.stage).or_default() += 1;
+            }
+            after = page.next;
+            if after.is_none() {
+                break;
+            }
+        }
+
+        let named = workers
+            .into_iter()
+            .map(|(name, entry)| WorkerEntry { name, ..entry });
+        Ok(WorkerList {
+            workers: named.collect(),
+            complete: after.is_none() && !self.is_elsewhere(),
+        })
+    }
+}

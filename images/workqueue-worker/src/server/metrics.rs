@@ -1,0 +1,141 @@
+//! The image's own metrics.
+
+use management::{Chart, Families, Metric};
+use queue::{StageStatus, State};
+
+use crate::server::broker::Statistics;
+
+/// The charts on the admin port of a process that has a queue.
+pub(crate) const QUEUE_CHARTS: &[Chart] = &[
+    Chart::new("Items done", "workqueue_worker_done_total"),
+    Chart::new("Items ready or running", "workqueue_worker_demand_items"),
+];
+
+/// The charts of a queue that are red while attempts fail.
+pub(crate) const QUEUE_TROUBLE_CHARTS: &[Chart] = &[
+    Chart::new("Failed attempts", "workqueue_worker_failures_total"),
+    Chart::new("Expired leases", "workqueue_worker_leases_lost_total"),
+];
+
+/// The charts on the admin port of a process that uses the queue of another one.
+pub(crate) const CLIENT_CHARTS: &[Chart] = &[
+    Chart::new("Messages to and from the queue", "net_messages_total"),
+    Chart::new("Traffic with the queue", "net_bytes_total"),
+];
+
+/// The charts of such a process that are red while its requests fail.
+pub(crate) const CLIENT_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+    "Failed requests to the queue",
+    "net_errors_total",
+)];
+
+/// Adds the current values of all metrics.
+pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
+    let Statistics {
+        status, counters, ..
+    } = statistics;
+    let items = status.stages.iter().flat_map(|stage| {
+        let sample = |(state, count): (&State, &u64)| {
+            ([stage.name.clone(), state.as_str().to_owned()], *count)
+        };
+        stage.items.iter().map(sample).collect::<Vec<_>>()
+    });
+    families.gauges(
+        "workqueue_worker_items",
+        &["stage", "state"],
+        "Items by state: ready (can start), leased (running), delayed (waits for a time, such as \
+         the next attempt), held (waits for an item with the same key), done, dead (given up) or \
+         cancelled",
+        items,
+    );
+    let waited = status.stages.iter().map(|stage| {
+        (
+            [stage.name.clone()],
+            std::time::Duration::from_millis(stage.waited_ms).as_secs_f64(),
+        )
+    });
+    let help = "How long the next item of the stage has been ready to start. 0 if no item is ready";
+    families.gauges("workqueue_worker_waited_seconds", &["stage"], help, waited);
+    let paused = status
+        .stages
+        .iter()
+        .map(|stage| ([stage.name.clone()], stage.paused.is_some()));
+    families.gauges(
+        "workqueue_worker_paused",
+        &["stage"],
+        "1 if the stage is paused and starts no items, otherwise 0. A stage pauses itself if its command cannot be run",
+        paused,
+    );
+    let demand = status
+        .stages
+        .iter()
+        .map(|stage| ([stage.name.clone()], demand(stage)));
+    let help = "Items that are running or could start now. An autoscaler divides this by the --jobs of a \
+                worker to get the number of workers";
+    families.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
+    families.histograms(
+        "workqueue_worker_wait_duration_seconds",
+        &["stage"],
+        "Time for which an item was ready until a worker took it, for each attempt",
+        statistics.latencies.waits(),
+    );
+    families.histograms(
+        "workqueue_worker_run_duration_seconds",
+        &["stage"],
+        "Time from the start of an attempt until its worker reported success or failure",
+        statistics.latencies.runs(),
+    );
+    families.counter(
+        "workqueue_worker_done_total",
+        "Items that succeeded, with their outputs saved",
+        counters.done,
+    );
+    families.counter(
+        "workqueue_worker_failures_total",
+        "Attempts that failed, including crashes, expired leases and those that are tried again",
+        counters.failed,
+    );
+    let help = "Leases that expired because the worker did not renew them, for example after a \
+                crash. The item is tried again, up to `retry.crashes` times";
+    families.counter("workqueue_worker_leases_lost_total", help, counters.lost);
+    let help = "Results that were rejected because the lease of the item had expired or the item \
+                was cancelled";
+    families.counter("workqueue_worker_fenced_total", help, counters.fenced);
+    families.counter(
+        "workqueue_worker_transactions_lost_total",
+        "Confirmed changes of the queue that the Redis server lost in a restart or failover",
+        statistics.lost_transactions,
+    );
+}
+
+/// Adds the metrics that tell about a queue on Redis. For a queue in files, they are 0.
+pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families: &mut Families) {
+    families.gauge(
+        "workqueue_worker_differing_settings",
+        "Settings of this process, such as the pipeline, that differ from those in use by the queue on Redis",
+        statistics.differences.len() as u64,
+    );
+    families.gauge(
+        "workqueue_worker_kept_copies",
+        "Files in --state with a copy of the queue whose changes the Redis server has lost. Import or remove them",
+        kept_copies as u64,
+    );
+}
+
+/// Number of items of a stage that need a worker now.
+fn demand(stage: &StageStatus) -> u64 {
+    let count = |state| stage.items.get(&state).copied().unwrap_or(0);
+    match stage.paused {
+        Some(_) => count(State::Leased),
+        None => count(State::Leased) + count(State::Ready),
+    }
+}
+
+/// Names and help texts of all metrics, for the README.
+#[must_use]
+pub(crate) fn declared() -> Vec<Metric> {
+    let mut families = Families::default();
+    read(&Statistics::default(), &mut families);
+    read_shared(&Statistics::default(), 0, &mut families);
+    families.declared()
+}

@@ -1,0 +1,247 @@
+//! The thread that delivers notifications. It never delays the queue: failed deliveries are repeated later.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use queue::ask::Ask;
+use queue::notify::{Event, EventKind, Notify, Target};
+use queue::{Events, Request, ask};
+use reqwest::Url;
+use retry_policy::RetryPolicy;
+use tracing::{info, warn};
+
+use crate::protocol::answer::{Answer, Pending, ReplyTo};
+use crate::worker::exec::{Ended, ExecTarget, Log, Stop, Task};
+
+const LOG_TARGET: &str = "workqueue_worker::notify::deliver";
+/// Longest time for a command or a webhook.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Time from `SIGTERM` to `SIGKILL` for a command.
+const GRACE: Duration = Duration::from_secs(2);
+/// Pauses after failed deliveries.
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_secs(1),
+    pause_max: Duration::from_mins(5),
+};
+/// How often a command that waits for the end of its items tries to send the notification.
+const TRIES: u32 = 3;
+/// How many bytes of a command's output are logged if it fails.
+const LOG_BYTES: usize = 1024;
+
+/// Sends a request to the queue.
+type SendRequest = Box<dyn Fn(Request) -> Answer + Send>;
+
+/// Delivers the events of a queue.
+pub(crate) struct Notifier {
+    send: SendRequest,
+    runtime: tokio::runtime::Handle,
+    /// Receivers that have failed, by the kind of their events.
+    failing: BTreeMap<EventKind, Failing>,
+}
+
+struct Failing {
+    failures: u32,
+    retry_at: Instant,
+}
+
+// === impl Notifier ===
+
+impl Notifier {
+    pub(crate) fn new(send: SendRequest, runtime: tokio::runtime::Handle) -> Self {
+        Self {
+            send,
+            runtime,
+            failing: BTreeMap::new(),
+        }
+    }
+
+    /// Delivers events until the queue ends. `news` says that there are events.
+    pub(crate) fn run(mut self, news: &Receiver<()>) {
+        loop {
+            let retries = self.failing.values().map(|failing| failing.retry_at);
+            let received = match retries.min() {
+                Some(at) => news.recv_timeout(at.saturating_duration_since(Instant::now())),
+                None => news.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            };
+            if received == Err(RecvTimeoutError::Disconnected) {
+                return;
+            }
+            // One look at the events answers all news that have come.
+            while news.try_recv().is_ok() {}
+            while self.deliver_some() {}
+        }
+    }
+
+    /// Delivers the next events. Returns whether there may be more to deliver now.
+    fn deliver_some(&mut self) -> bool {
+        let Ok(Events { notify, events }) = self.ask(ask::Events) else {
+            return false;
+        };
+        let mut delivered = Vec::new();
+        for (number, event) in events {
+            let kind = event.event;
+            let failing = self.failing.get(&kind);
+            if failing.is_some_and(|failing| failing.retry_at > Instant::now()) {
+                continue;
+            }
+            match self.deliver(&notify, &event) {
+                Ok(()) => {
+                    if self.failing.remove(&kind).is_some() {
+                        info!(target: LOG_TARGET, event = name(kind), "notifications are delivered again");
+                    }
+                    delivered.push(number);
+                }
+                Err(error) => self.postpone(kind, &error),
+            }
+        }
+        let has_delivered = !delivered.is_empty();
+        if has_delivered {
+            // If the queue does not get this request, the events are delivered again.
+            let _ = self.ask(ask::Delivered(delivered));
+        }
+        has_delivered
+    }
+
+    fn ask<A: Ask>(&self, request: A) -> ReplyTo<A> {
+        Pending::send(request, &self.send).blocking_reply()
+    }
+
+    fn postpone(&mut self, kind: EventKind, error: &anyhow::Error) {
+        let failures = self.failing.get(&kind).map_or(0, |it| it.failures);
+        if failures == 0 {
+            warn!(
+                target: LOG_TARGET,
+                event = name(kind),
+                error = format!("{error:#}"),
+                "sending a notification failed; trying again until it succeeds"
+            );
+        }
+        let failing = Failing {
+            failures: failures + 1,
+            retry_at: Instant::now() + RETRY.pause(failures),
+        };
+        self.failing.insert(kind, failing);
+    }
+
+    fn deliver(&self, notify: &Notify, event: &Event) -> Result<()> {
+        match notify.target(event.event) {
+            // The receiver was removed from the configuration.
+            None => Ok(()),
+            Some(target) => self.runtime.block_on(send(target, event)),
+        }
+    }
+}
+
+/// Sends a notification for a process that is about to end. After a failure, there are two more attempts.
+///
+/// # Errors
+/// All attempts have failed. This is the error of the last one.
+pub(crate) async fn send_with_retries(target: &Target, event: &Event) -> Result<()> {
+    let mut backoff = RETRY.backoff();
+    for _ in 1..TRIES {
+        if send(target, event).await.is_ok() {
+            return Ok(());
+        }
+        tokio::time::sleep(backoff.next_pause()).await;
+    }
+    send(target, event).await
+}
+
+async fn send(target: &Target, event: &Event) -> Result<()> {
+    match target {
+        Target::Webhook(url) => post(url, event).await,
+        Target::Command(command) => {
+            let command = command.clone();
+            let event = event.clone();
+            let running = tokio::task::spawn_blocking(move || run_command(&command, &event));
+            running.await?
+        }
+    }
+}
+
+async fn post(url: &str, event: &Event) -> Result<()> {
+    let url: Url = url.parse()?;
+    let client = http_client::build(http_client::builder(&[url.as_str()]).timeout(TIMEOUT))?;
+    let answer = client.post(url.clone()).json(event).send().await;
+    // The path of a webhook often is its secret.
+    let host = url.host_str().unwrap_or_default();
+    let answer = answer.map_err(|error| http_client::Error::from(error.without_url()));
+    let answer = answer.with_context(|| format!("the webhook at {host} cannot be reached"))?;
+    let status = answer.status();
+    if !status.is_success() {
+        bail!("the webhook at {host} answered {status}");
+    }
+    Ok(())
+}
+
+/// Runs a command that gets the event in environment variables, where no text can become a command.
+fn run_command(command: &[String], event: &Event) -> Result<()> {
+    let program = command.first().cloned().unwrap_or_default();
+    let task = Task {
+        command: command.iter().map(OsString::from).collect(),
+        env: variables(event),
+        stdin: None,
+        stdout: None,
+        timeout: Some(TIMEOUT),
+        grace: GRACE,
+    };
+    let mut log = Log::default();
+    let ended = task
+        .run(&ExecTarget::Here, &*Stop::new()?, &mut log)
+        .with_context(|| format!("the worker could not run the notification command {program}; check its limits of processes and open files"))?;
+    match ended {
+        Ended::Exit(0) => Ok(()),
+        Ended::Exit(code) => {
+            let output = log.end(LOG_BYTES);
+            bail!(
+                "the notification command {program} ended with exit code {code}: {}",
+                output.trim()
+            )
+        }
+        Ended::TimedOut => bail!(
+            "the notification command {program} was stopped at its time limit of {} s",
+            TIMEOUT.as_secs()
+        ),
+        Ended::OutOfMemory => {
+            bail!("the notification command {program} was killed, because the memory was full")
+        }
+        Ended::Away(reason) | Ended::Refused(reason, _) => {
+            bail!("the notification command {program} failed: {reason}")
+        }
+        Ended::Lost | Ended::Stopped => {
+            bail!("internal error: the notification command {program} ended without an exit code")
+        }
+    }
+}
+
+/// The name of a kind of event, as the configuration has it.
+fn name(kind: EventKind) -> &'static str {
+    match kind {
+        EventKind::Submission => "submission",
+        EventKind::Dead => "dead",
+    }
+}
+
+fn variables(event: &Event) -> Vec<(String, OsString)> {
+    let kind = name(event.event);
+    let variables = [
+        ("WQ_EVENT", kind.to_owned()),
+        ("WQ_TEXT", event.text.clone()),
+        ("WQ_RUN", event.run.clone()),
+        ("WQ_DONE", event.done.to_string()),
+        ("WQ_DEAD", event.dead.to_string()),
+        ("WQ_CANCELLED", event.cancelled.to_string()),
+        ("WQ_ITEM_ID", event.item.clone()),
+        ("WQ_STAGE", event.stage.clone()),
+        ("WQ_NAME", event.name.clone()),
+        ("WQ_CAUSE", event.cause.clone()),
+    ];
+    let variables = variables.into_iter().map(|(name, value)| {
+        // A variable cannot have a zero byte.
+        (name.to_owned(), value.replace('\0', "\u{fffd}").into())
+    });
+    variables.collect()
+}

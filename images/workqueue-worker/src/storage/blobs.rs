@@ -1,0 +1,522 @@
+//! Stores blobs in an object store or a folder. Blobs are files that are too large for the record of an item.
+//!
+//! Other programs may use the same bucket or folder. So each queue has a folder of its own below the configured
+//! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. There is one exception: earlier versions wrote
+//! directly below the URL. Such a blob is removed if a record of the queue has named it.
+
+mod failure;
+mod home;
+mod place;
+mod upload;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result};
+use axum::body::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use management::lock;
+use object_storage::{StoreConfig, object_below};
+use object_store::path::Path as Key;
+use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
+use queue::records::Records;
+use queue::{Leftover, Leftovers};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::runtime::Handle;
+
+use self::failure::{explained, was_silent};
+use self::home::{Home, is_named_by_queue};
+pub(crate) use self::place::place;
+pub(crate) use self::upload::upload;
+use crate::protocol::answer::Unavailable;
+use queue_store::QueueStore;
+use queue_store::redis::Differences;
+
+const LOG_TARGET: &str = "workqueue_worker::blobs";
+/// Files are read in pieces of this size.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// How often a request is sent to a store that is not available.
+pub(crate) const TRIES: u32 = 6;
+/// Pause after the first failed request. Each further pause is longer by the same time.
+pub(crate) const RETRY: Duration = Duration::from_millis(200);
+
+/// Folder below the configured URL that has a folder for each queue.
+const QUEUES_FOLDER: &str = "workqueue-blobs";
+/// How many requests for single objects are sent at the same time.
+const LOOKUPS_MAX: usize = 16;
+/// Longest list of objects in one answer.
+const LISTED_MAX: usize = 10_000;
+
+/// The blobs of one queue.
+#[derive(Clone)]
+pub(crate) struct Blobs {
+    store: Arc<dyn ObjectStore>,
+    /// The folder of the configured URL. Other programs may have objects there as well.
+    shared: Key,
+    /// Changes if the whole queue on Redis is replaced by another one.
+    queue_folder: Arc<Mutex<QueueFolder>>,
+    /// Tells whether the process that serves the queue has another store.
+    differences: Arc<Mutex<Differences>>,
+    runtime: Handle,
+}
+
+/// Where in the store the blobs of a queue are.
+#[derive(Default)]
+struct QueueFolder {
+    /// The folder below [`Blobs::shared`] in which only this queue writes.
+    own: Key,
+    /// Blobs of an earlier version, if it has served this queue.
+    earlier: Option<Arc<Earlier>>,
+}
+
+/// Blobs that an earlier version has stored directly below the configured URL.
+struct Earlier {
+    /// When the earlier version was replaced. Objects that are newer belong to other programs.
+    until: SystemTime,
+    /// Whether the configuration still names the same store. Another store has no blobs of this queue.
+    is_same_store: bool,
+    /// Keys that records named when blobs were last removed. `None` before the first removal.
+    named: Mutex<Option<BTreeSet<String>>>,
+}
+
+/// Number and total size of the blobs that were removed from the store.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Removed {
+    pub(crate) blobs: u64,
+    pub(crate) bytes: u64,
+}
+
+/// Blobs that no record needs.
+struct Unneeded {
+    objects: Vec<ObjectMeta>,
+    /// Keys of blobs of an earlier version that records still name.
+    still_named: BTreeSet<String>,
+}
+
+// === impl Blobs ===
+
+impl Blobs {
+    /// Opens the blobs of the queue with these records. Without a `store`, the blobs are in `folder`.
+    pub(crate) fn open(
+        store: Option<&StoreConfig>,
+        folder: &Path,
+        records: &mut QueueStore,
+        runtime: &Handle,
+    ) -> Result<Self> {
+        let default_config = StoreConfig::folder(folder);
+        let config = store.unwrap_or(&default_config);
+        let (store, _) = object_storage::connect(config)?;
+
+        let shared = below(&Key::default(), &config.prefix);
+
+        let queue_folder: Arc<Mutex<QueueFolder>> = Arc::default();
+        let followed_folder = Arc::clone(&queue_folder);
+        let followed_config = config.clone();
+        let follow = move |record: &[u8]| {
+            *lock(&followed_folder) = QueueFolder::new(Home::parse(record)?, &followed_config);
+            Ok(())
+        };
+        let find = |records: &mut dyn Records| Home::find(records, &config.id());
+        let home = records.constant(home::KEY, find, follow)?;
+        *lock(&queue_folder) = QueueFolder::new(home, config);
+
+        Ok(Self {
+            store,
+            shared,
+            queue_folder,
+            differences: records.differences(),
+            runtime: runtime.clone(),
+        })
+    }
+
+    fn own(&self) -> Key {
+        lock(&self.queue_folder).own.clone()
+    }
+
+    fn earlier(&self) -> Option<Arc<Earlier>> {
+        lock(&self.queue_folder).earlier.clone()
+    }
+
+    /// Fails if the process that serves the queue has another store. Another process may be able to answer.
+    fn ensure_same_store(&self) -> Result<()> {
+        match lock(&self.differences).blobs.clone() {
+            Some(difference) => Err(Unavailable(difference).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the length of a blob and its content, or `None` if there is no such blob.
+    ///
+    /// # Errors
+    /// The error has [`Unavailable`] in it if the store may answer later.
+    pub(crate) async fn read(
+        &self,
+        key: &str,
+    ) -> Result<Option<(u64, impl Stream<Item = object_store::Result<Bytes>> + use<>)>> {
+        let found = self.find(key).await.map_err(explained)?;
+        if found.is_none() {
+            self.ensure_same_store()?;
+        }
+        Ok(found.map(|found| (found.meta.size, found.into_stream())))
+    }
+
+    async fn find(&self, key: &str) -> Result<Option<GetResult>> {
+        let mut objects = self.own_objects(key);
+        if self.may_be_shared(key) {
+            objects.push(below(&self.shared, key));
+        }
+        for object in objects {
+            if let Some(found) = self.get(&object).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The objects that a blob may have in the queue's own folder. Long names are shortened, but earlier versions
+    /// have not done that.
+    fn own_objects(&self, key: &str) -> Vec<Key> {
+        let own = self.own();
+        let object = object_below(&own, key);
+        let with_long_name = below(&own, key);
+        if object == with_long_name {
+            return vec![object];
+        }
+        vec![object, with_long_name]
+    }
+
+    async fn get(&self, object: &Key) -> object_store::Result<Option<GetResult>> {
+        match self.store.get(object).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Asks for the size and age of single objects, several at the same time. Returns `None` for each object that
+    /// does not exist.
+    async fn heads(&self, objects: Vec<Key>) -> object_store::Result<Vec<Option<ObjectMeta>>> {
+        let mut requests = Vec::with_capacity(objects.len());
+        for object in objects {
+            requests.push(head(Arc::clone(&self.store), object));
+        }
+        stream::iter(requests)
+            .buffered(LOOKUPS_MAX)
+            .try_collect()
+            .await
+    }
+
+    /// Whether a blob may be directly below the configured URL. Earlier versions have stored blobs there, and so do
+    /// programs that submit an object by its key.
+    fn may_be_shared(&self, key: &str) -> bool {
+        let is_of_queue = key.trim_start_matches('/').starts_with(QUEUES_FOLDER);
+        !is_of_queue && (self.earlier().is_some() || !is_named_by_queue(key))
+    }
+
+    /// Stores a blob. A client whose answer was lost may store the same blob again.
+    ///
+    /// `length` is the number of its bytes. Without it, S3 takes at most 78 GiB.
+    ///
+    /// # Errors
+    /// The error has [`Unavailable`] in it if the store may answer later.
+    pub(crate) async fn write<E>(
+        &self,
+        key: &str,
+        length: Option<u64>,
+        content: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<()>
+    where
+        anyhow::Error: From<E>,
+    {
+        self.ensure_same_store()?;
+        let object = object_below(&self.own(), key);
+        upload(
+            &self.store,
+            &object,
+            PutOptions::default(),
+            length,
+            content,
+            &self.runtime,
+        )
+        .await
+        .map_err(explained)
+    }
+
+    /// Writes a blob to a file, in a thread that may block.
+    pub(crate) fn fetch_file(&self, key: &str, to: &Path) -> Result<()> {
+        self.runtime.block_on(with_retries(async || {
+            let blob = self.read(key).await?;
+            let (_length, mut content) =
+                blob.with_context(|| format!("the blob {key} is missing in the store"))?;
+
+            let mut file = tokio::fs::File::create(to).await?;
+            while let Some(chunk) = content.next().await {
+                let chunk = chunk.map_err(|error| explained(error.into()))?;
+                file.write_all(&chunk).await?;
+            }
+            file.flush().await?;
+            Ok(())
+        }))
+    }
+
+    /// Stores a file as a blob, in a thread that may block.
+    pub(crate) fn store_file(&self, from: &Path, key: &str) -> Result<()> {
+        self.runtime.block_on(with_retries(async || {
+            let file = tokio::fs::File::open(from).await?;
+            let length = file.metadata().await?.len();
+            self.write(key, Some(length), chunks(file)).await
+        }))
+    }
+
+    /// Returns the keys that have no blob.
+    pub(crate) async fn missing(&self, keys: BTreeSet<String>) -> Result<Vec<String>> {
+        if !keys.is_empty() {
+            self.ensure_same_store()?;
+        }
+        let mut keys_of_objects: BTreeMap<Key, &String> = BTreeMap::new();
+        for key in &keys {
+            for object in self.own_objects(key) {
+                keys_of_objects.insert(object, key);
+            }
+        }
+        let mut found_keys = BTreeSet::new();
+        let mut own_objects = self.store.list(Some(&self.own()));
+        while let Some(found) = own_objects.try_next().await? {
+            found_keys.extend(keys_of_objects.get(&found.location).copied());
+        }
+
+        let mut missing = Vec::new();
+        let mut shared_keys = Vec::new();
+        for key in keys.iter().filter(|key| !found_keys.contains(key)) {
+            if self.may_be_shared(key) {
+                shared_keys.push(key.clone());
+            } else {
+                missing.push(key.clone());
+            }
+        }
+
+        let shared_objects = shared_keys.iter().map(|key| below(&self.shared, key));
+        let found = self.heads(shared_objects.collect()).await?;
+        for (key, found) in shared_keys.into_iter().zip(found) {
+            if found.is_none() {
+                missing.push(key);
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Whether [`Blobs::remember`] must be called before items are removed.
+    pub(crate) fn has_to_remember(&self) -> bool {
+        self.earlier()
+            .is_some_and(|earlier| lock(&earlier.named).is_none())
+    }
+
+    /// Stores the keys that records name. A blob of an earlier version is recognised by its key when its record
+    /// was removed.
+    pub(crate) fn remember(&self, named: BTreeSet<String>) {
+        if let Some(earlier) = self.earlier() {
+            *lock(&earlier.named) = Some(named);
+        }
+    }
+
+    /// Removes the blobs of this queue that are older than `before` and not needed.
+    pub(crate) async fn sweep(
+        &self,
+        needed: &BTreeSet<String>,
+        before: SystemTime,
+    ) -> Result<Removed> {
+        let unneeded = self.unneeded(needed, before).await?;
+        let mut removed = Removed::default();
+        for object in &unneeded.objects {
+            match self.store.delete(&object.location).await {
+                Ok(()) => {
+                    removed.blobs += 1;
+                    removed.bytes += object.size;
+                }
+                // Another program has removed the object.
+                Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.remember(unneeded.still_named);
+        Ok(removed)
+    }
+
+    /// Lists the blobs that [`Blobs::sweep`] would remove, and other objects that may come from a queue.
+    pub(crate) async fn leftovers(
+        &self,
+        needed: &BTreeSet<String>,
+        before: SystemTime,
+    ) -> Result<Leftovers> {
+        let removable = self.unneeded(needed, before).await?.objects;
+        let mut leftovers = Leftovers::default();
+        for object in &removable {
+            leftovers.blobs += 1;
+            leftovers.bytes += object.size;
+            add_to_list(&mut leftovers.removable, object);
+        }
+        let other_queues = self.other_queues().await?;
+        leftovers.other_queues = other_queues.iter().map(Key::to_string).collect();
+        if self.earlier().is_none() {
+            return Ok(leftovers);
+        }
+
+        let queues_folder = self.shared.clone().join(QUEUES_FOLDER);
+        let needed: BTreeSet<Key> = needed.iter().map(|key| below(&self.shared, key)).collect();
+        let removable: BTreeSet<&Key> = removable.iter().map(|object| &object.location).collect();
+        let mut objects = self.store.list(Some(&self.shared));
+        while let Some(object) = objects.try_next().await? {
+            let location = &object.location;
+            let is_of_queue = location.prefix_matches(&queues_folder);
+            if is_of_queue || needed.contains(location) || removable.contains(location) {
+                continue;
+            }
+            let parts = location.prefix_match(&self.shared).into_iter().flatten();
+            let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
+            if is_named_by_queue(&parts.join("/")) {
+                leftovers.unclear_blobs += 1;
+                add_to_list(&mut leftovers.unclear, &object);
+            }
+        }
+        Ok(leftovers)
+    }
+
+    /// Finds the blobs that are older than `before` and not needed.
+    async fn unneeded(&self, needed: &BTreeSet<String>, before: SystemTime) -> Result<Unneeded> {
+        let needed_objects = needed.iter().flat_map(|key| self.own_objects(key));
+        let needed_objects: BTreeSet<Key> = needed_objects.collect();
+        let mut unneeded = Vec::new();
+        let mut own_objects = BTreeSet::new();
+        let mut listed = self.store.list(Some(&self.own()));
+        while let Some(object) = listed.try_next().await? {
+            if self.earlier().is_some() {
+                own_objects.insert(object.location.clone());
+            }
+            let is_old = SystemTime::from(object.last_modified) < before;
+            if is_old && !needed_objects.contains(&object.location) {
+                unneeded.push(object);
+            }
+        }
+        let Some(earlier) = self.earlier() else {
+            return Ok(Unneeded {
+                objects: unneeded,
+                still_named: BTreeSet::new(),
+            });
+        };
+
+        // If a record names a blob that is not in the queue's own folder, an earlier version has stored it.
+        let is_of_earlier = |key: &&String| {
+            let mut objects = self.own_objects(key).into_iter();
+            is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
+        };
+        let still_named = needed.iter().filter(is_of_earlier).cloned().collect();
+        let previously_named = lock(&earlier.named).clone().unwrap_or_default();
+        let dropped = previously_named.difference(needed).filter(is_of_earlier);
+        let dropped: Vec<Key> = dropped.map(|key| below(&self.shared, key)).collect();
+
+        // Another queue in the same place may have given the same name to a blob.
+        if earlier.is_same_store && !dropped.is_empty() && self.other_queues().await?.is_empty() {
+            for object in self.heads(dropped).await?.into_iter().flatten() {
+                if SystemTime::from(object.last_modified) < earlier.until {
+                    unneeded.push(object);
+                }
+            }
+        }
+        Ok(Unneeded {
+            objects: unneeded,
+            still_named,
+        })
+    }
+
+    /// The folders of other queues that have blobs below the same URL.
+    async fn other_queues(&self) -> Result<Vec<Key>> {
+        let queues_folder = self.shared.clone().join(QUEUES_FOLDER);
+        let listed = self.store.list_with_delimiter(Some(&queues_folder)).await;
+        let mut queues = match listed {
+            Err(object_store::Error::NotFound { .. }) => Vec::new(),
+            found => found?.common_prefixes,
+        };
+        queues.retain(|folder| *folder != self.own());
+        Ok(queues)
+    }
+}
+
+// === impl QueueFolder ===
+
+impl QueueFolder {
+    fn new(home: Home, config: &StoreConfig) -> Self {
+        let earlier = home.earlier.map(|earlier| Earlier {
+            until: SystemTime::UNIX_EPOCH + Duration::from_millis(earlier.until_ms),
+            is_same_store: earlier.store == config.id(),
+            named: Mutex::default(),
+        });
+        let shared = below(&Key::default(), &config.prefix);
+        let own = shared.join(QUEUES_FOLDER).join(home.folder);
+        tracing::info!(
+            target: LOG_TARGET,
+            store = config.url(),
+            folder = %own,
+            "the queue stores large files, called blobs, in this folder"
+        );
+        Self {
+            own,
+            earlier: earlier.map(Arc::new),
+        }
+    }
+}
+
+/// Asks for the size and age of an object. Returns `None` if it does not exist.
+async fn head(
+    store: Arc<dyn ObjectStore>,
+    object: Key,
+) -> object_store::Result<Option<ObjectMeta>> {
+    match store.head(&object).await {
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Adds an object to a list, unless the list is full.
+fn add_to_list(list: &mut Vec<Leftover>, object: &ObjectMeta) {
+    if list.len() < LISTED_MAX {
+        list.push(Leftover {
+            name: object.location.to_string(),
+            bytes: object.size,
+        });
+    }
+}
+
+/// The object with this name below a folder. Characters that stores do not accept are escaped, but a long name is
+/// not shortened.
+fn below(folder: &Key, key: &str) -> Key {
+    let parts = key.split('/').filter(|part| !part.is_empty());
+    parts.fold(folder.clone(), |path, part| path.join(part))
+}
+
+/// Reads a file in chunks.
+pub(crate) fn chunks(
+    file: impl AsyncRead + Unpin + Send + 'static,
+) -> impl Stream<Item = io::Result<Bytes>> + Unpin + Send {
+    stream::try_unfold(file, async |mut file| {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        let read_bytes = file.read_buf(&mut chunk).await?;
+        io::Result::Ok((read_bytes > 0).then(|| (Bytes::from(chunk), file)))
+    })
+    .boxed()
+}
+
+/// Repeats a request while the store is not available. Otherwise a short failure of the store would repeat the
+/// whole command. After a timeout the request is not repeated, because it has taken long enough.
+pub(crate) async fn with_retries(request: impl AsyncFn() -> Result<()>) -> Result<()> {
+    for attempt in 1..TRIES {
+        match request().await {
+            Err(error) if error.is::<Unavailable>() && !was_silent(&error) => {
+                tokio::time::sleep(RETRY * attempt).await;
+            }
+            result => return result,
+        }
+    }
+    request().await
+}

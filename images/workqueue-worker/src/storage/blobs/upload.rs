@@ -1,0 +1,225 @@
+//! Uploads a blob: in one request, or in parts if it is large.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use axum::body::Bytes;
+use futures_util::{Stream, StreamExt};
+use object_storage::CreateOnly;
+use object_store::path::Path as Key;
+use object_store::{
+    MultipartUpload, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload,
+};
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+
+const LOG_TARGET: &str = "workqueue_worker::blobs::upload";
+/// Larger blobs are sent in parts of this size, or of more if there would be too many parts.
+const PART_BYTES: u64 = 8 << 20;
+/// S3 takes no more parts for one object.
+const PARTS_MAX: u64 = 10_000;
+/// How many parts are sent at a time. Each of them is in memory.
+const PARTS_AT_A_TIME: usize = 2;
+
+/// Cuts a stream into parts of the same size, which some stores require.
+struct Parts<S> {
+    content: S,
+    part_bytes: u64,
+    /// Bytes of the last chunk that belong to the next part.
+    rest: Bytes,
+}
+
+/// An upload in parts, which the store removes if it is not completed. Until then, its owner pays for them.
+struct Upload {
+    /// `None` when the upload has ended.
+    parts: Option<Box<dyn MultipartUpload>>,
+    object: Key,
+    runtime: Handle,
+}
+
+/// Stores what `content` has. `length` is its number of bytes, if that is known before. For content
+/// in parts, only S3 obeys the mode [`PutMode::Create`].
+pub(crate) async fn upload<E>(
+    store: &Arc<dyn ObjectStore>,
+    object: &Key,
+    options: PutOptions,
+    length: Option<u64>,
+    content: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    runtime: &Handle,
+) -> Result<()>
+where
+    anyhow::Error: From<E>,
+{
+    let mut parts = Parts {
+        content,
+        part_bytes: part_bytes(length),
+        rest: Bytes::new(),
+    };
+    let first = parts.next().await?;
+    let second = parts.next().await?;
+    if second.content_length() == 0 {
+        store.put_opts(object, first, options).await?;
+        return Ok(());
+    }
+
+    let mut multipart_options = PutMultipartOptions::from(options.attributes);
+    if options.mode == PutMode::Create {
+        multipart_options.extensions.insert(CreateOnly);
+    }
+    let mut upload = Upload {
+        parts: Some(store.put_multipart_opts(object, multipart_options).await?),
+        object: object.clone(),
+        runtime: runtime.clone(),
+    };
+    let sent = upload.send(first, second, parts).await;
+    if sent.is_err() {
+        upload.abort().await;
+    }
+    sent
+}
+
+/// The size of each part of a blob.
+fn part_bytes(length: Option<u64>) -> u64 {
+    let least = length.unwrap_or(0).div_ceil(PARTS_MAX);
+    least.next_multiple_of(1 << 20).max(PART_BYTES)
+}
+
+// === impl Parts ===
+
+impl<S, E> Parts<S>
+where
+    S: Stream<Item = Result<Bytes, E>> + Unpin,
+    anyhow::Error: From<E>,
+{
+    /// The next part. Only the last one is shorter than the others, and it is empty after the end.
+    async fn next(&mut self) -> Result<PutPayload> {
+        let mut chunks = Vec::new();
+        let mut missing = self.part_bytes;
+        while missing > 0 {
+            let mut chunk = std::mem::take(&mut self.rest);
+            if chunk.is_empty() {
+                let Some(next) = self.content.next().await else {
+                    break;
+                };
+                chunk = next?;
+            }
+            if chunk.len() as u64 > missing {
+                self.rest = chunk.split_off(missing as usize);
+            }
+            missing -= chunk.len() as u64;
+            chunks.push(chunk);
+        }
+        Ok(PutPayload::from_iter(chunks))
+    }
+}
+
+// === impl Upload ===
+
+impl Upload {
+    async fn send<S, E>(
+        &mut self,
+        first: PutPayload,
+        second: PutPayload,
+        mut others: Parts<S>,
+    ) -> Result<()>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Unpin,
+        anyhow::Error: From<E>,
+    {
+        let Some(upload) = &mut self.parts else {
+            return Ok(());
+        };
+        // Parts that are on their way end with this set, so nothing arrives after the upload was aborted.
+        let mut sending = JoinSet::new();
+        sending.spawn(upload.put_part(first));
+        let mut next = second;
+        while next.content_length() > 0 {
+            if sending.len() == PARTS_AT_A_TIME
+                && let Some(sent) = sending.join_next().await
+            {
+                sent??;
+            }
+            sending.spawn(upload.put_part(next));
+            next = others.next().await?;
+        }
+        while let Some(sent) = sending.join_next().await {
+            sent??;
+        }
+
+        upload.complete().await?;
+        self.parts = None;
+        Ok(())
+    }
+
+    async fn abort(&mut self) {
+        if let Some(parts) = self.parts.take() {
+            abort(parts, self.object.clone()).await;
+        }
+    }
+}
+
+impl Drop for Upload {
+    /// A client may close its connection in the middle of an upload, which drops everything at once.
+    fn drop(&mut self) {
+        if let Some(parts) = self.parts.take() {
+            self.runtime.spawn(abort(parts, self.object.clone()));
+        }
+    }
+}
+
+async fn abort(mut parts: Box<dyn MultipartUpload>, object: Key) {
+    if let Err(error) = parts.abort().await {
+        tracing::warn!(
+            target: LOG_TARGET,
+            %object,
+            %error,
+            "the parts of an unfinished upload could not be removed; a lifecycle rule of the bucket can do that"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use futures_util::stream;
+
+    use super::*;
+
+    #[test]
+    fn the_largest_objects_have_few_enough_parts_of_whole_mebibytes() {
+        assert_eq!(part_bytes(None), PART_BYTES);
+        assert_eq!(part_bytes(Some(1)), PART_BYTES);
+        for gibibytes in [78, 79, 500, 5 * 1024, 50 * 1024] {
+            let length = (gibibytes << 30) + 1;
+            let part = part_bytes(Some(length));
+            assert!(length.div_ceil(part) <= PARTS_MAX, "{gibibytes}");
+            assert!(part.is_multiple_of(1 << 20), "{gibibytes}");
+        }
+    }
+
+    #[tokio::test]
+    async fn all_parts_but_the_last_have_the_same_size() {
+        for chunk in [1, 7, 10, 64] {
+            let text: Vec<u8> = (0..95).collect();
+            let chunks: Vec<_> = text.chunks(chunk).map(Bytes::copy_from_slice).collect();
+            let mut parts = Parts {
+                content: stream::iter(chunks.into_iter().map(Ok::<_, Infallible>)),
+                part_bytes: 10,
+                rest: Bytes::new(),
+            };
+            let mut lengths = Vec::new();
+            let mut all = Vec::new();
+            loop {
+                let part = parts.next().await.unwrap();
+                if part.content_length() == 0 {
+                    break;
+                }
+                lengths.push(part.content_length());
+                part.iter().for_each(|chunk| all.extend_from_slice(chunk));
+            }
+            assert_eq!(lengths, [vec![10; 9], vec![5]].concat(), "{chunk}");
+            assert_eq!(all, text, "{chunk}");
+        }
+    }
+}

@@ -1,0 +1,645 @@
+//! Makes one attempt at an item: prepares its files, runs its command, and saves the outputs.
+//!
+//! Each attempt has a folder with `in`, `out`, `tmp` and `item.json`, which is emptied for the next attempt.
+//! If a worker finds such a folder when it starts, a crash may have cut off an attempt.
+
+mod bucket;
+mod folder;
+mod outputs;
+mod partial;
+mod publish;
+mod sync_group;
+
+use std::cell::{Cell, OnceCell};
+use std::ffi::OsString;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, bail, ensure};
+use command_quoting::NameInProgram;
+use management::duration::{self, millis};
+use queue::name::{decoded, is_inside, numbered};
+use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
+use queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
+use rustix::io::Errno;
+use serde_json::{Value, json};
+
+pub(crate) use self::folder::{AttemptFolder, remove};
+pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline};
+pub(crate) use self::partial::remove_partial;
+pub(crate) use self::publish::same_content;
+pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
+use crate::protocol::answer::Unavailable;
+use crate::protocol::source::{OutputTaken, Source};
+use crate::worker::exec::memory::MemoryNote;
+use crate::worker::exec::persistent::Persistent;
+use crate::worker::exec::push::push;
+use crate::worker::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Stop, Streams, Task};
+
+const LOG_TARGET: &str = "workqueue_worker::attempt";
+/// File that describes the item of an attempt. After a crash it tells the worker which attempt was cut off.
+pub(crate) const ITEM: &str = "item.json";
+/// Folders of an attempt: its inputs, its outputs, and temporary files of the command.
+const FOLDERS: [&str; 3] = ["in", "out", "tmp"];
+/// File in which a command says when it wants to be tried again.
+const RETRY_AFTER: &str = "retry_after";
+/// How many bytes from the end of a command's output are stored with a failed item.
+const LOG_TAIL_BYTES: usize = 4 * 1024;
+/// `EX_DATAERR` of sysexits.h.
+const BAD_DATA: u8 = 65;
+/// Exit codes of shells for a program that cannot be run, or that does not exist.
+const NOT_RUN: [u8; 2] = [126, 127];
+/// File with the whole output of the command, for stages that keep it.
+const LOG: &str = "log";
+/// Errors of the system that another machine may not have.
+const MACHINE_ERRORS: [Errno; 10] = [
+    Errno::NOSPC,
+    Errno::DQUOT,
+    Errno::ROFS,
+    Errno::ACCESS,
+    Errno::MFILE,
+    Errno::NFILE,
+    Errno::AGAIN,
+    Errno::NOMEM,
+    Errno::IO,
+    Errno::CONNREFUSED,
+];
+
+/// An item, and all that its command needs.
+pub(crate) struct Attempt<'a> {
+    pub(crate) item: &'a Item,
+    pub(crate) stage: &'a Stage,
+    pub(crate) run: &'a Run,
+    /// Folder that no other attempt uses at the same time.
+    pub(crate) folder: &'a AttemptFolder,
+    pub(crate) executors: &'a Executors,
+    /// Number of the slot in which the command runs, from 0.
+    pub(crate) slot: u64,
+    /// Set if the results may wait for those of other commands, to be written to the disk together.
+    pub(crate) sync_groups: Option<&'a SyncGroups>,
+}
+
+/// How commands are run.
+pub(crate) struct Executors {
+    pub(crate) place: ExecTarget,
+    /// Client for stages whose items are sent to a server.
+    pub(crate) http: http_client::Client,
+    pub(crate) runtime: tokio::runtime::Handle,
+}
+
+/// The result of an attempt, and what is known of its command.
+pub(crate) struct Finished {
+    pub(crate) outcome: Outcome,
+    pub(crate) log: Log,
+    /// The whole output, if the attempt was made for a folder.
+    pub(crate) streams: Option<Streams>,
+    /// Key of the blob with the whole output, for stages that keep it.
+    pub(crate) log_key: Option<String>,
+    /// Exit code of the command. No value if the command was not run to its end.
+    pub(crate) code: Option<u8>,
+    /// How the process of the command ended, also if it was stopped.
+    pub(crate) exit: Option<Exit>,
+    pub(crate) usage: Option<Usage>,
+    pub(crate) started: SystemTime,
+    pub(crate) took: Duration,
+    /// Why this worker cannot run commands at all, such as a full disk.
+    pub(crate) worker_error: Option<String>,
+    /// Set by the watcher if the output of the command could not be passed on. The item then goes back to
+    /// the queue, with this as the reason.
+    pub(crate) lost_output: OnceCell<String>,
+    /// Set by the watcher if no further command may start.
+    pub(crate) halts_worker: Cell<bool>,
+}
+
+/// Result of an attempt, from which the next state of its item follows.
+enum AttemptResult {
+    Done(Vec<File>),
+    Failed(String, Verdict),
+    /// The command was stopped, and the item goes back to the queue.
+    Released,
+    /// The worker cannot run commands, for this reason. The item goes back to the queue.
+    WorkerError(String),
+}
+
+// === impl Attempt ===
+
+impl Attempt<'_> {
+    /// Runs the command, or gives the item to one that keeps running, and saves the outputs. Between these
+    /// steps, `after_command` gets the command that keeps running, if there is one.
+    pub(crate) fn make(
+        &self,
+        source: &dyn Source,
+        stop: &Stop,
+        mut process: Option<Persistent>,
+        after_command: impl FnOnce(Option<Persistent>),
+    ) -> Finished {
+        let started = SystemTime::now();
+        let clock = Instant::now();
+        let mut record = Record::default();
+        let mut answer = None;
+
+        let result = self.run_command(source, stop, &mut process, &mut record, &mut answer);
+        after_command(process);
+        let log_key = if self.run.keep_log {
+            keep_log(self.item, self.folder.path(), source)
+        } else {
+            None
+        };
+        let took = clock.elapsed();
+        let code = match result {
+            Ok(Ended::Exit(code)) => Some(code),
+            _ => None,
+        };
+
+        let judgement = match result {
+            Ok(ended) => self.judge(ended, answer, source),
+            Err(error) => judge_error(&error),
+        };
+        let mut worker_error = None;
+        let outcome = match judgement {
+            AttemptResult::Done(files) => Outcome::Done(files),
+            AttemptResult::Failed(cause, verdict) => Outcome::Failed(Failure {
+                cause,
+                verdict,
+                log: record.log.end(LOG_TAIL_BYTES),
+                took_ms: millis(took),
+                after_ms: self.retry_after(),
+                ..Failure::default()
+            }),
+            AttemptResult::Released => Outcome::Released,
+            AttemptResult::WorkerError(error) => {
+                worker_error = Some(error);
+                Outcome::Released
+            }
+        };
+        Finished {
+            outcome,
+            log: record.log,
+            streams: record.streams,
+            log_key,
+            code,
+            exit: record.exit_report.map(|exit_report| exit_report.exit),
+            usage: record.exit_report.map(|exit_report| exit_report.usage),
+            started,
+            took,
+            worker_error,
+            lost_output: OnceCell::new(),
+            halts_worker: Cell::new(false),
+        }
+    }
+
+    /// Runs the command to its end. `answer` gets the result that a command which keeps running has sent as
+    /// text.
+    fn run_command(
+        &self,
+        source: &dyn Source,
+        stop: &Stop,
+        process: &mut Option<Persistent>,
+        record: &mut Record,
+        answer: &mut Option<String>,
+    ) -> Result<Ended> {
+        let (task, item) = self.prepare(source, process.is_some())?;
+        if self.run.keep_log {
+            record.log = Log::whole(fs::File::create(self.folder.path().join(LOG))?);
+        }
+        if self.is_for_folder() {
+            record.streams = Some(Streams::new(self.folder.path()));
+        }
+
+        let place = &self.executors.place;
+        match &self.run.mode {
+            Mode::Exec => task
+                .run_and_record(place, stop, record)
+                .with_context(|| place.run_failure()),
+            Mode::Http(url) => {
+                let retry_after = self.folder.path().join(RETRY_AFTER);
+                let request = push(&self.executors.http, url, &task, &item, stop, &retry_after);
+                self.executors.runtime.block_on(request)
+            }
+            Mode::Persistent => {
+                let process = match process {
+                    Some(process) => process,
+                    None => {
+                        let started = Persistent::start(place, &task.command, &task.env);
+                        process.insert(started.with_context(|| place.run_failure())?)
+                    }
+                };
+                let ended = process
+                    .ask(&item, task.timeout, stop, &mut record.log)
+                    .with_context(|| place.run_failure())?;
+                *answer = process.text.take().filter(|_| self.run.stdout);
+                Ok(ended)
+            }
+        }
+    }
+
+    /// Whether the command is one of `run --each`.
+    fn is_for_folder(&self) -> bool {
+        self.run.inputs.is_some()
+    }
+
+    /// Saves the outputs of a command that has succeeded, or says what its end means.
+    fn judge(&self, ended: Ended, answer: Option<String>, source: &dyn Source) -> AttemptResult {
+        let crashed = |cause: &str| AttemptResult::Failed(cause.to_owned(), Verdict::Crash);
+        match ended {
+            Ended::Stopped => AttemptResult::Released,
+            Ended::OutOfMemory => crashed("out of memory"),
+            Ended::Lost => {
+                let folder = self.folder.path();
+                let attempts = folder.parent().unwrap_or(folder);
+                if MemoryNote::read(attempts).is_suspect(&self.item.id) {
+                    crashed("the container that ran the command ended")
+                } else {
+                    // Another command has probably filled the memory of the container.
+                    AttemptResult::Released
+                }
+            }
+            Ended::Away(cause) => AttemptResult::Failed(cause, Verdict::Postponed),
+            Ended::Refused(cause, true) => AttemptResult::Failed(cause, Verdict::Retry),
+            Ended::Refused(cause, false) => AttemptResult::Failed(cause, Verdict::Dead),
+            Ended::TimedOut => {
+                let limit = Duration::from_millis(self.run.timeout_ms.unwrap_or(0));
+                let limit = duration::format(limit);
+                let cause = format!("stopped after the timeout of {limit}");
+                AttemptResult::Failed(cause, Verdict::Retry)
+            }
+            Ended::Exit(code) => match self.meaning(code) {
+                Some((cause, verdict)) => AttemptResult::Failed(cause, verdict),
+                None => match outputs::take(self, answer, source) {
+                    Ok(files) => AttemptResult::Done(files),
+                    Err(error) => judge_output_error(&error),
+                },
+            },
+        }
+    }
+
+    /// The cause and the verdict for the exit code of a failed command. `None` if the command has succeeded.
+    fn meaning(&self, code: u8) -> Option<(String, Verdict)> {
+        let cause = match code {
+            // Linux has 64 signals. Shells report them with these codes.
+            129..=192 => format!("exit {code} (signal {})", code - 128),
+            _ => format!("exit {code}"),
+        };
+        let verdict = match (self.run.exit_codes.get(&code), code) {
+            (Some(ExitMeaning::Ok), _) | (None, 0) => return None,
+            (Some(ExitMeaning::Retry), _) => Verdict::Retry,
+            (Some(ExitMeaning::Dead), _) | (None, BAD_DATA) => Verdict::Dead,
+            (None, code) if NOT_RUN.contains(&code) => Verdict::Misconfigured,
+            _ => Verdict::Retry,
+        };
+        Some((cause, verdict))
+    }
+
+    /// Default name of the output: the name of the input. If inputs were gathered, also if there is only one
+    /// of them, the name of the submitted file.
+    fn named(&self) -> &str {
+        match self.item.files.as_slice() {
+            [file] if self.item.parts.is_empty() => &file.name,
+            _ => &self.item.name,
+        }
+    }
+
+    /// When the command wants its item to be tried again.
+    fn retry_after(&self) -> Option<u64> {
+        let text = management::read_text(&self.folder.path().join(RETRY_AFTER), 64).ok()?;
+        duration::parse(text.trim()).ok().map(millis)
+    }
+
+    /// Writes the inputs to the folder. Returns the command, and the description of the item for a command that
+    /// keeps running. If that command runs already, its words and variables are not needed.
+    fn prepare(&self, source: &dyn Source, is_running: bool) -> Result<(Task, Value)> {
+        let [input_folder, output_folder, temporary_folder] =
+            FOLDERS.map(|name| self.folder.path().join(name));
+        self.folder
+            .write_item(&serde_json::to_vec(self.item)?)
+            .context("writing item.json, the description of the item, failed")?;
+
+        let inputs = self.prepare_inputs(source, &input_folder)?;
+        let first_input = inputs.first().cloned().unwrap_or_default();
+        let text = self.input_text(&first_input)?;
+        let output = within(&output_folder, self.named())?;
+        let item_paths = ItemPaths {
+            item: self.item,
+            input: &first_input,
+            input_folder: match (inputs.len(), first_input.parent()) {
+                (1, Some(parent)) => parent,
+                _ => &input_folder,
+            },
+            output: &output,
+            output_folder: &output_folder,
+        };
+
+        let (command, env) = if is_running {
+            (Vec::new(), Vec::new())
+        } else {
+            (
+                item_paths.command(&self.run.command)?,
+                self.environment(&item_paths, &temporary_folder),
+            )
+        };
+        let task = Task {
+            command,
+            env,
+            stdin: self.run.stdin.then(|| first_input.clone()),
+            stdout: self.run.stdout.then(|| output.clone()),
+            timeout: self.run.timeout_ms.map(Duration::from_millis),
+            grace: Duration::from_millis(self.run.grace_ms),
+        };
+        let mut description = item_paths.described();
+        if let Some(text) = text {
+            description["text"] = text.into();
+        }
+        Ok((task, description))
+    }
+
+    /// Brings all input files to this machine, and returns their paths.
+    fn prepare_inputs(&self, source: &dyn Source, folder: &Path) -> Result<Vec<PathBuf>> {
+        let files = &self.item.files;
+        let mut inputs = Vec::with_capacity(files.len());
+        for (index, file) in files.iter().enumerate() {
+            // A join or `reduce` needs a folder with exactly its own inputs.
+            if self.run.replace
+                && files.len() == 1
+                && self.stage.kind == Kind::Run
+                && let Content::Path(original) = &file.content
+            {
+                // The command reads the file in its own place, as that of `run --each` always does.
+                inputs.push(self.original_path(file, original));
+                continue;
+            }
+            let name = if files.len() == 1 {
+                file.name.clone()
+            } else {
+                numbered(&file.name, index + 1, files.len())
+            };
+            let path = within(folder, &name)?;
+            self.write_input(source, file, &path)?;
+            inputs.push(path);
+        }
+        Ok(inputs)
+    }
+
+    fn write_input(&self, source: &dyn Source, file: &File, path: &Path) -> Result<()> {
+        match &file.content {
+            Content::Path(original) => {
+                let original = self.original_path(file, original);
+                fs::copy(&original, path).with_context(|| {
+                    format!(
+                        "copying the input {} into the item's working folder failed",
+                        original.display()
+                    )
+                })?;
+            }
+            // The command gets the text in the description of the item.
+            Content::Text(_) if self.gets_text() && self.item.files.len() == 1 => {}
+            Content::Text(text) => fs::write(path, text)?,
+            Content::Blob(key) => {
+                source.fetch(key, path)?;
+                let size = path.metadata()?.len();
+                // Clients need not say how large a file is.
+                let expected = file.size;
+                ensure!(
+                    expected == 0 || size == expected,
+                    "the blob {key} is damaged: it has {size} bytes of {expected}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Where an input file is that the queue has not stored. The input folder of `run --each` may have been moved
+    /// since the file was submitted.
+    fn original_path(&self, file: &File, submitted_path: &str) -> PathBuf {
+        match &self.run.inputs {
+            Some(folder) => decoded_path(folder).join(decoded_path(&file.name)),
+            None => decoded_path(submitted_path),
+        }
+    }
+
+    /// Whether a command that keeps running gets the text of its input in the description of the item.
+    fn gets_text(&self) -> bool {
+        self.run.mode == Mode::Persistent && self.run.stdin
+    }
+
+    /// The text of the first input, for a command that gets it in the description of the item.
+    fn input_text(&self, first_input: &Path) -> Result<Option<String>> {
+        if !self.gets_text() {
+            return Ok(None);
+        }
+        if let [file] = self.item.files.as_slice()
+            && let Content::Text(text) = &file.content
+        {
+            return Ok(Some(text.clone()));
+        }
+        let text = fs::read_to_string(first_input);
+        text.context("reading the item's input file as UTF-8 text failed")
+            .map(Some)
+    }
+
+    /// The variables that describe the item, and those of the stage.
+    fn environment(&self, item_paths: &ItemPaths<'_>, temporary: &Path) -> Vec<(String, OsString)> {
+        let item = self.item;
+        let text = |text: &str| OsString::from(text);
+        let number = |number: u64| OsString::from(number.to_string());
+        let variables = [
+            ("WQ_IN", item_paths.input.into()),
+            ("WORK_ITEM_FILE", item_paths.input.into()),
+            ("WQ_IN_DIR", item_paths.input_folder.into()),
+            ("WQ_OUT", item_paths.output.into()),
+            ("WQ_OUT_DIR", item_paths.output_folder.into()),
+            ("WQ_ITEM", self.folder.path().join(ITEM).into()),
+            ("WQ_PROGRESS", self.folder.path().join("progress").into()),
+            ("TMPDIR", temporary.into()),
+            ("WQ_ITEM_ID", text(&item.id)),
+            ("WQ_IDEMPOTENCY_KEY", text(&item.id)),
+            ("WQ_KEY", text(&item.key)),
+            ("WQ_RUN", text(&item.run)),
+            ("WQ_STAGE", text(&item.stage)),
+            ("WQ_ATTEMPT", number(attempt_number(item))),
+            ("WQ_MAX_ATTEMPTS", number(self.stage.retry.max)),
+            ("WQ_EPOCH", number(item.epoch)),
+            ("WQ_SLOT", number(self.slot)),
+            ("WQ_DEADLINE_MS", number(self.deadline_ms())),
+        ];
+
+        let mut env = Vec::with_capacity(variables.len() + self.run.env.len());
+        for (name, value) in variables {
+            if !value.is_empty() {
+                env.push((name.to_owned(), value));
+            }
+        }
+        for (name, value) in &self.run.env {
+            env.push((name.clone(), item_paths.fill(value)));
+        }
+        env
+    }
+
+    /// When the timeout of the command ends, in milliseconds since 1970. Returns 0 without a timeout.
+    fn deadline_ms(&self) -> u64 {
+        let Some(timeout_ms) = self.run.timeout_ms else {
+            return 0;
+        };
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        millis(since_epoch.unwrap_or_default()) + timeout_ms
+    }
+}
+
+/// The number of the next attempt, which begins with 1.
+fn attempt_number(item: &Item) -> u64 {
+    item.failures + item.crashes + 1
+}
+
+/// The path that is stored as an encoded text.
+fn decoded_path(text: &str) -> PathBuf {
+    PathBuf::from(OsString::from_vec(decoded(text)))
+}
+
+fn judge_error(error: &anyhow::Error) -> AttemptResult {
+    let text = format!("{error:#}");
+    if error.is::<NameInProgram>() {
+        // Another attempt would have the same name.
+        AttemptResult::Failed(text, Verdict::Dead)
+    } else if is_of_machine(error) {
+        // Another machine may do better.
+        AttemptResult::WorkerError(text)
+    } else {
+        AttemptResult::Failed(text, Verdict::Retry)
+    }
+}
+
+fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
+    let text = format!("{error:#}");
+    if is_of_machine(error) {
+        AttemptResult::WorkerError(text)
+    } else if error.is::<OutputTaken>() {
+        // Another attempt would make the same file.
+        AttemptResult::Failed(text, Verdict::Dead)
+    } else {
+        let verdict = if error.is::<publish::Conflict>() {
+            Verdict::Dead
+        } else {
+            Verdict::Retry
+        };
+        AttemptResult::Failed(format!("saving the outputs failed: {text}"), verdict)
+    }
+}
+
+/// The files of an item, which are the values of placeholders such as `{in}`.
+pub(crate) struct ItemPaths<'a> {
+    pub(crate) item: &'a Item,
+    pub(crate) input: &'a Path,
+    pub(crate) input_folder: &'a Path,
+    pub(crate) output: &'a Path,
+    pub(crate) output_folder: &'a Path,
+}
+
+impl ItemPaths<'_> {
+    /// Description of the item for a command that keeps running.
+    fn described(&self) -> Value {
+        json!({
+            "id": self.item.id,
+            "stage": self.item.stage,
+            "attempt": attempt_number(self.item),
+            "in": self.input.to_string_lossy(),
+            "in_dir": self.input_folder.to_string_lossy(),
+            "out": self.output.to_string_lossy(),
+            "out_dir": self.output_folder.to_string_lossy(),
+            "meta": self.item.meta,
+        })
+    }
+
+    /// Replaces the placeholders of a command.
+    pub(crate) fn command(&self, command: &[String]) -> Result<Vec<OsString>, NameInProgram> {
+        command_quoting::fill(command, &|name| self.value(name))
+    }
+
+    /// The outputs that a command names. Returns `None` if there may be others.
+    pub(crate) fn outputs(&self, command: &[String]) -> Option<Vec<PathBuf>> {
+        command_quoting::outputs(command, &|name| self.value(name))
+    }
+
+    /// The outputs that a command names, also if it adds an extension to their names.
+    pub(crate) fn named_outputs(&self, command: &[String]) -> Vec<PathBuf> {
+        command_quoting::named_outputs(command, &|name| self.value(name))
+    }
+
+    /// Replaces the placeholders in a text that no interpreter reads.
+    pub(crate) fn fill(&self, text: &str) -> OsString {
+        command_quoting::fill_argument(text, &|name| self.value(name))
+    }
+
+    fn value(&self, name: &str) -> Option<OsString> {
+        Some(match name {
+            "in" => self.input.into(),
+            "in_dir" => self.input_folder.into(),
+            "out" => self.output.into(),
+            "out." => self.output.with_extension("").into(),
+            "out_dir" => self.output_folder.into(),
+            "id" => (&self.item.id).into(),
+            "name" => self.input.file_name()?.into(),
+            "name." => self.input.file_stem()?.into(),
+            name => pipeline::text(&self.item.meta, name.strip_prefix("meta.")?).into(),
+        })
+    }
+}
+
+/// Stores the whole output of a command, if there is a file with it.
+pub(crate) fn keep_log(item: &Item, folder: &Path, source: &dyn Source) -> Option<String> {
+    let log = folder.join(LOG);
+    if !log.exists() {
+        return None;
+    }
+    let key = format!("logs/{}.{}", item.number, item.epoch);
+    match source.store(&log, &key) {
+        Ok(()) => Some(key),
+        Err(error) => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                item = item.id,
+                error = format!("{error:#}"),
+                "storing the output of a command failed; this output will be missing in `logs`"
+            );
+            None
+        }
+    }
+}
+
+/// Path of a file in a folder, from its encoded name. Creates the folders in which the file is.
+///
+/// # Errors
+/// The name leads out of the folder.
+pub(crate) fn within(folder: &Path, name: &str) -> Result<PathBuf> {
+    if !is_inside(name) {
+        bail!("invalid file name {name:?}: expected a relative path that stays in its folder");
+    }
+    let path = folder.join(OsString::from_vec(decoded(name)));
+    if let Some(parent) = path.parent()
+        && parent != folder
+        && let Err(error) = fs::create_dir_all(parent)
+        && error.kind() != ErrorKind::AlreadyExists
+    {
+        return Err(error.into());
+    }
+    Ok(path)
+}
+
+/// Whether an error comes from the machine and not from the item, such as a full disk, too many processes, or
+/// a blob store that does not answer.
+fn is_of_machine(error: &anyhow::Error) -> bool {
+    if error.downcast_ref::<Unavailable>().is_some() {
+        return true;
+    }
+    error.chain().any(|cause| {
+        let Some(error) = cause.downcast_ref::<io::Error>() else {
+            return false;
+        };
+        let number = Errno::from_io_error(error);
+        NotStarted::is_cause_of(error) || number.is_some_and(|it| MACHINE_ERRORS.contains(&it))
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,202 @@
+//! Uploads the outputs of a command to the bucket `publish`, without replacing objects that must stay.
+//!
+//! The metadata of each object says which item has made it. After a crash, the next attempt of this item replaces
+//! the object, so each result is there once. The other rules are those for folders, in [`super::publish`].
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use anyhow::{Context, Error, Result, bail};
+use futures_util::TryStreamExt;
+use management::lock;
+use object_storage::{Problem, ProblemKind};
+use object_store::path::Path as Key;
+use object_store::{Attribute, Attributes, GetResult, ObjectStoreExt, PutMode, PutOptions};
+use queue::name::{encoded, hash};
+use rustix::io::Errno;
+use tokio::fs::File;
+use tokio::io::AsyncReadExt;
+
+use super::Attempt;
+use super::publish::{Conflict, submitted_name};
+use crate::storage::blobs::{chunks, upload};
+use crate::storage::bucket::{Bucket, StoreError, with_retries};
+
+/// Names of the metadata with checksums of the item, of its submission, and of the name of the submitted file.
+const ITEM: &str = "wqitem";
+const RUN: &str = "wqrun";
+const INPUT: &str = "wqinput";
+
+/// The buckets of all stages, by their URLs. They keep connections and credentials between items.
+static BUCKETS: Mutex<BTreeMap<String, Arc<Bucket>>> = Mutex::new(BTreeMap::new());
+
+/// Publishes the outputs of one attempt.
+pub(super) struct BucketTarget<'a> {
+    attempt: &'a Attempt<'a>,
+    bucket: Arc<Bucket>,
+    /// The metadata of new objects.
+    origin: Attributes,
+}
+
+// === impl BucketTarget ===
+
+impl<'a> BucketTarget<'a> {
+    pub(super) fn open(attempt: &'a Attempt<'a>, url: &str) -> Result<Self> {
+        let _entered = attempt.executors.runtime.enter();
+        let mut buckets = lock(&BUCKETS);
+        if !buckets.contains_key(url) {
+            buckets.insert(url.to_owned(), Arc::new(Bucket::open(url)?));
+        }
+
+        let item = attempt.item;
+        let identity = format!("{} {}", item.id, item.created_ms);
+        let origin = [
+            (ITEM, identity.as_str()),
+            (RUN, &item.run),
+            (INPUT, submitted_name(item)),
+        ];
+        let origin = origin.map(|(name, text)| {
+            (
+                Attribute::Metadata(name.into()),
+                format!("{:016x}", hash(text)),
+            )
+        });
+        Ok(Self {
+            attempt,
+            bucket: Arc::clone(&buckets[url]),
+            origin: origin.into_iter().collect(),
+        })
+    }
+
+    /// Uploads outputs, each given by its path and its name. All are checked before the first one is uploaded.
+    pub(super) fn publish(&self, outputs: &[(&Path, &Path)]) -> Result<()> {
+        let runtime = &self.attempt.executors.runtime;
+        let mut uploads = Vec::with_capacity(outputs.len());
+        for (from, name) in outputs {
+            let key = self.key(name)?;
+            let mode = runtime.block_on(with_retries(async || self.mode(from, &key).await));
+            let mode = mode.map_err(|error| self.explained(error, &key))?;
+            uploads.extend(mode.map(|mode| (from, key, mode)));
+        }
+        for (from, key, mode) in uploads {
+            let uploaded = runtime.block_on(with_retries(async || {
+                self.upload(from, &key, mode.clone()).await
+            }));
+            uploaded.map_err(|error| self.explained(error, &key))?;
+        }
+        Ok(())
+    }
+
+    /// The encoded URL of an output.
+    pub(super) fn url(&self, name: &Path) -> Result<String> {
+        Ok(encoded(self.bucket.url_of(&self.key(name)?).as_bytes()))
+    }
+
+    fn key(&self, name: &Path) -> Result<Key> {
+        let key = name.to_str().and_then(|name| self.bucket.key(name));
+        key.with_context(|| {
+            format!(
+                "invalid name {name:?} of an output: buckets need UTF-8 without control characters"
+            )
+        })
+    }
+
+    /// How an output may be uploaded. Returns `None` if the bucket has it already.
+    async fn mode(&self, from: &Path, key: &Key) -> Result<Option<PutMode>> {
+        let existing = match self.bucket.store.get(key).await {
+            Err(object_store::Error::NotFound { .. }) => return Ok(Some(PutMode::Create)),
+            existing => existing?,
+        };
+        let [is_same_item, is_same_run, is_same_input] = [ITEM, RUN, INPUT].map(|name| {
+            let name = Attribute::Metadata(name.into());
+            existing.attributes.get(&name) == self.origin.get(&name)
+        });
+        if has_content(existing, from).await? {
+            return Ok(None);
+        }
+        if is_same_run && !is_same_input {
+            let reason = "the object is the result of another file of the same submission; give each file a result of its own, \
+                 for example by {out}.jpg instead of {out.}.jpg";
+            bail!(Conflict(reason.to_owned()));
+        }
+        if !is_same_item && !self.attempt.run.replace {
+            let reason = "the object exists already with other content; add `replace: true` to the stage to replace such objects";
+            bail!(Conflict(reason.to_owned()));
+        }
+        Ok(Some(PutMode::Overwrite))
+    }
+
+    async fn upload(&self, from: &Path, key: &Key, mode: PutMode) -> Result<()> {
+        let Err(error) = self.put(from, key, mode).await else {
+            return Ok(());
+        };
+        match error.downcast_ref().map(|error| Problem::new(error).kind) {
+            // Another worker may have been quicker, or the store cannot create objects on a condition.
+            Some(ProblemKind::Exists | ProblemKind::NotSupported) => {
+                match self.mode(from, key).await? {
+                    Some(_) => self.put(from, key, PutMode::Overwrite).await,
+                    None => Ok(()),
+                }
+            }
+            _ => Err(error),
+        }
+    }
+
+    async fn put(&self, from: &Path, key: &Key, mode: PutMode) -> Result<()> {
+        let file = File::open(from).await?;
+        let length = file.metadata().await?.len();
+        let mut attributes = self.origin.clone();
+        let content_type = mime_guess::from_path(from).first_raw();
+        attributes.insert(
+            Attribute::ContentType,
+            content_type.unwrap_or("application/octet-stream").into(),
+        );
+        let options = PutOptions {
+            mode,
+            attributes,
+            ..PutOptions::default()
+        };
+        let runtime = &self.attempt.executors.runtime;
+        upload(
+            &self.bucket.store,
+            key,
+            options,
+            Some(length),
+            chunks(file),
+            runtime,
+        )
+        .await
+    }
+
+    fn explained(&self, error: Error, key: &Key) -> Error {
+        let failed = format!("publishing {} failed", self.bucket.url_of(key));
+        if error
+            .downcast_ref()
+            .is_some_and(StoreError::may_answer_later)
+        {
+            // This error of the system returns the item to the queue without the loss of an attempt.
+            return Error::new(io::Error::from(Errno::AGAIN)).context(format!("{failed}: {error}"));
+        }
+        error.context(failed)
+    }
+}
+
+/// Whether an object has the same bytes as a file.
+async fn has_content(object: GetResult, path: &Path) -> Result<bool> {
+    let mut file = File::open(path).await?;
+    if file.metadata().await?.len() != object.meta.size {
+        return Ok(false);
+    }
+    let mut content = object.into_stream();
+    let mut expected = Vec::new();
+    while let Some(chunk) = content.try_next().await? {
+        expected.resize(chunk.len(), 0);
+        file.read_exact(&mut expected).await?;
+        if chunk != expected {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,256 @@
+//! Finds the output files of a command, and saves them in the queue, in the blob store, in a folder or in a bucket.
+
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::io::{self, BufRead, BufReader, ErrorKind};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use queue::exact::quote_long_numbers;
+use queue::name::{decoded, encoded};
+use queue::{Beat, Content, File, Item, Meta, PlannedOutput, ask};
+use ring::digest;
+
+use super::bucket::BucketTarget;
+use super::publish::{publish, refuse};
+use super::sync_group::Member;
+use super::{Attempt, within};
+use crate::protocol::source::{Output, Source, is_held};
+
+/// Largest text that is stored in the item itself, and most bytes of all these texts together. Other files
+/// become blobs.
+pub(crate) const INLINE_BYTES_MAX: u64 = 32 * 1024;
+const INLINE_BYTES_IN_ALL: u64 = 1024 * 1024;
+/// Longest metadata of a file.
+const META_BYTES_MAX: u64 = 64 * 1024;
+/// Ending of files with the metadata of an output, as in `a.jpg.meta.json`.
+const META: &str = ".meta.json";
+
+/// Saves the outputs of a command: the text of its answer, or else all files below `out`, in the order of
+/// their names.
+pub(super) fn take(
+    attempt: &Attempt<'_>,
+    said: Option<String>,
+    source: &dyn Source,
+) -> Result<Vec<File>> {
+    let folder = attempt.folder.path().join("out");
+    match said {
+        Some(text) if text.len() as u64 <= INLINE_BYTES_MAX && attempt.run.publish.is_none() => {
+            let (name, size) = (attempt.named().to_owned(), text.len() as u64);
+            return Ok(vec![File {
+                name,
+                size,
+                content: Content::Text(text),
+                ..File::default()
+            }]);
+        }
+        Some(text) => fs::write(within(&folder, attempt.named())?, text)?,
+        None => {}
+    }
+    let mut paths = Vec::new();
+    find(&folder, &mut paths)?;
+    paths.sort();
+    // An intermediate result of a `reduce` stage is not published.
+    let target = attempt
+        .run
+        .publish
+        .as_ref()
+        .filter(|_| !attempt.item.partial && attempt.run.bucket.is_none());
+    let target = target.map(|to| PathBuf::from(OsString::from_vec(decoded(to))));
+    let target = target.filter(|_| !paths.is_empty());
+    let mut member = match attempt.sync_groups {
+        Some(groups) if target.is_some() => groups.join(),
+        _ => Member::alone(),
+    };
+    if let Some(to) = &target {
+        // All outputs are checked before the first one is published.
+        let mut outputs = Vec::with_capacity(paths.len());
+        let mut planned = Vec::new();
+        for path in &paths {
+            let name = path.strip_prefix(&folder).unwrap_or(path);
+            let unchanged = refuse(attempt, path, &to.join(name))?;
+            planned.extend(plan(attempt, source, path, name, unchanged)?);
+            outputs.push(Output {
+                name: encoded(name.as_os_str().as_bytes()),
+                from: path.clone(),
+                to: to.join(name),
+            });
+        }
+        source.reserve(attempt.item, &outputs)?;
+        ensure_lease(attempt, source, planned)?;
+        fs::create_dir_all(to)
+            .with_context(|| format!("creating the folder {} failed", to.display()))?;
+    }
+    let bucket = publish_to_bucket(attempt, source, &folder, &paths)?;
+    let mut files = Vec::new();
+    let mut inline_budget = INLINE_BYTES_IN_ALL;
+    for path in &paths {
+        if is_meta_file(path) {
+            continue;
+        }
+        let relative = path.strip_prefix(&folder).unwrap_or(path);
+        let name = encoded(relative.as_os_str().as_bytes());
+        let size = path.metadata()?.len();
+        let meta = meta(path)?;
+        let content = match (&target, &bucket) {
+            (_, Some(bucket)) => Content::Path(bucket.url(relative)?),
+            (Some(to), _) => {
+                Content::Path(publish(attempt, &mut member, path, &within(to, &name)?)?)
+            }
+            // Many small texts would make a large item.
+            _ => match inline(path, size).filter(|_| size <= inline_budget) {
+                Some(text) => {
+                    inline_budget -= size;
+                    Content::Text(text)
+                }
+                None => Content::Blob({
+                    let (number, epoch) = (attempt.item.number, attempt.item.epoch);
+                    let key = format!("{number}.{epoch}/{name}");
+                    source.store(path, &key)?;
+                    key
+                }),
+            },
+        };
+        files.push(File {
+            name,
+            size,
+            content,
+            meta,
+        });
+    }
+    member
+        .sync_folders()
+        .map_err(io::Error::from)
+        .context("flushing a folder of published results to disk (fsync) failed")?;
+    Ok(files)
+}
+
+/// Uploads the outputs if the stage publishes to a bucket. Returns the bucket, unless the queue must store the
+/// outputs too.
+fn publish_to_bucket<'a>(
+    attempt: &'a Attempt<'a>,
+    source: &dyn Source,
+    folder: &Path,
+    paths: &[PathBuf],
+) -> Result<Option<BucketTarget<'a>>> {
+    let Some(bucket) = attempt
+        .run
+        .bucket
+        .as_ref()
+        .filter(|_| !attempt.item.partial)
+    else {
+        return Ok(None);
+    };
+    let mut outputs = Vec::with_capacity(paths.len());
+    for path in paths.iter().filter(|path| !is_meta_file(path)) {
+        outputs.push((path.as_path(), path.strip_prefix(folder)?));
+    }
+    let mut planned = Vec::new();
+    for (path, name) in &outputs {
+        planned.extend(plan(attempt, source, path, name, false)?);
+    }
+    ensure_lease(attempt, source, planned)?;
+    let target = BucketTarget::open(attempt, &bucket.url)?;
+    target.publish(&outputs)?;
+    Ok((!bucket.is_passed_on).then_some(target))
+}
+
+/// Describes an output for the queue, if it could overwrite the result of another item.
+fn plan(
+    attempt: &Attempt<'_>,
+    source: &dyn Source,
+    path: &Path,
+    name: &Path,
+    unchanged: bool,
+) -> Result<Option<PlannedOutput>> {
+    if !attempt.run.replace || source.is_exclusive() || is_meta_file(path) {
+        return Ok(None);
+    }
+    Ok(Some(PlannedOutput {
+        name: encoded(name.as_os_str().as_bytes()),
+        digest: sha256(path)?,
+        unchanged,
+    }))
+}
+
+fn sha256(path: &Path) -> io::Result<String> {
+    let mut file = BufReader::with_capacity(64 * 1024, fs::File::open(path)?);
+    let mut hasher = digest::Context::new(&digest::SHA256);
+    while let chunk @ [_, ..] = file.fill_buf()? {
+        hasher.update(chunk);
+        let length = chunk.len();
+        file.consume(length);
+    }
+    let digits: Vec<String> = (hasher.finish().as_ref().iter())
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    Ok(digits.concat())
+}
+
+fn ensure_lease(
+    attempt: &Attempt<'_>,
+    source: &dyn Source,
+    publishes: Vec<PlannedOutput>,
+) -> Result<()> {
+    if source.is_exclusive() {
+        return Ok(());
+    }
+    // Published files cannot be taken back, so the lease must be valid.
+    let Item { id, epoch, .. } = attempt.item;
+    let beat = Beat {
+        id: id.clone(),
+        epoch: *epoch,
+        progress: String::new(),
+        publishes,
+    };
+    let beat = ask::Beat(vec![beat]);
+    let held = is_held(attempt.item, source, &beat, source.ask(beat.clone()));
+    ensure!(
+        held,
+        "the item was superseded or its lease had expired, so nothing was published"
+    );
+    Ok(())
+}
+
+/// Whether a file has the metadata of another output.
+fn is_meta_file(path: &Path) -> bool {
+    let output = path.as_os_str().as_bytes().strip_suffix(META.as_bytes());
+    output.is_some_and(|output| Path::new(OsStr::from_bytes(output)).is_file())
+}
+
+fn find(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        match (kind.is_dir(), kind.is_file()) {
+            (true, _) => find(&entry.path(), found)?,
+            (_, true) => found.push(entry.path()),
+            _ => bail!(
+                "the output {} is a link or a device; only files and folders can be saved",
+                entry.path().display()
+            ),
+        }
+    }
+    Ok(())
+}
+
+/// Reads the metadata that a command has written beside an output.
+fn meta(path: &Path) -> Result<Meta> {
+    let mut beside = path.as_os_str().to_owned();
+    beside.push(META);
+    match management::read_text(Path::new(&beside), META_BYTES_MAX) {
+        Ok(text) => serde_json::from_slice(&quote_long_numbers(text.as_bytes()))
+            .with_context(|| format!("the command wrote invalid metadata to {}", beside.display())),
+        // The name of an output may be as long as names can be, and then nothing can stand beside it.
+        Err(error) if [ErrorKind::NotFound, ErrorKind::InvalidFilename].contains(&error.kind()) => {
+            Ok(Meta::default())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The text of a file, if the file is small and is UTF-8.
+pub(crate) fn inline(path: &Path, size: u64) -> Option<String> {
+    (size <= INLINE_BYTES_MAX).then(|| fs::read_to_string(path).ok())?
+}

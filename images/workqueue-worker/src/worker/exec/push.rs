@@ -1,0 +1,132 @@
+//! Sends items to a server, with a request for each one.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
+use reqwest::{Response, StatusCode};
+use tokio::fs::File;
+use tokio::io::AsyncWriteExt;
+
+use super::persistent::Answer;
+use super::{Ended, Stop, Task};
+use crate::storage::blobs::chunks;
+
+/// Longest answer, except for answers that are an output.
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
+
+/// Sends an item and waits for the answer.
+///
+/// The variables for commands, such as `WQ_IN`, are headers. With `stdin: in`, the body of the request is the
+/// input; otherwise it is a description of the item as JSON. With `stdout: out`, the body of the answer is
+/// the output.
+pub(crate) async fn push(
+    client: &http_client::Client,
+    url: &str,
+    task: &Task,
+    item: &serde_json::Value,
+    stop: &Stop,
+    retry_after: &Path,
+) -> Result<Ended> {
+    let client = match client.for_url(url) {
+        Ok(client) => client,
+        Err(error) => return Ok(Ended::Away(error.to_string())),
+    };
+    let mut request = client.post(url);
+    for (name, value) in &task.env {
+        let name = HeaderName::from_bytes(name.replace('_', "-").as_bytes());
+        let value = HeaderValue::from_bytes(value.as_encoded_bytes());
+        if let (Ok(name), Ok(value)) = (name, value) {
+            request = request.header(name, value);
+        }
+    }
+    let request = match &task.stdin {
+        Some(input) => {
+            let file = File::open(input)
+                .await
+                .context("opening the item's file for the request to the stage's `url` failed")?;
+            // Many small servers cannot read a body in chunks.
+            let request = request.header(CONTENT_LENGTH, file.metadata().await?.len());
+            request.body(reqwest::Body::wrap_stream(chunks(file)))
+        }
+        None => request
+            .header(CONTENT_TYPE, "application/json")
+            .body(item.to_string()),
+    };
+    let exchange = async {
+        match request.send().await.map_err(http_client::Error::from) {
+            Ok(answer) => judge(answer, task.stdout.as_deref(), retry_after).await,
+            // The server may be starting. This costs neither the item nor other stages an attempt.
+            Err(http_client::Error::NotSent(reason)) => Ok(Ended::Away(format!(
+                "the server at the `url` of this stage cannot be reached: {reason}"
+            ))),
+            Err(error) => Ok(Ended::Refused(error.to_string(), true)),
+        }
+    };
+    tokio::select! {
+        ended = exchange => ended,
+        () = stop.asked() => Ok(Ended::Stopped),
+        () = tokio::time::sleep(task.timeout.unwrap_or(Duration::MAX)) => Ok(Ended::TimedOut),
+    }
+}
+
+async fn judge(answer: Response, output: Option<&Path>, retry_after: &Path) -> Result<Ended> {
+    let status = answer.status();
+    if status.is_success()
+        && let Some(output) = output
+    {
+        return save(answer, output).await;
+    }
+    if let Some(after) = http_client::retry_after(answer.headers()) {
+        std::fs::write(retry_after, format!("{}s", after.as_secs()))?;
+    }
+    let body = match http_client::body(answer, ANSWER_BYTES_MAX).await {
+        Ok(body) => body,
+        Err(error) => return Ok(Ended::Refused(error.to_string(), true)),
+    };
+    if status.is_success() {
+        return Ok(match body.is_empty() {
+            true => Ended::Exit(0),
+            false => Answer::read(&body).0,
+        });
+    }
+    let again = status.is_server_error()
+        || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+    let said: String = String::from_utf8_lossy(&body)
+        .trim()
+        .chars()
+        .take(500)
+        .collect();
+    Ok(Ended::Refused(
+        format!("the server answered {status}: {said}"),
+        again,
+    ))
+}
+
+/// Writes the body of an answer to the output file.
+async fn save(mut answer: Response, output: &Path) -> Result<Ended> {
+    if answer.status() == StatusCode::NO_CONTENT {
+        return Ok(Ended::Exit(0));
+    }
+    let mut file = File::create(output)
+        .await
+        .context("writing the answer of the stage's `url` to the result file failed")?;
+    loop {
+        match answer.chunk().await.map_err(http_client::Error::from) {
+            Ok(Some(chunk)) => file
+                .write_all(&chunk)
+                .await
+                .context("writing the answer of the stage's `url` to the result file failed")?,
+            Ok(None) => break,
+            Err(error) => {
+                return Ok(Ended::Refused(
+                    format!("the connection ended within the server's answer: {error}"),
+                    true,
+                ));
+            }
+        }
+    }
+    file.flush().await?;
+    Ok(Ended::Exit(0))
+}

@@ -1,0 +1,253 @@
+//! Runs commands for a worker in another container.
+//!
+//! `workqueue-worker shim SOCKET` runs in the container that has the commands. The worker, which has the
+//! credentials and the network, runs in the other one. Both mount a volume with the socket and with the
+//! folders of attempts. For each command, the worker sends its pipes through the socket. When one of the
+//! containers ends, the pipes close, so the other one notices.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use management::{Drain, Load, lock};
+use rustix::io::Errno;
+
+use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, order};
+
+const LOG_TARGET: &str = "workqueue_worker::exec::shim";
+/// Answer for commands that end because their container was asked to stop. If a text follows, the command was not
+/// started, and the text says why. Workers of all versions return the item without the loss of an attempt.
+const ENDING: [u8; 2] = [0, 2];
+/// Longest text after [`ENDING`].
+const REASON_BYTES_MAX: u64 = 4096;
+/// Pause after a command could not be started. Workers of earlier versions would try again at once.
+const ERROR_PAUSE: Duration = Duration::from_millis(100);
+
+/// Runs commands for workers.
+pub(crate) struct Shim {
+    socket: PathBuf,
+    /// Device and inode of the socket. Another process may replace the file.
+    file: (u64, u64),
+    /// Workers that wait for the end of a command.
+    waiting: Mutex<BTreeMap<u64, Arc<UnixStream>>>,
+    running: AtomicU64,
+    begun: AtomicU64,
+}
+
+// === A worker's side ===
+
+/// Asks the shim at a socket to start a command.
+pub(super) fn start(socket: &Path, spawn: &Spawn, stdio: &[OwnedFd; 3]) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(socket).map_err(|error| match error.kind() {
+        // The container has not started yet, or is about to end.
+        ErrorKind::NotFound => Errno::CONNREFUSED.into(),
+        _ => error,
+    })?;
+    order::send(&stream, spawn, &stdio.each_ref().map(AsFd::as_fd))?;
+    Ok(stream)
+}
+
+/// Waits for the end of a command.
+pub(super) fn wait(stream: &mut UnixStream) -> io::Result<Ended> {
+    let mut answer = [0; 2];
+    match stream.read_exact(&mut answer) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(Ended::Lost),
+        Err(error) if error.kind() == ErrorKind::ConnectionReset => Ok(Ended::Lost),
+        Err(error) => Err(error),
+        Ok(()) if answer == ENDING => match read_reason(stream) {
+            Some(reason) => Err(NotStarted(reason).into()),
+            None => Ok(Ended::Stopped),
+        },
+        Ok(()) if answer[1] > 0 => Ok(Ended::OutOfMemory),
+        Ok(()) => Ok(Ended::Exit(answer[0])),
+    }
+}
+
+/// Reads the text after [`ENDING`], which the shim has sent in the same write.
+fn read_reason(stream: &UnixStream) -> Option<String> {
+    stream.set_nonblocking(true).ok()?;
+    let mut reason = Vec::new();
+    // The error says that nothing further has come.
+    let _ = stream.take(REASON_BYTES_MAX).read_to_end(&mut reason);
+    // A command can end while its container stops, and then its exit code follows.
+    let is_text = reason.len() > ENDING.len();
+    is_text.then(|| String::from_utf8_lossy(&reason).into_owned())
+}
+
+// === The side of the commands ===
+
+impl Shim {
+    /// Creates a socket, and serves it on threads of its own.
+    ///
+    /// # Errors
+    /// Another process listens on the socket, or the socket cannot be created.
+    pub(crate) fn start(socket: &Path) -> Result<Arc<Self>> {
+        let failed = || format!("creating the socket {} failed", socket.display());
+        ensure!(
+            UnixStream::connect(socket).is_err(),
+            "another process listens on the socket {}; stop it, or use another socket",
+            socket.display()
+        );
+        if let Ok(found) = fs::symlink_metadata(socket) {
+            ensure!(
+                found.file_type().is_socket(),
+                "{} exists and is not a socket; remove it, or use another path",
+                socket.display()
+            );
+            fs::remove_file(socket).with_context(failed)?;
+        }
+        let listener = UnixListener::bind(socket).with_context(failed)?;
+        // The containers of a pod may run as different users of the same group.
+        fs::set_permissions(socket, Permissions::from_mode(0o660)).with_context(failed)?;
+        let shim = Arc::new(Self {
+            socket: socket.to_owned(),
+            file: identity(socket).with_context(failed)?,
+            waiting: Mutex::default(),
+            running: 0.into(),
+            begun: 0.into(),
+        });
+        let accepting = Arc::clone(&shim);
+        thread::Builder::new()
+            .name("shim".to_owned())
+            .spawn(move || accepting.accept(&listener))
+            .context("starting the shim's thread that accepts commands failed; raise the limit of processes")?;
+        Ok(shim)
+    }
+
+    /// Gives each connection a thread of its own.
+    fn accept(self: &Arc<Self>, listener: &UnixListener) {
+        for stream in listener.incoming() {
+            let stream = match stream {
+                Ok(stream) => Arc::new(stream),
+                Err(error) => {
+                    tracing::warn!(target: LOG_TARGET, %error, "the shim could not accept a connection from its worker; \
+                                            trying again in 0.1 seconds");
+                    thread::park_timeout(ERROR_PAUSE);
+                    continue;
+                }
+            };
+            let shim = Arc::clone(self);
+            let served_stream = Arc::clone(&stream);
+            let command = thread::Builder::new().name("command".to_owned());
+            if let Err(error) = command.spawn(move || shim.serve(&served_stream)) {
+                refuse(&stream, &format!("the shim cannot start a thread: {error}"));
+            }
+        }
+    }
+
+    /// Runs the command of a connection, and counts it.
+    fn serve(&self, stream: &Arc<UnixStream>) {
+        let number = self.begun.fetch_add(1, Relaxed);
+        self.running.fetch_add(1, Relaxed);
+        lock(&self.waiting).insert(number, Arc::clone(stream));
+
+        match run_command(stream) {
+            Ok(()) => {}
+            Err(error) if NotStarted::is_cause_of(&error) => refuse(stream, &error.to_string()),
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "running a command for a worker failed; the \
+                                                  worker counts it as a crash and tries again")
+            }
+        }
+
+        lock(&self.waiting).remove(&number);
+        self.running.fetch_sub(1, Relaxed);
+    }
+
+    /// Tells the workers that their commands are stopped, so that no item loses an attempt. Removes the
+    /// socket.
+    pub(crate) fn end(&self) {
+        for stream in std::mem::take(&mut *lock(&self.waiting)).into_values() {
+            // The worker may have ended.
+            let _ = (&*stream).write_all(&ENDING);
+        }
+        let _ = fs::remove_file(self.aside());
+        end_idle_supervisors();
+    }
+
+    /// Path of the socket while no new commands are accepted.
+    fn aside(&self) -> PathBuf {
+        self.socket.with_extension("closed")
+    }
+}
+
+impl Drain for Shim {
+    fn load(&self) -> Load {
+        Load {
+            in_flight: self.running.load(Relaxed),
+            taken: self.begun.load(Relaxed),
+        }
+    }
+
+    fn stop_accepting(&self) {
+        if identity(&self.socket).is_ok_and(|file| file == self.file) {
+            // The socket may have been moved already.
+            let _ = fs::rename(&self.socket, self.aside());
+        }
+    }
+
+    // A command that waited here would use up its timeout. A worker that finds no socket returns the item instead,
+    // without the loss of an attempt.
+    fn pause(&self) {
+        self.stop_accepting();
+    }
+
+    fn resume(&self) {
+        if let Err(error) = self.undrain() {
+            tracing::error!(
+                target: LOG_TARGET,
+                error,
+                socket = %self.socket.display(),
+                "putting the socket back after a pause failed; workers cannot reach this shim until it is restarted"
+            );
+        }
+    }
+
+    fn undrain(&self) -> Result<(), String> {
+        fs::rename(self.aside(), &self.socket).map_err(|error| error.to_string())
+    }
+}
+
+fn identity(path: &Path) -> io::Result<(u64, u64)> {
+    fs::symlink_metadata(path).map(|file| (file.dev(), file.ino()))
+}
+
+/// Tells a worker that its command was not started.
+fn refuse(mut stream: &UnixStream, reason: &str) {
+    tracing::warn!(
+        target: LOG_TARGET,
+        reason,
+        "the shim cannot start a command; its item loses no attempt, and the worker tries again"
+    );
+    // Waiting supervisors may hold the very processes and descriptors that the command lacks.
+    end_idle_supervisors();
+    thread::park_timeout(ERROR_PAUSE);
+    // The worker may have ended.
+    let _ = stream.write_all(&[&ENDING, reason.as_bytes()].concat());
+}
+
+/// Runs a command as a worker asks, and tells how it ended.
+fn run_command(mut stream: &UnixStream) -> io::Result<()> {
+    let order = order::receive(stream)
+        .map_err(|error| NotStarted(format!("the shim did not get the command: {error}")))?;
+    let Some((spawn, stdio)) = order else {
+        // Another shim has checked whether this socket is in use.
+        return Ok(());
+    };
+    let answer = match Local::start(&spawn, stdio)?.wait()? {
+        Ended::OutOfMemory => [0, 1],
+        Ended::Exit(code) => [code, 0],
+        // The connection closes without an answer, which the worker takes for a crash.
+        _ => return Ok(()),
+    };
+    stream.write_all(&answer)
+}

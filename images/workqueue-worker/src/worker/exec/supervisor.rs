@@ -1,0 +1,351 @@
+//! Runs between a worker and its commands, one command after the other, and ends all processes of a command together
+//! with it.
+//!
+//! The worker starts `workqueue-worker supervise`, whose standard input is a socket. The supervisor ends when this
+//! socket closes. Each command arrives there as an [`order`] with four open files:
+//!
+//! - A stream with orders such as [`TERMINATE`]. When it closes, the worker has ended or gives the command up. If the
+//!   input of the command is [`FORWARDED`], this stream is the standard input of the command instead.
+//! - The standard output and the standard error of the command.
+//! - A pipe for the [`Notice`]s, which closes when all processes of the command have ended.
+//!
+//! The supervisor is a child subreaper: the kernel makes it the parent of every process whose parent ends.
+//! Thus it also finds daemons. Where the kernel refuses this, only the process group of the command is ended.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeVal;
+use queue::Usage;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
+use rustix::process::{
+    Pid, Signal, WaitId, getpid, kill_process_group, set_child_subreaper, waitid,
+};
+use serde::{Deserialize, Serialize};
+use signal_hook::consts::SIGCHLD;
+use supervision::descendants::{PEEK, has_children, kill_and_reap};
+use wait4::{ResUse, Wait4};
+
+use super::record::{Exit, ExitReport};
+use super::{Spawn, is_not_offered, order, timespec};
+
+const LOG_TARGET: &str = "workqueue_worker::exec::supervisor";
+/// First argument of a process that is a supervisor.
+pub(crate) const NAME: &str = "supervise";
+/// Stands for the input file of a command that reads the stream from its worker.
+pub(super) const FORWARDED: &str = "-";
+/// Order to send `SIGTERM` to the command.
+pub(super) const TERMINATE: &[u8] = b"t";
+/// Order to send `SIGKILL` to the command.
+pub(super) const KILL: &[u8] = b"k";
+/// Exit code of a command that `SIGKILL` has ended.
+pub(super) const KILLED: u8 = 128 + 9;
+/// How long a command may run after its last item.
+const LAST_WORDS: Duration = Duration::from_millis(500);
+/// Exit codes of shells for a program that does not exist, or that cannot be run.
+const NOT_FOUND: u8 = 127;
+const NOT_RUN: u8 = 126;
+/// `EX_TEMPFAIL` of sysexits.h.
+const TRY_AGAIN: u8 = 75;
+/// Errors with which the machine refuses a process, memory, a descriptor or room on the disk.
+const SHORTAGES: [Errno; 6] = [
+    Errno::AGAIN,
+    Errno::NOMEM,
+    Errno::MFILE,
+    Errno::NFILE,
+    Errno::NOSPC,
+    Errno::DQUOT,
+];
+
+/// Longest time between two looks at a command. It matters only if the worker was started with `SIGCHLD` blocked.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// A message from a supervisor to its parent.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) enum Notice {
+    /// The supervisor is about to start the command. Without this notice, the command has certainly not run.
+    Starting,
+    /// The command runs with this process id, which is also the id of its process group.
+    Started(u32),
+    /// The machine could not start the command, for this reason.
+    NotStarted(String),
+    /// No machine can start the command, because its arguments are too long or have a zero byte.
+    Invalid(String),
+    /// The command has ended with this code. The supervisor can run another one if no process of this one is left.
+    Ended { code: u8, is_reusable: bool },
+}
+
+/// The state of a supervisor process.
+struct Supervisor {
+    /// Gets a byte for each `SIGCHLD`.
+    child_signals: UnixStream,
+    /// Processor time of all earlier commands, in microseconds.
+    cpu_micros: u64,
+    /// Memory of the largest process of all earlier commands.
+    memory_bytes: u64,
+}
+
+// === impl Notice ===
+
+impl Notice {
+    fn send(&self, mut pipe: &File) {
+        if let Ok(text) = serde_json::to_vec(self) {
+            // If the parent has ended, the stream of orders closes too, which ends the command.
+            let _ = pipe.write_all(&text);
+        }
+    }
+
+    /// Reads all notices that a supervisor has sent.
+    pub(super) fn read_all(text: &[u8]) -> Vec<Self> {
+        let notices = serde_json::Deserializer::from_slice(text).into_iter();
+        notices.map_while(Result::ok).collect()
+    }
+}
+
+/// Runs commands until the parent closes the socket, and returns the exit code of this process.
+pub(crate) fn main() -> u8 {
+    match serve() {
+        Ok(()) => 0,
+        // The parent gets no notice, and thus knows that its command has not run.
+        Err(_) => TRY_AGAIN,
+    }
+}
+
+fn serve() -> io::Result<()> {
+    // Commands also run where the kernel refuses these three settings.
+    let _ = set_child_subreaper(Some(getpid()));
+    // The kernel would name this process `exe`, after the link through which it was started.
+    let _ = rustix::thread::set_name(c"supervise");
+    // When the memory is full, the kernel kills commands before it kills the worker.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "500");
+
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let (child_signals, signal_writer) = UnixStream::pair()?;
+    signal_hook::low_level::pipe::register(SIGCHLD, signal_writer)?;
+    let mut supervisor = Supervisor {
+        child_signals,
+        cpu_micros: 0,
+        memory_bytes: 0,
+    };
+
+    while let Some((spawn, files)) = order::receive(&socket)? {
+        // The outputs stay open to the end, because the worker takes their end for the end of the command.
+        let [orders, stdout, stderr, notices] = files.map(|file: OwnedFd| File::from(file));
+        Notice::Starting.send(&notices);
+        let last_notice = match start(&spawn, &orders, &stdout, &stderr) {
+            Ok(child) => {
+                Notice::Started(child.id()).send(&notices);
+                supervisor.observe(child, &orders, spawn.is_persistent())
+            }
+            Err(error) => start_failed(&error, &stderr),
+        };
+        last_notice.send(&notices);
+    }
+    Ok(())
+}
+
+/// Starts a command in a process group of its own.
+fn start(spawn: &Spawn, orders: &File, stdout: &File, stderr: &File) -> Result<Child> {
+    let mut words = spawn.words.iter();
+    let program = words.next().cloned().unwrap_or_default();
+    let mut command = Command::new(&program);
+    command.args(words).process_group(0);
+    command.envs(spawn.env.iter().map(|(name, value)| (name, value)));
+
+    let input: Stdio = if spawn.is_persistent() {
+        orders.try_clone()?.into()
+    } else if spawn.stdin == Path::new("") {
+        Stdio::null()
+    } else {
+        File::open(&spawn.stdin)
+            .context("opening the item's file as the standard input of the command failed")?
+            .into()
+    };
+    let output = if spawn.stdout == Path::new("") {
+        stdout.try_clone()?
+    } else {
+        File::create(&spawn.stdout)
+            .context("creating the result file for the standard output of the command failed")?
+    };
+    command
+        .stdin(input)
+        .stdout(output)
+        .stderr(stderr.try_clone()?);
+    command
+        .spawn()
+        .with_context(|| format!("the program {} cannot be started", program.display()))
+}
+
+/// Returns the notice for an error of [`start`].
+fn start_failed(error: &anyhow::Error, mut stderr: &File) -> Notice {
+    let cause = error.downcast_ref::<io::Error>();
+    let number = cause.and_then(Errno::from_io_error);
+    // The parent reads the notices at the end, so they must fit into the pipe.
+    let reason = format!("{:.500}", format!("{error:#}"));
+    if number.is_some_and(|number| SHORTAGES.contains(&number)) {
+        return Notice::NotStarted(reason);
+    }
+    let has_zero_byte =
+        number.is_none() && cause.is_some_and(|it| it.kind() == ErrorKind::InvalidInput);
+    if has_zero_byte || number == Some(Errno::TOOBIG) {
+        return Notice::Invalid(reason);
+    }
+
+    // The worker may have ended.
+    let _ = stderr.write_all(format!("{}: {error:#}\n", crate::IMAGE.name).as_bytes());
+    let is_missing = number == Some(Errno::NOENT);
+    Notice::Ended {
+        code: if is_missing { NOT_FOUND } else { NOT_RUN },
+        is_reusable: true,
+    }
+}
+
+// === impl Supervisor ===
+
+impl Supervisor {
+    /// Waits for the end of a command, ends its other processes, and reports to the worker.
+    fn observe(&mut self, child: Child, mut orders: &File, is_persistent: bool) -> Notice {
+        let command = Pid::from_child(&child);
+        self.follow_orders(command, orders, is_persistent);
+        // Until the command is waited for, no other process can get the number of its group.
+        let _ = kill_process_group(command, Signal::KILL);
+        let ended = child.wait4();
+        kill_and_reap(&[]);
+
+        let Ok(ended) = ended else {
+            return Notice::Ended {
+                code: KILLED,
+                is_reusable: false,
+            };
+        };
+        if !is_persistent && let Ok(text) = serde_json::to_vec(&self.exit_report(&ended)) {
+            // A worker of an earlier version cannot read it.
+            let _ = orders.write_all(&text);
+        }
+        Notice::Ended {
+            code: code(ended.status),
+            is_reusable: !has_children(),
+        }
+    }
+
+    /// Follows the orders of the worker. Returns when the command has ended, or must be killed.
+    fn follow_orders(&self, command: Pid, mut orders: &File, is_persistent: bool) {
+        // The data on the stream of a persistent command is for the command, so only its end is of interest.
+        let interest = if is_persistent {
+            PollFlags::empty()
+        } else {
+            PollFlags::IN
+        };
+        loop {
+            let mut watched = [
+                PollFd::new(&self.child_signals, PollFlags::IN),
+                PollFd::new(orders, interest),
+            ];
+            // After an error, such as an interruption by the signal, nothing is ready.
+            let _ = poll(&mut watched, Some(&timespec(LOOK_EVERY)));
+            let [has_signal, has_order] = watched.map(|it| !it.revents().is_empty());
+            if self.has_ended(command, has_signal) {
+                return;
+            }
+            if !has_order {
+                continue;
+            }
+            if is_persistent {
+                return self.wait_for_last_words(command);
+            }
+
+            let mut word = [0];
+            if orders.read_exact(&mut word).is_err() || word != *TERMINATE {
+                return;
+            }
+            // The command may have ended just now.
+            let _ = kill_process_group(command, Signal::TERM);
+        }
+    }
+
+    /// Gives a persistent command some time to end by itself, after the worker has closed its standard input.
+    fn wait_for_last_words(&self, command: Pid) {
+        let deadline = Instant::now() + LAST_WORDS;
+        while let Some(left) = deadline.checked_duration_since(Instant::now()) {
+            let mut watched = [PollFd::new(&self.child_signals, PollFlags::IN)];
+            let has_signal = poll(&mut watched, Some(&timespec(left))) == Ok(1);
+            if self.has_ended(command, has_signal) {
+                return;
+            }
+        }
+    }
+
+    /// Whether a command has ended. Waiting signals are taken first, so that a later end wakes this process again.
+    fn has_ended(&self, command: Pid, has_signal: bool) -> bool {
+        if has_signal {
+            let _ = (&self.child_signals).read(&mut [0; 64]);
+        }
+        !matches!(waitid(WaitId::Pid(command), PEEK), Ok(None))
+    }
+
+    /// How a command ended, and what it has used together with all processes that it started.
+    fn exit_report(&mut self, ended: &ResUse) -> ExitReport {
+        let mut usage = Usage {
+            cpu_ms: management::duration::millis(ended.rusage.utime + ended.rusage.stime),
+            memory_bytes: ended.rusage.maxrss,
+        };
+        // Only the totals of this process include the processes for which the command has not waited.
+        if let Ok(total) = getrusage(UsageWho::RUSAGE_CHILDREN) {
+            let micros =
+                |time: TimeVal| (time.tv_sec() * 1_000_000 + time.tv_usec()).cast_unsigned();
+            let cpu_micros = micros(total.user_time()) + micros(total.system_time());
+            usage.cpu_ms = cpu_micros.saturating_sub(self.cpu_micros) / 1000;
+            self.cpu_micros = cpu_micros;
+
+            let memory_bytes = total.max_rss().cast_unsigned() * 1024;
+            if memory_bytes > self.memory_bytes {
+                usage.memory_bytes = memory_bytes;
+                self.memory_bytes = memory_bytes;
+            }
+        }
+
+        let number = |number: Option<i32>| number.and_then(|it| u8::try_from(it).ok());
+        let exit = Exit {
+            code: number(ended.status.code()).unwrap_or_default(),
+            signal: number(ended.status.signal()).unwrap_or_default(),
+        };
+        ExitReport { exit, usage }
+    }
+}
+
+/// Makes this process the parent of all processes that a killed supervisor leaves.
+pub(crate) fn adopt_orphans() -> Result<()> {
+    match set_child_subreaper(Some(getpid())) {
+        Err(error) if is_not_offered(error) => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                "this system refuses PR_SET_CHILD_SUBREAPER; commands run as usual, but a daemon \
+                 that a command starts is not ended with the command"
+            );
+            Ok(())
+        }
+        result => result.context(
+            "prctl(PR_SET_CHILD_SUBREAPER) failed; the worker needs it to end the processes that \
+             a command leaves",
+        ),
+    }
+}
+
+fn code(status: ExitStatus) -> u8 {
+    let signal = || status.signal().map(|signal| 128 + signal);
+    status
+        .code()
+        .or_else(signal)
+        .and_then(|code| u8::try_from(code).ok())
+        .unwrap_or(KILLED)
+}
