@@ -168,6 +168,14 @@ pub struct Item {
     pub attempts: Vec<Failure>,
 }
 
+impl Item {
+    /// Names of the files that the item has published, if its stage has `replace: true`.
+    pub fn published_names(&self) -> impl Iterator<Item = &String> {
+        let outputs = self.outputs.iter().filter(|_| self.published.is_empty());
+        self.published.iter().chain(outputs.map(|file| &file.name))
+    }
+}
+
 /// Where an input came from, and when it was last submitted.
 #[derive(Clone, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 pub struct Origin {

@@ -2,6 +2,7 @@
 
 mod checksum;
 mod content;
+mod deleted;
 mod gc;
 mod inputs;
 pub(crate) mod scale;

@@ -6,3 +6,4 @@ pub(crate) mod outcome;
 pub(crate) mod source;
 pub(crate) mod tokens;
 pub(crate) mod traffic;
+pub(crate) mod worker_name;

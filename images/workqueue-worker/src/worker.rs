@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use management::{Handle, Load, NamedMutex, lock};
@@ -44,6 +44,7 @@ use self::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
 use self::slots::{Slot, Slots};
 use crate::protocol::answer::AskError;
 use crate::protocol::source::{RETRY, Source, is_held};
+use crate::protocol::worker_name;
 
 /// How long the queue may wait for an item before it answers a request for work.
 const WAIT_MS: u64 = 20_000;
@@ -191,10 +192,6 @@ impl Worker {
         }
         supervisor::adopt_orphans()?;
         let http = http_client::Client::new(|builder| builder)?;
-        let since_epoch = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let name = format!("{:x}-{}", since_epoch.as_micros(), std::process::id());
         let executors = Executors {
             place: machine.place.clone(),
             http,
@@ -202,7 +199,7 @@ impl Worker {
         };
 
         let worker = Self {
-            name,
+            name: worker_name::unique(),
             source,
             pipeline: NamedMutex::new("pipeline", Arc::new(pipeline)),
             slots: Slots::new(machine.slots),

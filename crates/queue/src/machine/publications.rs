@@ -124,7 +124,7 @@ impl Transaction<'_> {
         else {
             return Ok(false);
         };
-        for name in published_names(item) {
+        for name in item.published_names() {
             let last: Option<Publication> =
                 read(self.records, &key::publication(&directory, name))?;
             if last.is_some_and(|last| last.changed > item.publication) {
@@ -139,7 +139,7 @@ impl Transaction<'_> {
         let Some(directory) = self.directory_of(item) else {
             return Ok(());
         };
-        for name in published_names(item) {
+        for name in item.published_names() {
             let key = key::publication(&directory, name);
             if let Some(mut publication) = read::<Publication>(self.records, &key)? {
                 publication.origin = Some(origin.clone());
@@ -166,10 +166,10 @@ impl Transaction<'_> {
         let [from, to] = key::items_below(&format!("{}@", name_of_root(&item.root)));
         for (_, record) in self.records.scan(&from, &to, SIBLINGS_MAX)? {
             let other: Item = serde_json::from_slice(&record)?;
-            let is_shared = |name| published_names(&other).any(|it| it == name);
+            let is_shared = |name| other.published_names().any(|it| it == name);
             let may_have_replaced = if other.state == State::Done {
                 other.changed_ms > item.changed_ms
-                    && (hides_outputs || published_names(item).any(is_shared))
+                    && (hides_outputs || item.published_names().any(is_shared))
             } else {
                 other.started_ms > item.changed_ms && (hides_outputs || !item.outputs.is_empty())
             };
@@ -216,11 +216,6 @@ impl Transaction<'_> {
             (None, None) => run.publish.clone(),
         }
     }
-}
-
-fn published_names(item: &Item) -> impl Iterator<Item = &String> {
-    let outputs = item.outputs.iter().filter(|_| item.published.is_empty());
-    item.published.iter().chain(outputs.map(|file| &file.name))
 }
 
 /// Whether `one` is an earlier version from the same source as `other`.

@@ -90,7 +90,11 @@ impl QueueCommand<'_> {
 
         let mut code = 0;
         if self.matches.get_flag("wait") {
-            let awaited = self.awaited(run.clone(), &files, options).await?;
+            let known_runs = self.known_runs(&files).await?;
+            if options.versioning.is_some_and(|it| it.replaces) {
+                self.restore_deleted_outputs(&known_runs).await?;
+            }
+            let awaited = awaited(&run, known_runs, options);
             code = self.wait_for(&awaited).await?;
             if let Some(versioning) = options.versioning.filter(|_| code == 0)
                 && let Some(reason) = self.shortfall(versioning, &awaited.runs, &files).await?
@@ -282,27 +286,6 @@ impl QueueCommand<'_> {
         Ok(())
     }
 
-    /// What `--wait` waits for: all given files, whichever call has submitted them.
-    async fn awaited(&self, run: String, files: &[Input], options: SendOptions) -> Result<Awaited> {
-        let mut awaited = Awaited {
-            runs: vec![run.clone()],
-            files: Vec::new(),
-            is_incomplete: options.stays_open,
-        };
-        for known in self.known_runs(files).await? {
-            if known.name == run || known.name.is_empty() {
-                continue;
-            }
-            if options.continues(&known) && !known.run.open {
-                awaited.runs.push(known.name);
-            } else {
-                let ids = known.files.into_iter().map(|file| file.id);
-                awaited.files.extend(ids);
-            }
-        }
-        Ok(awaited)
-    }
-
     /// Asks which submissions have some of the files.
     async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
         let mut items: BTreeMap<String, Vec<KnownItem>> = BTreeMap::new();
@@ -478,6 +461,27 @@ impl QueueCommand<'_> {
         let request = ask::Submit(submission);
         Ok(self.ask_until_answered(&request).await?)
     }
+}
+
+/// What `--wait` waits for: all given files, whichever call has submitted them.
+fn awaited(run: &str, known_runs: Vec<KnownRun>, options: SendOptions) -> Awaited {
+    let mut awaited = Awaited {
+        runs: vec![run.to_owned()],
+        files: Vec::new(),
+        is_incomplete: options.stays_open,
+    };
+    for known in known_runs {
+        if known.name == run || known.name.is_empty() {
+            continue;
+        }
+        if options.continues(&known) && !known.run.open {
+            awaited.runs.push(known.name);
+        } else {
+            let ids = known.files.into_iter().map(|file| file.id);
+            awaited.files.extend(ids);
+        }
+    }
+    awaited
 }
 
 /// How many of these files go into the next request.

@@ -228,6 +228,18 @@ impl Installation {
         eprintln!("killed; the queue runs: {}", self.queue.is_some());
     }
 
+    /// Deletes some outputs, or all of them.
+    fn delete_outputs(&self, rng: &mut Rng) {
+        let folder = &self.served.folder;
+        let deletes_all = rng.one_in(2);
+        for name in folder.files("out").into_keys() {
+            if deletes_all || rng.one_in(2) {
+                eprintln!("deleting the output {name}");
+                fs::remove_file(folder.path("out").join(name)).unwrap();
+            }
+        }
+    }
+
     /// Runs a call to its end, and returns all outputs.
     fn finish(&mut self, project: &Project, flags: &[&str]) -> BTreeMap<String, String> {
         let mut call = Child::start(self.call(project, flags));
@@ -256,6 +268,9 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
             installation.crash(&project, &mut rng);
         }
         project.edit(&mut rng);
+        if rng.one_in(3) {
+            installation.delete_outputs(&mut rng);
+        }
 
         let flags = rng.one_in(3).then_some("--again");
         eprintln!("call with {flags:?}");

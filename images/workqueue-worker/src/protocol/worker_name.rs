@@ -1,0 +1,25 @@
+//! Names of workers, which also tell whether two processes see the same files.
+
+use std::os::unix::fs::MetadataExt;
+use std::time::UNIX_EPOCH;
+
+use queue::name::hash;
+
+/// A name that no other worker has, and that changes with each start.
+pub(crate) fn unique() -> String {
+    let started = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+    format!("{started:x}-{}-{}", std::process::id(), own_file_system())
+}
+
+/// The part of a worker's name that identifies its root file system.
+pub(crate) fn file_system_of(worker: &str) -> &str {
+    worker.rsplit('-').next().unwrap_or(worker)
+}
+
+/// Identifies the root file system of this process. Each machine and each container has another one.
+pub(crate) fn own_file_system() -> String {
+    let system = rustix::system::uname();
+    let root = std::fs::metadata("/").map(|root| (root.dev(), root.ino()));
+    let identity = format!("{:?} {:?}", system.nodename(), root.ok());
+    format!("{:08x}", hash(&identity) >> 32)
+}
