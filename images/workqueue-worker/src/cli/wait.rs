@@ -5,8 +5,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use queue::ask::Ask;
+use queue::name::decoded;
 use queue::notify::{Event, Target};
-use queue::{IDS_MAX, KnownItem, StageStatus, State, Status, ask};
+use queue::{Choice, IDS_MAX, KnownItem, StageStatus, State, Status, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -23,6 +24,8 @@ const UNEXPLAINED_MAX: Duration = Duration::from_secs(5);
 const OUTAGE_MAX: Duration = Duration::from_mins(1);
 /// How often the status of the whole queue is read while items are awaited.
 const EXPLAIN_EVERY: Duration = Duration::from_secs(1);
+/// Maximum number of failed items that are named. `logs` shows all of them.
+const NAMED_FAILURES_MAX: usize = 5;
 
 /// Items that a command waits for.
 #[derive(Default)]
@@ -88,6 +91,9 @@ impl QueueCommand<'_> {
 
             let is_complete = tally.open.is_none() || awaited.is_incomplete;
             if tally.items.left == 0 && is_complete {
+                if tally.items.dead > 0 {
+                    self.name_failed_items(awaited).await;
+                }
                 self.print_tally(&tally)?;
                 self.notify(awaited, &tally).await;
                 return Ok(FINDING * u8::from(tally.items.dead > 0));
@@ -108,6 +114,34 @@ impl QueueCommand<'_> {
                 }
             }
             sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Prints the first dead-lettered items of the awaited submissions, with the cause of each.
+    async fn name_failed_items(&self, awaited: &Awaited) {
+        let mut failed = Vec::new();
+        for run in &awaited.runs {
+            let list = ask::List(Choice {
+                run: Some(run.clone()),
+                state: Some(State::Dead),
+                ..Choice::default()
+            });
+            // The exit code reports the failure in any case.
+            failed.extend(
+                self.client
+                    .ask(list)
+                    .await
+                    .into_iter()
+                    .flat_map(|page| page.items),
+            );
+            if failed.len() >= NAMED_FAILURES_MAX {
+                break;
+            }
+        }
+        for item in failed.iter().take(NAMED_FAILURES_MAX) {
+            let name = String::from_utf8_lossy(&decoded(&item.name)).into_owned();
+            let cause = item.attempts.last().map_or("", |failure| &failure.cause);
+            explain(&format!("{name} failed in stage {}: {cause}", item.stage));
         }
     }
 

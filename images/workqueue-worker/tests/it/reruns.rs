@@ -325,3 +325,43 @@ fn submit_of_objects_equals_a_run_from_scratch() {
         );
     }
 }
+
+#[test]
+fn a_conflicting_output_fails_at_once_and_names_the_remedy() {
+    let served = Served::new("stages: {copy: {run: [cp, '{in}', '{out}'], publish: out}}");
+    let _queue = served.start("run", "queue", &[]);
+    let input = served.folder.path("in").display().to_string();
+    served.folder.write("in/a", "first");
+    assert!(served.ask(&["submit", "--wait", &input]).status.success());
+
+    served.folder.write("in/a", "edited");
+    let output = served.ask(&["submit", "--wait", &input]);
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(message.contains("a failed in stage copy: "), "{message}");
+    assert!(message.contains("add `replace: true`"), "{message}");
+    let attempts = |item: &serde_json::Value| item["attempts"].as_array().map_or(0, Vec::len);
+    assert_eq!(served.items().values().map(attempts).sum::<usize>(), 1);
+}
+
+#[test]
+fn a_reduce_computes_expired_intermediate_results_again() {
+    let served = Served::new(
+        "retention: {done: 2s}\nstages: {one: {run: [cp, '{in}', '{out}']}, \
+         all: {needs: [one], kind: reduce, run: [sh, -c, 'cat {in_dir}/* > {out_dir}/total'], \
+         publish: out, replace: true}}",
+    );
+    let _queue = served.start("run", "queue", &[]);
+    let input = served.folder.path("in").display().to_string();
+    served.folder.write("in/a", "a\n");
+    served.folder.write("in/b", "b\n");
+    assert!(served.ask(&["submit", "--wait", &input]).status.success());
+    wait::until("the finished items have expired", || {
+        served.ask(&["gc"]);
+        served.items().is_empty()
+    });
+
+    served.folder.write("in/c", "c\n");
+    assert!(served.ask(&["submit", "--wait", &input]).status.success());
+    assert_eq!(served.folder.files("out")["total"], "a\nb\nc\n");
+}
