@@ -16,8 +16,8 @@ use std::fs;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf, absolute};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
@@ -61,10 +61,10 @@ pub(crate) struct Each {
     pub(crate) dry_run: bool,
     joblog: Option<Mutex<JobLog>>,
     /// Receiver of a notification when the run has ended.
-    notify: Option<Target>,
+    pub(crate) notify: Option<Target>,
     pub(crate) display: Display,
-    /// Ids of all files that the last look at the folder has found.
-    known: Mutex<BTreeSet<Arc<str>>>,
+    /// Hashes of the ids of all inputs that were found, also of those that are left out.
+    known: Mutex<BTreeSet<u64>>,
     progress: Mutex<Progress>,
     /// Some files or folders could not be read.
     has_unreadable: AtomicBool,
@@ -175,9 +175,9 @@ impl Each {
         self.has_lost_output.load(Ordering::Relaxed)
     }
 
-    /// Ids of all files that the last look at the folder has found, also of those that are left out.
-    fn known_ids(&self) -> BTreeSet<Arc<str>> {
-        lock(&self.known).clone()
+    /// Whether an item belongs to the current version of an input.
+    fn is_current(&self, item: &Item) -> bool {
+        lock(&self.known).contains(&hash(&item.id))
     }
 
     /// Whether the limit of `--halt` is reached.

@@ -158,7 +158,9 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
             }
             // A user who stops the run needs no notification of its end.
             let has_ended_by_itself = !driver.is_stopped();
-            if let Ok(outcome) = tally(&driver.broker, &lock(&driver.files)) {
+            // Counting many items takes time, which a shutdown may not have twice.
+            let is_awaited = driver_page.is_some() || driver.each.notify.is_some();
+            if is_awaited && let Ok(outcome) = tally(&driver.broker, &lock(&driver.files)) {
                 if let Some(page) = driver_page {
                     page.end(outcome.clone());
                 }

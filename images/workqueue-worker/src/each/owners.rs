@@ -2,7 +2,7 @@
 //!
 //! Outputs are known when a command has ended. The first input that makes a file owns it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -84,7 +84,7 @@ impl Source for EachSource {
         let is_new = |output: &Output| !owners.by_output.contains_key(&output.name);
         let may_be_earlier = |output: &Output| is_new(output) && output.to.exists();
         if !owners.has_earlier && outputs.iter().any(may_be_earlier) {
-            owners.add_earlier(&self.local.broker, &self.each.known_ids())?;
+            owners.add_earlier(&self.local.broker, &self.each)?;
         }
 
         // Several inputs may write the same file beside their own outputs, such as a style sheet.
@@ -130,12 +130,9 @@ impl Source for EachSource {
 
 impl Owners {
     /// Adds the outputs of earlier calls, if their inputs are still there and have not changed.
-    fn add_earlier(&mut self, broker: &Broker, known: &BTreeSet<Arc<str>>) -> Result<()> {
+    fn add_earlier(&mut self, broker: &Broker, each: &Each) -> Result<()> {
         for items in pages(broker, State::Done) {
-            for item in items?
-                .iter()
-                .filter(|item| known.contains(item.id.as_str()))
-            {
+            for item in items?.iter().filter(|item| each.is_current(item)) {
                 let input = item.files.first().map_or("", |file| &file.name);
                 for output in &item.outputs {
                     let owner = Owner {

@@ -118,9 +118,9 @@ impl Each {
     /// Notes that this version of an input exists, and returns its id.
     fn register(&self, name: &str, version: &str) -> Arc<str> {
         // Another command makes other outputs.
-        let id = item_id(name, &format!("{version} {:?}", self.command)).into();
-        lock(&self.known).insert(Arc::clone(&id));
-        id
+        let id = item_id(name, &format!("{version} {:?}", self.command));
+        lock(&self.known).insert(hash(&id));
+        id.into()
     }
 
     fn row(&self, index: usize) -> &Row {

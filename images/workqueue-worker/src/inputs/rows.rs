@@ -11,6 +11,7 @@ mod text;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::BuildHasher;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -48,8 +49,8 @@ pub(crate) struct RowReader {
     /// Value of `--name`.
     name_template: Option<String>,
     rows: Vec<Row>,
-    /// For each name: the index of its first row, and how many rows have it.
-    names: HashMap<String, (usize, u64)>,
+    /// For the hash of each name: the index of its first row, and how many rows have it.
+    names: HashMap<u64, (usize, u64)>,
 }
 
 /// A file with rows.
@@ -159,7 +160,8 @@ impl RowReader {
             .with_context(|| label.to_owned())
     }
 
-    pub(crate) fn into_rows(self) -> Vec<Row> {
+    pub(crate) fn into_rows(mut self) -> Vec<Row> {
+        self.rows.shrink_to_fit();
         self.rows
     }
 
@@ -192,9 +194,9 @@ impl RowReader {
         let normalized_name =
             template.and_then(|it| record.name_from(it, self.rows.len() + 1).ok());
         self.rows.push(Row {
-            name,
+            // The copies have no spare capacity.
+            name: name.as_str().to_owned(),
             normalized_name: normalized_name.map(Into::into),
-            // The copy has no spare capacity.
             text: record.text.as_str().to_owned(),
             table: Arc::clone(table),
             line,
@@ -208,10 +210,8 @@ impl RowReader {
             Some(template) => record.name_from(template, self.rows.len() + 1)?,
             None => record.default_name(),
         };
-        let (first, count) = self
-            .names
-            .entry(name.clone())
-            .or_insert((self.rows.len(), 0));
+        let key = self.names.hasher().hash_one(&name);
+        let (first, count) = self.names.entry(key).or_insert((self.rows.len(), 0));
         *count += 1;
         if self.name_template.is_some() {
             ensure!(
