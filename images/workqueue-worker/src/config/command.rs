@@ -9,6 +9,7 @@ use management::{docs, help};
 use super::Args;
 use super::redis_args::REDIS_FLAGS;
 use crate::IMAGE;
+use crate::storage::bucket::local_path;
 
 /// Flags that have an effect only on a process that serves the queue.
 const QUEUE_FLAGS: &[&str] = &["listen", "store", "advertise-url"];
@@ -37,7 +38,7 @@ pub(crate) fn command() -> Command {
         .required(true)
         .value_name("DIR")
         .help("Folder to copy the program to, such as a mounted volume")
-        .value_parser(path());
+        .value_parser(local_path());
     management::command::<Args>(&IMAGE)
         // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
         .mut_args(|arg| if arg.get_id() == "worker_stages" { arg.global(false) } else { arg })
@@ -71,7 +72,7 @@ pub(crate) fn command() -> Command {
                         .required(true)
                         .value_name("SOCKET")
                         .help("Unix socket to create, on a volume that both containers mount")
-                        .value_parser(path()),
+                        .value_parser(local_path()),
                 ).defer(|shim| help::hide(shim, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state", "url", "token-file"]].concat())),
         )
         .subcommand(
@@ -169,7 +170,7 @@ fn file(help: &'static str) -> Arg {
         .required(true)
         .value_name("FILE")
         .help(help)
-        .value_parser(path())
+        .value_parser(local_path())
 }
 
 /// A command about some items.
@@ -216,8 +217,4 @@ fn flag(name: &'static str, help: &'static str) -> Arg {
 
 fn set(name: &'static str, help: &'static str) -> Arg {
     flag(name, help).action(ArgAction::SetTrue)
-}
-
-fn path() -> clap::builder::ValueParser {
-    crate::storage::bucket::local_path()
 }

@@ -2,8 +2,9 @@
 
 use clap::{Arg, Command};
 
-use super::{flag, notify, path, set};
+use super::{flag, notify, set};
 use crate::inputs::walk::FileFilter;
+use crate::storage::bucket::local_path;
 
 pub(super) fn command() -> Command {
     let number = |name, help| {
@@ -21,7 +22,7 @@ pub(super) fn command() -> Command {
             )
             .num_args(2)
             .value_names(["IN", "OUT"])
-            .value_parser(path()),
+            .value_parser(local_path()),
             Arg::new("command")
                 .last(true)
                 .num_args(1..)
@@ -53,7 +54,7 @@ pub(super) fn command() -> Command {
                 "File for a log with one line per finished command, in the format of GNU parallel",
             )
             .value_name("FILE")
-            .value_parser(path()),
+            .value_parser(local_path()),
             notify("When the run of --each has ended").requires("each"),
         ])
         .args(FileFilter::args());
