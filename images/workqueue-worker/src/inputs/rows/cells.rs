@@ -112,8 +112,15 @@ fn quoting_of(record: &StringRecord, mut raw: &str, mut line: usize) -> Quoting 
             } else {
                 Quoting::Optional
             });
+        } else if opens_quotation_after_space(value) {
+            return Quoting::Stray(line);
         }
         raw = raw.get(length + 1..).unwrap_or_default();
     }
     quoting
+}
+
+/// Whether a cell is the first half of a value such as `"a, b"`, which a space before it has left unquoted.
+fn opens_quotation_after_space(value: &str) -> bool {
+    value.trim_start_matches(' ').starts_with('"') && value.matches('"').count() == 1
 }

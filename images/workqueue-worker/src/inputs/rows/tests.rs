@@ -167,6 +167,7 @@ fn a_stray_quotation_mark_is_an_error_in_csv_and_text_in_tsv() {
         ["\"Heroes\" live", "b", "c"],
         ["\"a\"b\"", "b", "c"],
         ["\"", "b", "c"],
+        [" \"open", "b", "c"],
         ["\"open", "middle", "5\""],
         ["\"Heroes\"", "b", "5\" disk"],
     ] {
