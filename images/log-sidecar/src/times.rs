@@ -3,34 +3,22 @@
 mod folders;
 mod json;
 mod moment;
+mod position;
 mod stamp;
 
 use std::io::{self, BufRead, BufReader, Read};
-use std::sync::LazyLock;
 
 use clap::ValueEnum;
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
-use regex::bytes::Regex;
 
 use crate::container;
 pub(crate) use folders::FolderTimes;
 use json::JsonTime;
 pub(crate) use moment::Moment;
+use position::Position;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
-
-/// Pattern of the text that may precede the timestamp of a line: nothing, brackets, the priority of syslog, a
-/// day of the week, a level such as `INFO` or that of Ruby's logger, or a name as in `level=info ts=`.
-const BEFORE_TIMESTAMP: &str = r#"(?x-u) \A (?:
-      (?: <\d{1,3}> (?: \d \x20 )? )?
-      (?: [A-Z] , \x20 | [\[(]? (?i: trace|debug|info|notice|warn|warning|error|critical|fatal|severe ) [\])]? :? \x20+ )?
-      [\[(<|"']* (?: (?: Mon|Tue|Wed|Thu|Fri|Sat|Sun ) [a-z]* ,? \x20 )?
-    | (?s: .* ) \b (?: t|ts|time|timestamp|date|datetime|asctime ) = ["']?
-    ) \z"#;
-
-static BEFORE: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(BEFORE_TIMESTAMP).unwrap_or_else(|_| unreachable!("a constant")));
 
 /// How far into a line its timestamp may stand, if all formats are recognised.
 const TIMESTAMP_AT_MAX: usize = 1024;
@@ -79,8 +67,8 @@ pub(crate) struct LineTimes {
     written: Timestamp,
     /// Time of the last line that had one. Lines without a time belong to that line, as in a stack trace.
     last: Option<Timestamp>,
-    /// Whether most lines have a timestamp, at any position. If they do not, a date in the middle of a line is
-    /// treated as part of the message.
+    /// Whether most lines have a timestamp. If they do not, a date at an unusual position is treated as part of
+    /// the message.
     has_times_within_lines: bool,
     /// Whether the file has entries of the systemd journal, of several lines each.
     has_journal_entries: bool,
@@ -128,9 +116,7 @@ impl LineTimes {
             first_lines.push(std::mem::take(&mut line));
         }
 
-        let lines_with_time = first_lines
-            .iter()
-            .filter(|line| stamps(beginning(line)).next().is_some());
+        let lines_with_time = first_lines.iter().filter(|line| own_stamp(line).is_some());
         self.has_times_within_lines = lines_with_time.count() * 2 >= first_lines.len();
 
         let mut lookahead = self.clone();
@@ -217,11 +203,9 @@ impl LineTimes {
             };
         }
 
-        let stamp = stamps(beginning(line)).next()?;
+        let (stamp, position) = own_stamp(line)?;
         let time = self.resolve(&stamp)?;
-        // Web servers write their timestamp behind the address of the client.
-        let is_of_line = stamp.format == Format::Common || BEFORE.is_match(&line[..stamp.start]);
-        if is_of_line {
+        if position == Position::Usual {
             return Some(time);
         }
 
@@ -241,9 +225,13 @@ impl LineTimes {
     }
 }
 
-/// The part of a line in which its timestamp may stand.
-fn beginning(line: &[u8]) -> &[u8] {
-    &line[..line.len().min(TIMESTAMP_AT_MAX)]
+/// The first timestamp of a line that is not part of its message.
+fn own_stamp(line: &[u8]) -> Option<(Stamp, Position)> {
+    let beginning = &line[..line.len().min(TIMESTAMP_AT_MAX)];
+    stamps(beginning).find_map(|stamp| {
+        let position = position::of(&stamp, line)?;
+        Some((stamp, position))
+    })
 }
 
 /// Reads the time in a cursor of the systemd journal, such as `s=…;i=…;b=…;m=…;t=5f3a8c2d1e0f7;x=…`:

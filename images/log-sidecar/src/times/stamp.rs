@@ -38,7 +38,7 @@ const PATTERN: &str = r#"(?x-u)
   (?P<hour>\d\d?) : (?P<minute>\d\d) (?: : (?P<second>\d\d) (?: [.,:] (?P<fraction>\d{1,9}) \d* )? )?
   (?: (?: \x20 | \xe2\x80\xaf )? (?P<half>[AaPp][Mm]) \b )?
   (?:
-    (?P<offset> \x20? [+-]\d\d:?\d\d | [+-]\d\d ) \b
+    (?P<offset> \x20? [+-]\d\d:?\d\d | [+-]\d\d | \x20 [+-] (?: 0\d | 1[0-4] ) ) \b
   | \x20? (?P<zone> Z | z | UTC | GMT | WET | WEST | CET | CEST | EET | EEST | MSK | EST | EDT | CDT | MST | MDT
                   | PST | PDT | JST | KST | AEST | AEDT | NZST | NZDT ) \b
   | \x20 (?P<place> [A-Z][a-z]+ (?: / [A-Z][A-Za-z_-]+ )+ )
@@ -47,7 +47,7 @@ const PATTERN: &str = r#"(?x-u)
   (?: \x20 (?P<last_year> (?:19|20)\d\d ) \b )?
 |
   # 1766386800.123 at the beginning, ts=1766386800, audit(1766386800.123:456)
-  (?: \A [\[(@\x23]? | \b (?:ts|time|timestamp) "? [=:] \x20? "? | \baudit\( | \[Time\x20 )
+  (?: \A [\[(@\x23]? | \b (?:ts|time|timestamp) "? [=:] \x20? "? | \b (?:msg=)? audit\( | \[Time\x20 )
   (?P<epoch> \d{10} | \d{13} | \d{16} | \d{19} ) (?: [.,] (?P<epoch_fraction>\d{1,9}) \d* )? \b
 )"#;
 
@@ -318,6 +318,11 @@ impl Stamp {
             Written::Instant(_) => true,
             Written::Clock { zone, .. } => zone.is_some(),
         }
+    }
+
+    /// Whether the timestamp counts seconds or smaller units since the epoch.
+    pub(super) fn is_epoch(&self) -> bool {
+        matches!(self.time, Written::Instant(_))
     }
 
     /// Converts the timestamp to an instant, taking a missing year or time zone from `context`.

@@ -252,6 +252,63 @@ fn dates_in_messages_are_not_taken_for_timestamps() {
 }
 
 #[test]
+fn dates_in_messages_are_not_timestamps_even_if_every_line_has_one() {
+    for line in [
+        r#"INFO:     10.0.0.1:5 - "GET /orders?from=2021-01-01T00:00:00Z HTTP/1.1" 200 OK"#,
+        "GET /orders?time=2021-01-01T00:00:00Z 200",
+        "GET /orders?a=1&ts=1609459200 200",
+        "GET /reports/2021-01-01T00:00:00Z 200",
+        "Expires: Thu, 01 Jan 1970 00:00:01 GMT",
+        "< Last-Modified: Fri, 01 Jan 2021 00:00:00 GMT\r",
+        "Set-Cookie: id=; Expires=Thu, 01 Jan 1970 00:00:01 GMT; Path=/",
+        "level=info from=2021-01-01T00:00:00Z rows=5",
+        r#"level=info msg="retry with time=2021-01-01T00:00:00Z failed""#,
+        "restored the backup of 2020-01-01 00:00:00 in 5 s",
+        "the cookie expired on Thu, 01 Jan 1970 00:00:01 GMT and was dropped",
+    ] {
+        let found = times_of(&[line, line], times(TimeFormat::Auto, "UTC"));
+        assert_eq!(found, [None; 2], "{line}");
+
+        let lines = ["2019-12-22T07:00:00Z hello", line];
+        let found = times_of(&lines, times(TimeFormat::Auto, "UTC"));
+        assert_eq!(found, [time("2019-12-22T07:00:00Z"); 2], "{line}");
+    }
+}
+
+#[test]
+fn timestamps_may_follow_other_fields() {
+    for line in [
+        "http: 2026/12/22 07:00:00 hello",
+        "https 2026-12-22T07:00:00Z app/balancer 10.0.0.1:5 200",
+        "INFO:root:2026-12-22 07:00:00 hello",
+        "INFO shop 2026-12-22 07:00:00 hello",
+        "[pod/web-0/nginx] 2026-12-22T07:00:00Z hello",
+        "[Nest] 7  - 12/22/2026, 7:00:00 AM     LOG hello",
+        r#"17,"web","2026-12-22 07:00:00","hello""#,
+        r#""10.0.0.1" - ann [22/Dec/2026:07:00:00 +0000] "GET / HTTP/1.1" 200 5"#,
+        "host:10.0.0.1\ttime:[22/Dec/2026:07:00:00 +0000]\tstatus:200",
+        r#"status=200 time_local="22/Dec/2026:07:00:00 +0000""#,
+        r#"msg="hello" from=2021-01-01T00:00:00Z time=2026-12-22T07:00:00Z"#,
+        r#"msg="hello" ts=1797922800"#,
+    ] {
+        let found = times_of(&[line], times(TimeFormat::Auto, "UTC"));
+        assert_eq!(found, [time("2026-12-22T07:00:00Z")], "{line}");
+    }
+}
+
+#[test]
+fn offsets_of_whole_hours_may_follow_a_blank() {
+    for line in [
+        "2026-12-22 04:00:00.123 -03 [7] LOG:  checkpoint",
+        "2026-12-22 15:00:00.123 +08 [7] LOG:  checkpoint",
+        "2026-12-22 07:00:00.123 -20 degrees",
+    ] {
+        let found = times(TimeFormat::Auto, "UTC").of(line.as_bytes());
+        assert_eq!(found, time("2026-12-22T07:00:00.123Z"), "{line}");
+    }
+}
+
+#[test]
 fn all_lines_of_a_journald_entry_have_its_time() {
     let lines = [
         "__CURSOR=s=0a;i=1;b=2;m=3;t=6633385d3dc00;x=4",
