@@ -23,7 +23,7 @@ const BUFFER_BYTES: usize = 4096;
 const QUIET: Duration = Duration::from_millis(200);
 
 #[test]
-fn duckdb_counts_each_record_once_after_rotations_kills_and_buffered_writes() {
+fn duckdb_counts_each_record_once_and_counts_the_parts_of_a_split_record() {
     let Some(programs) = python::programs(python::DUCKDB) else {
         return;
     };
@@ -47,7 +47,7 @@ fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompresso
     let config = fs::read_to_string(rig.config()).unwrap();
     let config = config.replace("s3://bucket/logs", &format!("{folder}/dt={{date}}"));
     fs::write(rig.config(), config).unwrap();
-    let written = save_with_faults(&rig);
+    let written = save_with_faults(&rig) + &save_split_record(&rig);
 
     let query = query_of_manual().replace("s3://bucket/logs", &folder);
     let objects = rig.path("objects");
@@ -56,8 +56,7 @@ fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompresso
     reader.env("AWS_EC2_METADATA_DISABLED", "true");
     let output = checked(&mut reader).unwrap_or_else(|error| panic!("{error}"));
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let expected = DAYS.map(|day| json!([day, RECORDS_PER_DAY, RECORDS_PER_DAY]));
-    assert_eq!(found["rows"], json!(expected), "{found:#}");
+    assert_counts(&found["rows"]);
     let has_seal = found["keys"].to_string().contains("/seal");
     assert!(has_seal, "the readers have met no seal: {found:#}");
 
@@ -65,6 +64,26 @@ fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompresso
     let output = checked(decompress.stdin(File::open(objects).unwrap())).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert_same(&sorted(&text), &sorted(&written), decompressor);
+}
+
+/// Checks the rows of the query: the day, and the numbers of records, of ids and of broken lines.
+fn assert_counts(rows: &Value) {
+    let rows: Vec<(String, usize, usize, usize)> = serde_json::from_value(rows.clone()).unwrap();
+    let days_with_records: Vec<_> = rows
+        .iter()
+        .filter(|(_, records, ..)| *records > 0)
+        .map(|(day, records, ids, _)| (day.as_str(), *records, *ids))
+        .collect();
+    let expected = [
+        (DAYS[0], RECORDS_PER_DAY, RECORDS_PER_DAY),
+        (DAYS[1], RECORDS_PER_DAY, RECORDS_PER_DAY),
+        (DAYS[2], RECORDS_PER_DAY + 2, RECORDS_PER_DAY + 2),
+    ];
+    assert_eq!(days_with_records, expected);
+
+    // The first part has no timestamp, so it may be saved under the day on which it was written.
+    let broken_lines: usize = rows.iter().map(|(.., broken_lines)| broken_lines).sum();
+    assert_eq!(broken_lines, 2, "{rows:?}");
 }
 
 /// Writes the records of all days through a buffer, while the log is rotated and log-sidecar is killed.
@@ -103,6 +122,25 @@ fn save_with_faults(rig: &Rig) -> String {
     }
     rig.write("app.log", &text[written..]);
     assert_eq!(rig.stop(process), 0);
+    text
+}
+
+/// Shuts log-sidecar down while the second of three records is half written. Returns the three records.
+fn save_split_record(rig: &Rig) -> String {
+    let record = |id: &str| json!({"id": id, "time": format!("{}T13:00:00Z", DAYS[2])});
+    let text = format!(
+        "{}\n{}\n{}\n",
+        record("before"),
+        record("split"),
+        record("after")
+    );
+
+    let (first_part, second_part) = text.split_at(text.find("split").unwrap());
+    for part in [first_part, second_part] {
+        let process = rig.start();
+        rig.write("app.log", part);
+        assert_eq!(rig.stop(process), 0);
+    }
     text
 }
 
