@@ -14,6 +14,10 @@ use crate::objects::{self, ObjectSettings, RetentionKeys, StorageClass};
 /// Variables that begin like this belong to a kind of store.
 const PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 
+/// URL at which Azure Container Apps and App Service give tokens for a managed identity. The library reads the
+/// variable `IDENTITY_HEADER`, which belongs to it, from the process.
+const AZURE_IDENTITY_ENDPOINT: &str = "IDENTITY_ENDPOINT";
+
 /// What `url` may be.
 const URLS: &str = "s3://BUCKET/PREFIX, gs://…, az://… or file:///FOLDER";
 
@@ -229,8 +233,9 @@ fn variables(env: &dyn Environment) -> BTreeMap<String, String> {
     let home = env.get("HOME").unwrap_or_default();
     let mut variables = BTreeMap::new();
     for name in env.names() {
-        let is_store_failure = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        if is_store_failure && let Some(value) = env.get(&name) {
+        let has_prefix = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        let is_for_stores = has_prefix || name == AZURE_IDENTITY_ENDPOINT;
+        if is_for_stores && let Some(value) = env.get(&name) {
             let value = match value.strip_prefix("~/") {
                 Some(path) => format!("{home}/{path}"),
                 None => value,

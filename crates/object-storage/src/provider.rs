@@ -27,6 +27,9 @@ const EMULATOR_ACCOUNT: &str = "devstoreaccount1";
 const EMULATOR_KEY: &str =
     "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
 
+/// The `EndpointSuffix` of Azure's public cloud, which the library uses by default.
+const AZURE_PUBLIC_SUFFIX: &str = "core.windows.net";
+
 /// Names of directory buckets, which S3 Express One Zone has, end like this.
 const EXPRESS_SUFFIX: &str = "--x-s3";
 
@@ -328,6 +331,8 @@ fn with_connection_string(config: &StoreConfig) -> StoreConfig {
     let mut config = config.clone();
     let text = config.environment.get("AZURE_STORAGE_CONNECTION_STRING");
     let text = text.cloned().unwrap_or_default();
+    let mut protocol = "https";
+    let mut suffix = None;
     for part in text.split(';') {
         let (name, value) = part.split_once('=').unwrap_or_default();
         let variable = match name {
@@ -338,10 +343,28 @@ fn with_connection_string(config: &StoreConfig) -> StoreConfig {
                 config.endpoint = Some(value.trim_end_matches('/').to_owned());
                 continue;
             }
+            "DefaultEndpointsProtocol" => {
+                protocol = value;
+                continue;
+            }
+            "EndpointSuffix" => {
+                suffix = Some(value);
+                continue;
+            }
             _ => continue,
         };
         let variable = config.environment.entry(variable.to_owned());
         variable.or_insert_with(|| value.to_owned());
+    }
+
+    // Azure China and Azure Government have their own domains.
+    let has_endpoint = config.endpoint.is_some()
+        || options(&config).any(|(key, _)| matches!(key, AzureConfigKey::Endpoint));
+    if let Some(suffix) = suffix.filter(|suffix| !["", AZURE_PUBLIC_SUFFIX].contains(suffix))
+        && let Some(account) = config.environment.get("AZURE_STORAGE_ACCOUNT_NAME")
+        && !has_endpoint
+    {
+        config.endpoint = Some(format!("{protocol}://{account}.blob.{suffix}"));
     }
     config
 }

@@ -174,6 +174,31 @@ async fn a_connection_string_leads_to_the_configured_container() {
     );
 }
 
+/// Azure Container Apps gives tokens at the URL in `IDENTITY_ENDPOINT`.
+#[tokio::test]
+async fn a_managed_identity_gets_its_token_from_the_identity_endpoint() {
+    let identity = Server::streaming(|_, client| {
+        let token = r#"{"access_token": "of-identity", "expires_on": "4102444800"}"#;
+        respond(client, 200, "", token)
+    });
+    let url = format!("http://{}/msi/token", identity.address);
+    let environment: &[(&str, &str)] = &[
+        ("AZURE_STORAGE_ACCOUNT_NAME", "account"),
+        ("IDENTITY_ENDPOINT", &url),
+    ];
+    let mut config = StoreConfig::bucket("az://queue", &environment).unwrap();
+    // Without the variable, the request below would go to the metadata service of this machine.
+    assert_eq!(config.environment.get("IDENTITY_ENDPOINT"), Some(&url));
+
+    let (server, requests) = recorder();
+    config.endpoint = Some(format!("http://{}", server.address));
+    let (store, _) = connect(&config).unwrap();
+    store.put(&Path::from("a.jpg"), "a".into()).await.unwrap();
+    let requests = requests.lock().unwrap();
+    let authorization = requests[0].header("authorization").unwrap();
+    assert_eq!(authorization, "Bearer of-identity");
+}
+
 /// The endpoint of the environment is used if the configuration has none.
 #[tokio::test]
 async fn an_endpoint_of_the_environment_is_for_the_configured_bucket() {

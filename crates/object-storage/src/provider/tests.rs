@@ -84,3 +84,33 @@ fn variables_that_change_nothing_are_named() {
         assert_eq!(variables_without_effect(&config), expected, "{scheme}");
     }
 }
+
+#[test]
+fn the_suffix_of_a_connection_string_chooses_the_cloud_unless_an_endpoint_is_set() {
+    const CHINA: &str = "EndpointSuffix=core.chinacloudapi.cn;AccountName=ours";
+    const OWN: &str = "https://blobs.example.com";
+    let endpoint = |configured, variables: &[(&str, &str)]| {
+        let mut config = config(configured, None);
+        for (name, value) in variables {
+            config
+                .environment
+                .insert((*name).to_owned(), (*value).to_owned());
+        }
+        with_connection_string(&config).endpoint
+    };
+
+    let china = ("AZURE_STORAGE_CONNECTION_STRING", CHINA);
+    assert_eq!(
+        endpoint(None, &[china]).as_deref(),
+        Some("https://ours.blob.core.chinacloudapi.cn")
+    );
+    assert_eq!(endpoint(Some(OWN), &[china]).as_deref(), Some(OWN));
+    assert_eq!(
+        endpoint(None, &[china, ("AZURE_STORAGE_ENDPOINT", OWN)]),
+        None
+    );
+
+    let text = format!("{CHINA};BlobEndpoint={OWN}");
+    let with_endpoint = ("AZURE_STORAGE_CONNECTION_STRING", text.as_str());
+    assert_eq!(endpoint(None, &[with_endpoint]).as_deref(), Some(OWN));
+}
