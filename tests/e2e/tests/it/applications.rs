@@ -98,6 +98,45 @@ fn nginx_with_a_log_that_only_its_group_may_read() -> Result<()> {
 }
 
 #[test]
+fn standard_output_is_rotated_and_saved_under_the_name_of_its_service() -> Result<()> {
+    const LINES: u32 = 1_500_000;
+    let project = Project::new("stdout")?;
+    let compose = &project.compose;
+    let example = fs::read_to_string(project.folder.path().join("compose.yml"))?;
+    let page = fs::read_to_string(root().join("docs/log-sidecar/stdout.md"))?;
+    ensure!(page.contains(&example), "the manual shows another file");
+
+    compose.up(&[]).with_context(|| compose.logs())?;
+    wait::until("the first line of the server", SEEN_WITHIN, || {
+        Ok(compose.logs().contains("Serving HTTP").then_some(()))
+    })?;
+    compose.control("stop", "web")?;
+
+    // A second container of the service writes 11 MB, which rotates the log once, and fails after its last line.
+    let script = format!("seq {LINES}; echo failed >/dev/stderr; exit 3");
+    let limit = "--env=LOG_STDOUT_MAX_BYTES=5500000";
+    let run = ["run", "--detach", "--no-deps", limit, "web"];
+    let container = compose.run(&[&run[..], &["sh", "-c", &script]].concat())?;
+    let exit_code = docker(&["wait", container.trim()]);
+    docker(&["rm", "--force", container.trim()])?;
+    ensure!(exit_code? == "3");
+
+    // A shutdown saves the last lines at once.
+    compose.control("stop", "logs")?;
+    let cat = ["run", "--rm", "--no-deps", "logs", "cat", "--stream=web"];
+    let saved = compose.run(&cat)?;
+    let mut lines = saved.lines();
+    ensure!(lines.next().is_some_and(|line| line.starts_with("Serving")));
+    let numbers = (1..=LINES).map(|number| number.to_string());
+    ensure!(lines.eq(numbers.chain(["failed".to_owned()])));
+
+    let list = ["run", "--rm", "--no-deps", "--entrypoint=ls", "web"];
+    let files = compose.run(&[&list[..], &["-A", "/logs"]].concat())?;
+    ensure!(files.lines().eq(["web.log", "web.log.1"]), "{files}");
+    Ok(())
+}
+
+#[test]
 fn shell_script_with_a_lock() -> Result<()> {
     let project = Project::new("script")?;
     project.live_four_times(&["elector"], |life| {
