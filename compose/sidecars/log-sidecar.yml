@@ -18,8 +18,9 @@ services:
     volumes: ["/var/lib/log-sidecar"]
     # Log files often belong to the groups root and adm.
     group_add: ["0", "4"]
-    # The lowest weight: when both need the processor, the application gets it.
-    cpu_shares: 2
+    # A quarter of the default weight, so the application gets most of a busy CPU. The health check runs with this
+    # weight too, and times out with a much lower one.
+    cpu_shares: 256
     restart: unless-stopped
     # Longer than the 25 seconds that the process itself may take to stop.
     stop_grace_period: 30s

@@ -15,10 +15,10 @@ use thread_priority::{
     set_thread_priority_and_policy, thread_native_id,
 };
 
-/// Files with the CPU weight of this container, and the lowest possible weight, for control groups v2 and v1.
-const LEAST: [(&str, u64); 2] = [
-    ("/sys/fs/cgroup/cpu.weight", 1),
-    ("/sys/fs/cgroup/cpu/cpu.shares", 2),
+/// Files with the CPU weight of this container, and half the default weight, for control groups v2 and v1.
+const LOW_WEIGHTS: [(&str, u64); 2] = [
+    ("/sys/fs/cgroup/cpu.weight", 50),
+    ("/sys/fs/cgroup/cpu/cpu.shares", 512),
 ];
 
 /// How often a throttled reader checks whether the rate limit still applies.
@@ -52,19 +52,19 @@ pub(crate) fn be_idle() {
 /// A sentence that says whether the application has priority over this process.
 #[must_use]
 pub(crate) fn standing() -> String {
-    let weight = |(path, least): (&'static str, u64)| {
+    let weight = |(path, low): (&'static str, u64)| {
         let text = fs::read_to_string(path).ok()?;
         let weight: u64 = text.trim().parse().ok()?;
-        Some((path, weight, least))
+        Some((path, weight, low))
     };
-    match LEAST.into_iter().find_map(weight) {
+    match LOW_WEIGHTS.into_iter().find_map(weight) {
         None => "the CPU weight of this container is not visible; other processes of this user come first".to_owned(),
-        Some((path, weight, least)) if weight <= least => {
+        Some((path, weight, low)) if weight <= low => {
             format!("other containers come first ({path} is {weight})")
         }
         Some((path, weight, _)) => format!(
             "this container may slow others down ({path} is {weight}); set no CPU request in \
-             Kubernetes, or `cpu_shares: 2` in compose"
+             Kubernetes, or `cpu_shares: 256` in compose"
         ),
     }
 }

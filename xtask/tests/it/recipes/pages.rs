@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 
@@ -73,4 +76,33 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
     }
     let expected = ["log-sidecar", "metrics-adapter", "shop"].map(String::from);
     assert_eq!(names, BTreeSet::from(expected));
+}
+
+/// The image of log-sidecar gives a new volume the mode 1777.
+#[test]
+fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compose() {
+    const LOGROTATE: &str = "/usr/sbin/logrotate";
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    // logrotate checks the directory only when it runs as root.
+    let is_root = folder.metadata().expect("a folder").uid() == 0;
+    if !is_root || !Path::new(LOGROTATE).exists() {
+        return;
+    }
+
+    let volume = folder.join("logs");
+    fs::create_dir(&volume).expect("a folder");
+    fs::set_permissions(&volume, fs::Permissions::from_mode(0o1777)).expect("a mode");
+    fs::write(volume.join("app.log"), "a line\n").expect("a file");
+
+    let page = read("docs/compose.md");
+    let (_, rest) = page.split_once("```text\n/var/log/app").expect("a block");
+    let (block, _) = rest.split_once("```").expect("the end of the block");
+    let config = folder.join("logrotate.conf");
+    fs::write(&config, format!("{}{block}", volume.display())).expect("a file");
+
+    let mut logrotate = Command::new(LOGROTATE);
+    logrotate.args(["--force", "--state", "state"]).arg(config);
+    let output = logrotate.current_dir(folder).output().expect("logrotate");
+    assert!(volume.join("app.log.1").exists(), "{output:?}");
 }
