@@ -16,7 +16,7 @@ const RSYSLOG: &str = "rsyslog";
 pub(crate) const IMAGE: Image = Image {
     name: "log-sidecar",
     peer: (RSYSLOG, "rsyslogd"),
-    programs: &[("rsyslogd", "-v")],
+    programs: &[("rsyslogd", "-v"), ("zstd", "-V"), ("openssl", "version")],
     packages: &[testing::seaweed::PACKAGE],
     pinned: true,
     ordinary: "Logs compressed and saved per second of CPU time",

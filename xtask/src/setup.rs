@@ -166,7 +166,7 @@ const PEERS: [Need; 19] = [
 
 /// Packages that also start a service when they are installed. Only their programs are needed, and
 /// the services would occupy well-known ports.
-const PROGRAMS: [Need; 8] = [
+const PROGRAMS: [Need; 9] = [
     Need {
         package: VALKEY,
         purpose: "a store of workqueue-worker that has the command WAITAOF",
@@ -196,6 +196,11 @@ const PROGRAMS: [Need; 8] = [
         package: "rsyslog",
         purpose: "the peer of log-sidecar",
         is_installed: || on_path("rsyslogd"),
+    },
+    Need {
+        package: "openssl",
+        purpose: "the lower bound for the CPU time of log-sidecar",
+        is_installed: || on_path("openssl"),
     },
     Need {
         package: "haproxy",

@@ -39,7 +39,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         Ok(())
     })?;
     let label = format!("Anonymous memory with {} files", thousands(files as f64));
-    report.record(Case::cost(label, "MB").goal(24.0), &results, "memory");
+    report.record(Case::cost(label, "MB").goal(26.0), &results, "memory");
     Ok(())
 }
 

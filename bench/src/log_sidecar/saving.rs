@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -25,6 +26,11 @@ const IDLE_FOR: Duration = Duration::from_millis(500);
 /// Time limit for rsyslog to save everything.
 const DONE_WITHIN: Duration = Duration::from_mins(2);
 
+/// log-sidecar may use this many times the CPU time of compressing and hashing alone.
+const LOWER_BOUND_RATIO_MAX: f64 = 1.2;
+/// Goal for the peak resident memory, in megabytes.
+const PEAK_MEMORY_MAX: f64 = 48.0;
+
 /// Measures both programs with the same log.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let log = bench.folder().join("access.log");
@@ -35,7 +41,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         "Each program saves a log of {:.0} MB in nginx's combined format, which is in the page \
          cache. log-sidecar runs `drain`, compresses with zstd and uploads to SeaweedFS on \
          loopback. rsyslog writes a file with gzip at its fastest level. Afterwards the saved \
-         bytes are counted.",
+         bytes are counted. The lower bound for the CPU time is `zstd -1` plus `openssl sha256` \
+         over the same log.",
         megabytes(bytes)
     ));
 
@@ -49,6 +56,11 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         figures.add("cpu", megabytes(bytes) / cost.cpu.as_secs_f64());
         figures.add("rate", megabytes(bytes) / cost.elapsed.as_secs_f64());
         figures.add("memory", megabytes(cost.peak_memory));
+        if program.is_image {
+            let lower_bound = compress_and_hash(bench, &log)?.as_secs_f64();
+            figures.add("lower bound", megabytes(bytes) / lower_bound);
+            figures.add("ratio", cost.cpu.as_secs_f64() / lower_bound);
+        }
         Ok(())
     })?;
 
@@ -57,8 +69,30 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let rate = Case::rate("Logs compressed and saved per elapsed second", "MB");
     report.record(rate, &results, "rate");
     let memory = Case::cost("Peak resident memory while saving", "MB");
-    report.record(memory, &results, "memory");
+    report.record(memory.goal(PEAK_MEMORY_MAX), &results, "memory");
+
+    let label = "Lower bound: logs through `zstd -1` and `openssl sha256` per second of CPU time";
+    report.record(Case::rate(label, "MB"), &results[..1], "lower bound");
+    report.at_most(
+        "CPU time for saving, ratio to `zstd -1` plus `openssl sha256`",
+        LOWER_BOUND_RATIO_MAX,
+        results[0].rounds("ratio").median(),
+    );
     Ok(())
+}
+
+/// Returns the CPU time for only compressing and hashing a log, on the core of the tested program.
+fn compress_and_hash(bench: &Bench, log: &Path) -> Result<Duration> {
+    let cores = &bench.layout.tested;
+    let cpu_before = usage::cpu_of_ended()?;
+    for (program, arguments) in [
+        ("zstd", "-1 --single-thread --stdout"),
+        ("openssl", "sha256"),
+    ] {
+        let mut command = child::command(Path::new(program), arguments, cores, bench.folder());
+        child::run(command.arg(log).stdout(Stdio::null()))?;
+    }
+    Ok(usage::cpu_of_ended()? - cpu_before)
 }
 
 /// Saves a log with log-sidecar, and checks that all bytes are in the store.
