@@ -18,7 +18,7 @@ struct Run {
     cargo: &'static str,
 }
 
-const RUNS: [Run; 20] = [
+const RUNS: [Run; 21] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
@@ -72,6 +72,12 @@ const RUNS: [Run; 20] = [
         repetitions: 1,
         amount: SECONDS,
         cargo: "test --release -p log-sidecar --test it outage",
+    },
+    Run {
+        image: "log-sidecar",
+        repetitions: 1,
+        amount: THOROUGH,
+        cargo: "test --release -p log-sidecar --test it matrix",
     },
     Run {
         image: "metrics-adapter",

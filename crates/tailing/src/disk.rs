@@ -3,7 +3,7 @@
 //! Files are identified by their [`Inode`] and their content, never by their names. log-sidecar implements the
 //! traits with the files of its machine. The simulation has a disk of its own.
 
-pub mod text_end;
+pub mod chunks;
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::chunks::Chunks;
 use crate::digest::Digest;
 use crate::prefix::Prefix;
 
@@ -193,6 +194,12 @@ pub trait Disk {
     /// reason.
     fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>);
 
+    /// The files that the configuration names, and that were created and removed since the last call without having
+    /// been opened.
+    fn take_missed(&self) -> Vec<PathBuf> {
+        Vec::new()
+    }
+
     /// Whether the configuration excluded a file at the last call of [`Disk::find`].
     fn is_excluded(&self, _path: &Path) -> bool {
         false
@@ -244,10 +251,19 @@ pub struct Window {
 pub enum Source<F> {
     /// The log file, or a copy that rotation has made.
     File(Arc<F>),
-    /// Bytes that were read before the file was overwritten, and where they begin.
-    Memory(u64, Arc<[u8]>),
+    /// Bytes that were read before the file was overwritten.
+    Memory(Chunks),
     /// The content is lost, or its file was not found yet.
     Missing,
+}
+
+// === impl Inode ===
+
+impl Inode {
+    /// Whether both describe one file, although its device may have got another number.
+    pub(crate) fn is_same_file(self, other: Self) -> bool {
+        (self.number, self.born_ns) == (other.number, other.born_ns)
+    }
 }
 
 // === impl Stat ===
@@ -308,22 +324,12 @@ impl Window {
 
 // === impl Source ===
 
-impl<F> Clone for Source<F> {
-    fn clone(&self) -> Self {
-        match self {
-            Self::File(file) => Self::File(Arc::clone(file)),
-            Self::Memory(start, bytes) => Self::Memory(*start, Arc::clone(bytes)),
-            Self::Missing => Self::Missing,
-        }
-    }
-}
-
 impl<F: File> File for Source<F> {
     fn stat(&self) -> io::Result<Stat> {
         match self {
             Self::File(file) => file.stat(),
-            Self::Memory(start, bytes) => Ok(Stat {
-                size: start + bytes.len() as u64,
+            Self::Memory(bytes) => Ok(Stat {
+                size: bytes.end,
                 ..Stat::default()
             }),
             Self::Missing => Err(io::ErrorKind::NotFound.into()),
@@ -333,15 +339,7 @@ impl<F: File> File for Source<F> {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         match self {
             Self::File(file) => file.read_at(buffer, offset),
-            Self::Memory(start, bytes) => {
-                let from = offset
-                    .checked_sub(*start)
-                    .and_then(|from| usize::try_from(from).ok());
-                let rest = from.and_then(|from| bytes.get(from..)).unwrap_or_default();
-                let length = rest.len().min(buffer.len());
-                buffer[..length].copy_from_slice(&rest[..length]);
-                Ok(length)
-            }
+            Self::Memory(bytes) => Ok(bytes.read_at(buffer, offset)),
             Self::Missing => Err(io::ErrorKind::NotFound.into()),
         }
     }
@@ -355,7 +353,7 @@ impl<F: File> File for Source<F> {
     fn window(&self, end: u64) -> io::Result<Option<Window>> {
         match self {
             Self::File(file) => file.window(end),
-            Self::Memory(start, _) if end.saturating_sub(WINDOW_BYTES) >= *start => {
+            Self::Memory(bytes) if end.saturating_sub(WINDOW_BYTES) >= bytes.start => {
                 Window::read(self, end)
             }
             // The window begins before the bytes that are in memory.

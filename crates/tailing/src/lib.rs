@@ -1,4 +1,4 @@
-//! Follows log files through rotation and saves each of their bytes exactly once: the core of log-sidecar.
+//! Follows log files through rotation and saves each of their bytes: the core of log-sidecar.
 //!
 //! The crate saves byte ranges, not events. The log file is the buffer, the key of an object is the offset at which
 //! its content begins, and the store is the record of what is saved. A crash at any moment therefore neither loses

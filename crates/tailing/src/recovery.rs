@@ -22,7 +22,7 @@ use crate::journal::JournalState;
 use crate::object::Packer;
 use crate::prefix::Prefix;
 use crate::store::{Failure, Reader};
-use crate::tail::{may_be_copy, may_be_moved};
+use crate::tail::{may_be_copy, may_be_heir};
 pub use content::same_content;
 
 /// How many of the latest generations of its stream a possible copy is compared with.
@@ -203,7 +203,7 @@ impl<R: Reader> Recovery<'_, R> {
             let is_related = |name: &str| {
                 let name = unescaped(name);
                 let is_copy = may_be_copy(&name, &found.path, &stat)
-                    && (is_emptied || may_be_moved(&name, &found.path, &stat, stat.size));
+                    && (is_emptied || may_be_heir(&name, &found.path, &stat, false));
                 relation == Relation::Own || is_copy
             };
             let comparison = compare(

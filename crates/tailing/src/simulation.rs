@@ -1,9 +1,9 @@
 //! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, pack
 //! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
-//! answers or carries out requests late. Further worlds have quiet workers with numbered logs, have fewer
-//! descriptors than files, or end with a stop during an outage of the store.
+//! answers or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have quiet
+//! workers with numbered logs, have fewer descriptors than files, or end with a stop during an outage of the store.
 //!
-//! Whatever happens, each line must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
+//! `judge` says which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
 //! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
 
 mod dates;
@@ -25,7 +25,7 @@ use crate::save::{Outcome, Saver};
 use crate::seal::Layout;
 use crate::store::Failure;
 use crate::store::pause::Pause;
-use crate::tail::{Job, Now, PartialLine, Policy, Tail};
+use crate::tail::{Incident, Job, Now, PartialLine, Policy, Tail};
 use world::{Bug, SimDisk, SimFile, SimMedium, SimStore, World};
 
 const SEEDS: u64 = 24;
@@ -66,6 +66,8 @@ enum Extra {
     FewDescriptors,
     /// Lines are saved in the folder of their own day.
     Dates,
+    /// Logs are quiet for long, and archives get the time of their log's last write, as with logrotate.
+    Logrotate,
 }
 
 /// A step of the simulated process. Each turn has one.
@@ -84,6 +86,9 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
     }
     if life.extra == Some(Extra::FewDescriptors) {
         worlds[0].set_open_max(1 + worlds[0].below(4));
+    }
+    if life.extra == Some(Extra::Logrotate) {
+        worlds[0].act_like_logrotate();
     }
     let has_dates = life.extra == Some(Extra::Dates);
     if has_dates {
@@ -202,10 +207,11 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         quiet_turns = if is_quiet { quiet_turns + 1 } else { 0 };
     }
 
+    world.note_reports(&tail.reported);
     if busy_turns.is_some() {
         let has_store_alone = world.host() == 'm';
         assert!(
-            !has_store_alone || tail.conflicts() == 0,
+            !has_store_alone || !tail.incidents().contains_key(&Incident::Conflict),
             "no other machine writes to the store"
         );
         assert!(tail.unread().is_empty());
@@ -238,6 +244,7 @@ fn random_policy(world: &World) -> Policy {
         daily: world.below(3) == 0,
         delete_ms: (world.below(3) == 0).then_some(2_000),
         pinned_max: None,
+        uploads_early: true,
         partial_line: match world.below(4) {
             1 => PartialLine::AtEndOfLog,
             3 => PartialLine::AfterAge,
@@ -280,7 +287,12 @@ fn every_line_is_saved_once() {
 }
 
 #[test]
-fn quiet_workers_with_numbered_logs_lose_no_line() {
+fn logrotate_on_quiet_logs_saves_every_line_once() {
+    play_seeds(SEEDS / 2, Some(Extra::Logrotate));
+}
+
+#[test]
+fn quiet_workers_with_numbered_logs_lose_no_line_uncounted() {
     play_seeds(SEEDS / 4, Some(Extra::Workers));
 }
 
@@ -290,7 +302,7 @@ fn a_stop_during_an_outage_loses_no_line() {
 }
 
 #[test]
-fn fewer_descriptors_than_files_lose_no_line() {
+fn with_fewer_descriptors_than_files_every_loss_and_duplicate_is_counted() {
     play_seeds(SEEDS / 4, Some(Extra::FewDescriptors));
 }
 

@@ -1,29 +1,36 @@
 //! Follows logs through rotation, and says what is to be saved next.
 //!
 //! A file name does not identify a log: files are renamed, copied and emptied, compressed and deleted, and
-//! their inode numbers are reused. A log is therefore identified by its content. Each log (`log.rs`) has one
-//! state, which changes when its file is checked or when a scan finds files:
+//! their inode numbers are reused. Five invariants decide what is saved:
 //!
-//! - [`Tail::look`] checks known files for changes (`observe`, `log`),
-//! - [`Tail::scan`] searches for files, and decides which log a new one belongs to (`scan`,
-//!   `unidentified`, `identity`, `copies`) and which place it has among the others (`order`),
-//! - a file is deleted or closed only when its writers have left it (`rotation`, `remove`),
-//! - [`Tail::next`] returns the part of a log to upload next (`schedule`), and [`Tail::finished`] records the
-//!   outcome of the upload,
-//! - files are closed and opened again, so that there may be more logs than descriptors (`descriptors`).
+//! 1. Only content permits skipping: bytes are left out only if their fingerprint equals that of saved bytes.
+//! 2. The same file continues its log, unless it was rewritten (`observe`).
+//! 3. A log that has lost its file has one heir at a time (`identity`). A copy of a live log waits (`copies`).
+//! 4. In doubt, a file is saved from its first byte, and counted if it begins like a known log (`identify`).
+//! 5. Every known file ends in a seal or a counted loss (`incidents`). Unsaved lines are in an open file
+//!    (`descriptors`) and in memory (`buffer`).
+//!
+//! [`Tail::look`] checks known files for changes, and [`Tail::scan`] searches for new ones. [`Tail::next`] returns the
+//! part of a log to upload next (`schedule`), and [`Tail::finished`] records the outcome. A file is deleted or closed
+//! only when its writers have left it (`rotation`, `remove`).
 //!
 //! Only a scan walks through all logs. Everything else finds its logs in sorted lists (`indexed`, `lists`, `lookup`).
 //!
 //! The time is an argument, and nothing here waits, so that a simulation can play any order of events.
 
+mod buffer;
 mod copies;
 mod descriptors;
+mod identify;
 mod identity;
+mod incidents;
 mod indexed;
 mod lists;
 mod log;
 mod lookup;
+mod names;
 mod observe;
+mod opening;
 mod order;
 mod recent;
 mod remove;
@@ -34,21 +41,23 @@ mod schedule;
 mod unidentified;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
-use crate::generation::{Cause, Gap, Generation, Phase, UNCERTAIN_NS};
+use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS};
 use crate::journal::{self, Entry, Journal, JournalState};
 use crate::period::Period;
 use crate::save::{Outcome, Part};
 use crate::store::Fencing;
-pub(crate) use identity::{may_be_copy, may_be_moved};
+use buffer::{BUFFER_BYTES, SAVED_BYTES_MAX, SAVED_MS};
+use copies::ROTATION_MS;
+pub(crate) use identity::{may_be_copy, may_be_heir};
+pub use incidents::Incident;
 use indexed::{Indexed, List};
 use log::{Event, Log, Proof, State, Trust};
 use lookup::Key;
 use observe::{Observation, Seen};
-use recent::{ALL_BYTES_MAX, LOG_BYTES_MAX, Recent, SAVED_MS};
 use unidentified::UnidentifiedFile;
 
 /// The name by which users of log-sidecar select the log lines of this module.
@@ -56,18 +65,14 @@ const LOG_TARGET: &str = "log_sidecar::tail";
 
 /// A file that has not changed for this long is looked at less often.
 const QUIET_MS: u64 = 30_000;
-/// Longest time between two looks at a file that does not change.
-const QUIET_LOOK_MS: u64 = 15_000;
-/// A quiet file is checked again after the time for which it has been quiet, divided by this number.
-const QUIET_PART: u64 = 8;
+/// Time between two looks at a file that does not change. A line is in the buffer before it is 5 seconds old.
+const QUIET_LOOK_MS: u64 = 3_000;
 /// During a drain, a file that has not changed for this long counts as complete.
 const STILL_MS: u64 = 1000;
 /// Delay before an upload is retried after its file changed during the read or could not be read.
 const RETRY_MS: u64 = 1000;
 /// Delay before the store is asked again for the missing seal of a log that is to be deleted.
 const PROOF_MS: u64 = 3_600_000;
-/// Minimum time to wait for a compressed copy of a deleted file to appear.
-const PACKED_MS: u64 = 10_000;
 
 /// The settings that decide when lines are uploaded, logs are sealed and files are deleted.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +90,8 @@ pub struct Policy {
     /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
     /// open.
     pub pinned_max: Option<u64>,
+    /// Whether lines are uploaded before `raw` or `age_ms` is reached, if they would overflow the buffer.
+    pub uploads_early: bool,
     /// When a last line without a line end is uploaded as it is.
     pub partial_line: PartialLine,
 }
@@ -123,6 +130,8 @@ pub struct Job<F> {
 pub struct Lag {
     /// Number of files that are followed.
     pub files: usize,
+    /// Number of files that must be read, and wait for a free descriptor.
+    pub waiting_files: usize,
     /// Bytes that the store has not acknowledged.
     pub unsaved_bytes: u64,
     /// Unsaved bytes of incomplete lines, whose upload waits for the line end.
@@ -167,13 +176,14 @@ pub struct Tail<D: Disk> {
     /// Files and folders that cannot be read, with the reason.
     unread: BTreeMap<PathBuf, String>,
     lost: BTreeMap<Cause, u64>,
-    conflicts: u64,
-    /// See [`Tail::saved_again`].
-    saved_again: u64,
-    /// See [`Tail::deleted_while_closed`].
-    deleted_while_closed: u64,
-    /// Bytes in memory of all logs together.
-    memory_bytes: usize,
+    incidents: BTreeMap<Incident, u64>,
+    /// The file of each incident, and of each loss of known size, for the judge of the simulation.
+    #[cfg(test)]
+    pub(crate) reported: Vec<(Option<Incident>, PathBuf)>,
+    /// The last place that was given to a file that waits for a descriptor.
+    last_ticket: u64,
+    /// Whether any file waits for a descriptor.
+    lacks_descriptors: bool,
     /// When the drain began, if one is in progress.
     draining: Option<u64>,
     /// Whether files have changed in a way that only a scan can explain.
@@ -212,10 +222,11 @@ impl<D: Disk> Tail<D> {
             stores: recorded.stores,
             unread: BTreeMap::new(),
             lost: recorded.lost,
-            conflicts: 0,
-            saved_again: 0,
-            deleted_while_closed: 0,
-            memory_bytes: 0,
+            incidents: BTreeMap::new(),
+            #[cfg(test)]
+            reported: Vec::new(),
+            last_ticket: 0,
+            lacks_descriptors: false,
             draining: None,
             rescan: true,
             is_current: false,
@@ -307,29 +318,26 @@ impl<D: Disk> Tail<D> {
         self.lost.get(&cause).copied().unwrap_or_default()
     }
 
-    /// How often another process had already saved an object under a key that this process needed.
+    /// How often each incident has happened since the start.
     #[must_use]
-    pub fn conflicts(&self) -> u64 {
-        self.conflicts
-    }
-
-    /// Number of files that are saved once more, although they may have the content that is in the store.
-    #[must_use]
-    pub fn saved_again(&self) -> u64 {
-        self.saved_again
-    }
-
-    /// Number of files that were deleted while they were closed for lack of descriptors. They may have had lines
-    /// that were never seen.
-    #[must_use]
-    pub fn deleted_while_closed(&self) -> u64 {
-        self.deleted_while_closed
+    pub fn incidents(&self) -> &BTreeMap<Incident, u64> {
+        &self.incidents
     }
 
     /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
     /// next check is due.
     pub fn look(&mut self, now: Now) -> u64 {
+        self.look_at_due(now);
+        self.plan_uploads(now);
+
         self.update_lists(now);
+        let log_ms = self.logs.first(List::Look).map(|(ms, _)| ms);
+        let file_ms = self.unidentified_files.first(List::Look).map(|(ms, _)| ms);
+        log_ms.into_iter().chain(file_ms).min().unwrap_or(u64::MAX)
+    }
+
+    fn look_at_due(&mut self, now: Now) {
+        self.open_waiting(now);
         for slot in self.logs.up_to(List::Look, now.ms) {
             self.look_at(slot, now);
             self.settle(slot, now);
@@ -338,11 +346,14 @@ impl<D: Disk> Tail<D> {
         self.look_at_unseen(now);
         self.give_up_pinned(now);
         self.paths_beside.clear();
-
         self.update_lists(now);
-        let log_ms = self.logs.first(List::Look).map(|(ms, _)| ms);
-        let file_ms = self.unidentified_files.first(List::Look).map(|(ms, _)| ms);
-        log_ms.into_iter().chain(file_ms).min().unwrap_or(u64::MAX)
+    }
+
+    /// Ends a look or a scan by deciding which uploads must not wait for their usual time.
+    fn plan_uploads(&mut self, now: Now) {
+        self.paths_beside.clear();
+        self.note_shortage(now);
+        self.request_early_uploads(now);
     }
 
     /// Checks the files that were just found or are still being compared.
@@ -366,11 +377,10 @@ impl<D: Disk> Tail<D> {
             return;
         }
         let pinned_slots = self.logs.all(List::Pinned);
-        let scans = self.scans;
 
         let mut budget_bytes = pinned_max.saturating_sub(pinned_bytes);
         for slot in self.logs.all(List::Held).into_iter().rev() {
-            let Some(log) = self.logs.get_mut(&slot) else {
+            let Some(log) = self.logs.get(&slot) else {
                 continue;
             };
             // Closing a file frees no space while another program has it open.
@@ -379,7 +389,10 @@ impl<D: Disk> Tail<D> {
             }
             match budget_bytes.checked_sub(log.held()) {
                 Some(rest) => budget_bytes = rest,
-                None => log.apply(Event::GivenUp, now.ms, scans),
+                None => {
+                    self.report_unknown_writers(slot);
+                    self.release(slot, Event::GivenUp, now);
+                }
             }
         }
 
@@ -390,7 +403,7 @@ impl<D: Disk> Tail<D> {
             if let Some(log) = self.logs.get_mut(&slot).filter(|log| !log.is_uploading()) {
                 pinned_bytes -= log.pinned();
                 log.generation.seen = log.generation.seen.max(log.end());
-                log.apply(Event::GivenUp, now.ms, scans);
+                log.apply(Event::GivenUp, now.ms, self.scans);
             }
         }
     }
@@ -398,6 +411,10 @@ impl<D: Disk> Tail<D> {
     /// Checks the file of a log for changes and updates the log's state.
     fn look_at(&mut self, slot: usize, now: Now) {
         let log = self.logs.get(&slot);
+        // New lines would keep the file open after its upload.
+        if self.lacks_descriptors && log.is_some_and(Log::is_uploading) {
+            return;
+        }
         if log.is_some_and(|log| self.is_closed_and_unchanged(log)) {
             return self.note_look(slot, now);
         }
@@ -405,55 +422,53 @@ impl<D: Disk> Tail<D> {
             return;
         };
 
-        let scans = self.scans;
+        self.update_lists(now);
+        let budget_bytes = BUFFER_BYTES.saturating_sub(self.logs.sum(List::Buffered));
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
+        let stat = file.stat().ok();
+        let observation = match (&stat, log.state.followed()) {
+            (Some(stat), Some(followed)) if !stat.unclear => {
+                log.observe(followed, &file, stat, budget_bytes, now.ms)
+            }
+            _ => Observation::Unclear,
+        };
+        let is_newly_deleted =
+            stat.is_some_and(|it| it.links == 0 && !it.unclear) && !log.state.is_searched();
+        if is_newly_deleted {
+            // Only a search shows whether rotation has replaced the file.
+            self.rescan = true;
+            log.apply(Event::Unlinked, now.ms, self.scans);
+        }
         let Some(followed) = log.state.followed_mut() else {
             return;
         };
 
+        let stat = stat.unwrap_or_default();
         let looked_ms = std::mem::replace(&mut followed.looked_ms, now.ms);
-        let Ok(stat) = file.stat() else {
-            followed.stat.unclear = false;
-            return;
-        };
         followed.stat.unclear = stat.unclear;
-        if stat.unclear {
-            return;
-        }
-        if stat.links == 0 {
-            // Only a search shows whether rotation has replaced the file.
-            self.rescan |= matches!(log.state, State::Followed(_));
-            log.apply(Event::Unlinked, now.ms, scans);
-        }
-
-        let Some(followed) = log.state.followed() else {
-            return;
-        };
-        let budget_bytes = ALL_BYTES_MAX.saturating_sub(self.memory_bytes);
-        match log.observe(followed, &file, &stat, budget_bytes, now.ms) {
+        match observation {
             Observation::Unclear | Observation::Unchanged => {}
-            Observation::Comparing => {
-                if let Some(followed) = log.state.followed_mut() {
-                    followed.trust = Trust::Comparing;
-                }
-            }
+            Observation::Comparing => followed.trust = Trust::Comparing,
             Observation::WrittenAgain => {
-                if let Some(followed) = log.state.followed_mut() {
-                    followed.trust = Trust::WrittenAgain { since_ms: now.ms };
-                    followed.stat = stat;
-                }
+                followed.trust = Trust::WrittenAgain { since_ms: now.ms };
+                followed.stat = stat;
             }
-            Observation::Shorter => {
-                if let Some(followed) = log.state.followed_mut()
-                    && !matches!(followed.trust, Trust::Shorter { .. })
-                {
-                    followed.trust = Trust::Shorter { since_ms: now.ms };
-                }
-            }
+            Observation::Shorter { since_ms } => followed.trust = Trust::Shorter { since_ms },
             Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_ms, now),
             Observation::Replaced => self.replace(slot, stat, now),
+        }
+        if is_newly_deleted {
+            self.record_seen(slot);
+        }
+    }
+
+    /// Writes to the journal how much of a lost file is unsaved, so that the loss is counted after a crash.
+    fn record_seen(&mut self, slot: usize) {
+        let generation = self.logs.get(&slot).map(|log| &log.generation);
+        if generation.is_some_and(|it| it.seen > it.saved) {
+            self.write(slot);
         }
     }
 
@@ -518,9 +533,9 @@ impl<D: Disk> Tail<D> {
             log.upload.awaits_search |= previous_size == 0 && !is_first_look;
         }
         log.generation.seen = log.generation.seen.max(stat.size);
-        self.memory_bytes -= log.memory_bytes();
-        log.remember(previous_size, seen.added);
-        self.memory_bytes += log.memory_bytes();
+        if let Some(added) = seen.added {
+            log.remember(added);
+        }
         // After a restart, the file is found again by its beginning.
         let has_longer_head = log.generation.head.end < seen.head.end;
         if has_longer_head {
@@ -534,7 +549,6 @@ impl<D: Disk> Tail<D> {
     /// Begins a new log in a file whose content was replaced, unless the new content may be a copy of another log.
     /// The unsaved rest of the old log may be in memory or in a copy.
     fn replace(&mut self, slot: usize, stat: Stat, now: Now) {
-        let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -556,18 +570,10 @@ impl<D: Disk> Tail<D> {
             stream: Arc::clone(&generation.stream),
             folder: Arc::clone(log.new_place.as_ref().unwrap_or(&generation.place)),
         };
-        let path = generation.path.display();
-        let has_same_lines = matches!(followed.trust, Trust::WrittenAgain { .. })
-            && stat.is_as_written(&followed.stat);
-        if has_same_lines {
-            self.saved_again += 1;
-            tracing::info!(target: LOG_TARGET, %path, "the file was written again with the same lines; it is saved as a new log");
-        } else {
-            tracing::debug!(target: LOG_TARGET, %path, "the file has other content than before; it is saved as a new log");
-        }
         let was_rotated = log.is_rotated();
-        log.apply(Event::Replaced, now.ms, scans);
+        log.apply(Event::Replaced, now.ms, self.scans);
         self.disown(slot);
+        self.record_seen(slot);
         self.rescan = true;
         if is_wiped || self.owners.contains_key(&stat.inode) {
             return;
@@ -577,23 +583,26 @@ impl<D: Disk> Tail<D> {
         if was_rotated || self.has_name_of_copy(&found, now) {
             self.add_overwritten(found, file, now);
         } else {
-            self.begin(found, file, None, now);
+            let slot = self.begin(found, file, None, now);
+            self.look_at(slot, now);
         }
     }
 
     /// Ends a log that can receive no further lines, and forgets or deletes it once it is sealed.
     fn settle(&mut self, slot: usize, now: Now) {
-        let scans = self.scans;
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        let memory_bytes = log.memory_bytes();
-        log.forget_saved(now);
-        self.memory_bytes = self.memory_bytes + log.memory_bytes() - memory_bytes;
+        if log
+            .recent
+            .as_ref()
+            .is_some_and(|it| it.saved_ms + SAVED_MS <= now.ms)
+        {
+            log.forget_saved(0);
+        }
 
-        let is_busy = log.is_uploading() || log.generation.intent.is_some();
-        if is_busy || log.unsaved() > 0 || log.is_unseen() {
-            log.wait_for_search(scans);
+        if log.is_busy() || log.unsaved() > 0 || log.is_unseen() {
+            log.wait_for_search(self.scans);
             return;
         }
 
@@ -626,14 +635,13 @@ impl<D: Disk> Tail<D> {
                 // A log without objects would be forgotten at its end, and its file closed.
                 let would_close = phase == Phase::Sealed || generation.objects == 0;
                 if would_close && self.must_hold(log, false, now) {
-                    self.mark_kept(slot);
                     return;
                 }
                 if let Some(log) = self.logs.get_mut(&slot)
                     && std::mem::take(&mut log.is_unwatched)
                 {
                     let path = log.generation.path.clone();
-                    self.report_unwatched(&path);
+                    self.report(Incident::DeletedWhileClosed, &path);
                 }
                 if phase == Phase::Sealed {
                     self.forget(slot);
@@ -643,12 +651,6 @@ impl<D: Disk> Tail<D> {
                 }
             }
         }
-    }
-
-    /// Notes that a file stays for a program that may write to it. Returns whether that is news.
-    fn mark_kept(&mut self, slot: usize) -> bool {
-        let log = self.logs.get_mut(&slot);
-        log.is_some_and(|log| !std::mem::replace(&mut log.is_kept, true))
     }
 
     /// Whether the search for a file that continues this log can be given up.
@@ -676,7 +678,7 @@ impl<D: Disk> Tail<D> {
     /// Whether a log has lost its file long ago, and that file has not grown since.
     fn is_quiet_for_long(&self, log: &Log<D::File>, now: Now) -> bool {
         let since_ms = log.state.ended().map_or(now.ms, |ended| ended.since_ms);
-        log.grown_ms.max(since_ms) + self.policy.age_ms.max(PACKED_MS) <= now.ms
+        log.grown_ms.max(since_ms) + self.policy.age_ms.clamp(ROTATION_MS, QUIET_MS) <= now.ms
     }
 
     /// Records the outcome of an upload that [`Tail::next`] returned.
@@ -712,13 +714,8 @@ impl<D: Disk> Tail<D> {
                 // Without a time of birth, a new log may get the same key as a file on another machine. Only a
                 // conflict after the first object is reported.
                 if log.generation.objects > 0 {
-                    self.conflicts += 1;
-                    let folder = log.generation.folder();
-                    tracing::error!(
-                        target: LOG_TARGET,
-                        folder,
-                        "another log-sidecar saves to the same place in the store; give each its own store.url"
-                    );
+                    let path = log.generation.path.clone();
+                    self.report(Incident::Conflict, &path);
                 }
                 self.succeed(slot, now);
             }
@@ -734,19 +731,22 @@ impl<D: Disk> Tail<D> {
             let entries = journal::entries(generations, &self.stores, &self.lost);
             self.journal.compact(entries);
         }
+        self.open_waiting(now);
     }
 
     /// Records that a part of a log is in the store.
     fn saved(&mut self, slot: usize, saved: Generation, begun_ms: u64, now: Now) {
+        self.update_lists(now);
+        let buffered_bytes = self.logs.sum(List::Buffered);
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
+        let other_bytes = buffered_bytes - log.memory_bytes();
         if log.proof == Proof::Wanted {
             log.proof = Proof::Found;
         }
 
         let previous_end = log.generation.saved;
-        let previous_content = log.generation.content.take();
         // The name of the file and other facts may have changed during the upload.
         let current = &mut log.generation;
         let generation = Generation {
@@ -766,7 +766,6 @@ impl<D: Disk> Tail<D> {
             log.generation.modified_ns = 0;
         }
 
-        self.memory_bytes -= log.memory_bytes();
         if is_uncertain {
             // The bytes in memory may belong to other content than the saved one.
             log.recent = None;
@@ -774,17 +773,14 @@ impl<D: Disk> Tail<D> {
         } else if log.generation.saved > previous_end
             && let Some(recent) = &mut log.recent
         {
-            if recent.bytes.len() > LOG_BYTES_MAX / 2 {
-                recent.forget_before(previous_end, previous_content.as_ref());
-            }
             recent.saved_ms = now.ms;
         }
 
         // Saved bytes are kept only while there is room for those that are not saved.
-        if self.memory_bytes + log.memory_bytes() > ALL_BYTES_MAX / 2 {
-            log.forget_saved_now();
+        log.forget_saved(SAVED_BYTES_MAX);
+        if other_bytes + log.memory_bytes() > BUFFER_BYTES / 2 {
+            log.forget_saved(0);
         }
-        self.memory_bytes += log.memory_bytes();
 
         log.due_since = (log.unsaved() > 0).then_some(begun_ms);
         log.wait_for_search(self.scans);
@@ -799,7 +795,6 @@ impl<D: Disk> Tail<D> {
 
     /// Begins a new log as [`Tail::succeed`] does, in the folder of this day or hour.
     fn succeed_in(&mut self, slot: usize, period: Period, now: Now) {
-        let scans = self.scans;
         let Some(old_log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -843,7 +838,7 @@ impl<D: Disk> Tail<D> {
             log.grown_ms = grown_ms;
             log.opening = opening;
             log.is_unwatched = is_unwatched;
-            log.wait_for_search(scans);
+            log.wait_for_search(self.scans);
         }
 
         // The file may belong to another log already.
@@ -884,11 +879,11 @@ impl<D: Disk> Tail<D> {
     }
 
     fn forget(&mut self, slot: usize) {
+        self.report_unknown_writers(slot);
         self.disown(slot);
         let Some(log) = self.logs.remove(&slot) else {
             return;
         };
-        self.memory_bytes -= log.memory_bytes();
         let folder = log.generation.folder();
         self.journal.write(&Entry::Forgotten(folder));
     }
@@ -938,87 +933,11 @@ impl<D: Disk> Tail<D> {
         round
     }
 
-    /// Records that some bytes of a log are lost and can never be saved.
-    fn lose(&mut self, slot: usize, cause: Cause, bytes: u64) {
-        if bytes == 0 {
-            return;
-        }
-        let Some(log) = self.logs.get_mut(&slot) else {
-            return;
-        };
-
-        log.generation.gaps.push(Gap { cause, bytes });
-        let path = log.generation.path.clone();
-        self.count_loss(&path, cause, bytes);
-        self.write(slot);
-    }
-
-    /// Counts and reports lost bytes of the file that was at `path`.
-    fn count_loss(&mut self, path: &Path, cause: Cause, bytes: u64) {
-        if bytes == 0 {
-            return;
-        }
-        let lost_bytes = self.lost.entry(cause).or_default();
-        *lost_bytes += bytes;
-        let total_bytes = *lost_bytes;
-        self.journal.write(&Entry::Lost {
-            cause,
-            bytes: total_bytes,
-        });
-        let path = path.display();
-        let cause = cause.as_str();
-        tracing::error!(target: LOG_TARGET, %path, cause, bytes, "log lines were lost before they could be saved");
-    }
-
     /// How long a file must stay unchanged before it counts as complete.
     fn quiet_timeout_ms(&self) -> u64 {
         match self.draining {
             Some(_) => self.policy.age_ms.min(STILL_MS),
             None => self.policy.age_ms,
-        }
-    }
-}
-
-// === impl Log ===
-
-impl<F: File> Log<F> {
-    /// Keeps in memory the bytes that were appended to the file at offset `from`.
-    fn remember(&mut self, from: u64, added: Option<Vec<u8>>) {
-        let Some(added) = added else {
-            self.recent = None;
-            return;
-        };
-        if added.is_empty() {
-            return;
-        }
-        let content = &self.generation.content;
-        let recent = self
-            .recent
-            .get_or_insert_with(|| Box::new(Recent::new(from, content.clone())));
-        recent.bytes.extend(added);
-    }
-
-    /// Drops saved bytes that were kept long enough.
-    fn forget_saved(&mut self, now: Now) {
-        if let Some(recent) = &self.recent
-            && recent.saved_ms + SAVED_MS <= now.ms
-        {
-            self.forget_saved_now();
-        }
-    }
-
-    fn forget_saved_now(&mut self) {
-        let saved = self.generation.saved;
-        let content = self.generation.content.as_ref();
-        if let Some(recent) = &mut self.recent {
-            recent.forget_before(saved, content);
-        }
-        if self
-            .recent
-            .as_ref()
-            .is_some_and(|recent| recent.bytes.is_empty())
-        {
-            self.recent = None;
         }
     }
 }
@@ -1056,25 +975,13 @@ fn is_random(file: &impl File) -> bool {
     controls * 20 > length && std::str::from_utf8(head).is_err()
 }
 
-/// Returns when to check a file that last changed at `since_ms`. The longer a file is quiet, the less likely it
-/// is to be written to and emptied between two checks.
+/// Returns when to check a file that last changed at `since_ms`.
 fn next_look(since_ms: u64, looked_ms: u64, now: Now) -> u64 {
-    let quiet_ms = now.ms.saturating_sub(since_ms);
-    if quiet_ms < QUIET_MS {
+    if now.ms < since_ms + QUIET_MS {
         0
     } else {
-        looked_ms + QUIET_LOOK_MS.min(quiet_ms / QUIET_PART)
+        looked_ms + QUIET_LOOK_MS
     }
-}
-
-/// Days since the epoch.
-fn day(now: Now) -> u32 {
-    Period::at(now.wall_ms).day
-}
-
-/// The hour of the day, in UTC.
-fn hour(now: Now) -> u8 {
-    Period::at(now.wall_ms).hour
 }
 
 #[cfg(test)]

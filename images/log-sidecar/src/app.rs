@@ -25,7 +25,7 @@ use tracing::{info, warn};
 
 use crate::commands;
 use crate::config::{self, Args, Config};
-use crate::disk::local::Local;
+use crate::disk::local::{self, Local};
 use crate::journal::{Folder, NamedLock};
 use crate::store::remote::Remote;
 use crate::{IMAGE, metrics, spare};
@@ -127,12 +127,15 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     let unsaved_bytes = match work.tailer() {
         Some(tailer) => tailer.unsaved(),
         // The process was stopped before it had opened the journal, so no file is known to be saved.
-        None => Local::new(logs)
-            .find()
-            .0
-            .iter()
-            .map(|found| found.stat.size)
-            .sum(),
+        None => {
+            let (found, unread) = Local::new(logs).find();
+            let unread_sizes = unread.iter().map(|(path, _)| tailer::unread_size(path));
+            found
+                .iter()
+                .map(|it| it.stat.size)
+                .chain(unread_sizes)
+                .sum()
+        }
     };
     if let Some(tailer) = work.tailer() {
         handle.report_loss(tailer.describe_loss(unsaved_bytes).as_deref());
@@ -151,6 +154,7 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
 
 /// Opens the journal and the store. No request is sent, so that files are opened at once even if the store is away.
 fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, KnownFiles)> {
+    local::ensure_descriptors()?;
     let store = Remote::new(&config.store, runtime)?;
     let (medium, mut recorded): (Box<dyn Medium>, _) = match opened(&config) {
         Ok((folder, recorded)) => (Box::new(folder), recorded),

@@ -2,10 +2,11 @@
 
 mod archive_format;
 mod compare;
+mod hole;
 pub(crate) mod local;
 pub(crate) mod mounts;
 mod packed;
-mod raw;
+mod text_end;
 mod writers;
 
 #[cfg(test)]

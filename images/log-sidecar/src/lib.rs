@@ -1,4 +1,4 @@
-//! Saves the logs that an application writes to a shared volume into object storage, exactly once.
+//! Saves the logs that an application writes to a shared volume into object storage.
 //!
 //! The crate [`tailing`] decides what is saved, and the crate [`redaction`] replaces secrets. This crate gives them
 //! real files, a real store, a clock and threads.
@@ -31,7 +31,7 @@ const IMAGE: Image = Image {
     name: "log-sidecar",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "sidecar",
-    about: "Saves log files from a shared volume to object storage, each line once",
+    about: "Saves log files from a shared volume to object storage, through crashes and rotation",
     probe_port: 9641,
     admin_port: 9642,
 };

@@ -2,6 +2,7 @@
 
 use management::{Chart, Families, Metric};
 use redaction::Redaction;
+use tailing::tail::Incident;
 
 use crate::app::tailer::{Counters, Snapshot};
 
@@ -70,12 +71,35 @@ pub(crate) fn read(
     families.counter(
         "log_sidecar_deleted_while_closed_total",
         help,
-        snapshot.deleted_while_closed,
+        snapshot.count(Incident::DeletedWhileClosed),
     );
+    let help =
+        "Log files that were created and removed before they could be opened; their lines are lost";
+    families.counter(
+        "log_sidecar_missed_files_total",
+        help,
+        snapshot.count(Incident::Missed),
+    );
+    let help = "Deleted log files that were closed to free their space, although a program may still have had them open";
+    families.counter(
+        "log_sidecar_closed_with_unknown_writers_total",
+        help,
+        snapshot.count(Incident::ClosedWithUnknownWriters),
+    );
+    let help = "Log files that cannot be read yet, because no file descriptor is free";
+    families.gauge("log_sidecar_waiting_files", help, lag.waiting_files);
     let help = "Uploads that found an object of the same name from another process; two sidecars save to the same place in the store";
-    families.counter("log_sidecar_conflicts_total", help, snapshot.conflicts);
-    let help = "Files that were saved once more, because they were overwritten with the same lines, or may differ from what is in the store";
-    families.counter("log_sidecar_saved_again_total", help, snapshot.saved_again);
+    families.counter(
+        "log_sidecar_conflicts_total",
+        help,
+        snapshot.count(Incident::Conflict),
+    );
+    let help = "Log files that were saved from their first line although they begin like a known log, so that the store may have lines twice";
+    families.counter(
+        "log_sidecar_saved_again_total",
+        help,
+        snapshot.count(Incident::SavedAgain),
+    );
     let help = "0 while uploads to the store fail, otherwise 1, also before the first upload";
     families.gauge("log_sidecar_store_up", help, snapshot.store_error.is_none());
     let help = "Secrets that `redact` replaced before upload";

@@ -141,6 +141,14 @@ impl Pattern {
         captures_in(&self.parts, &names)
     }
 
+    /// Whether [`Pattern::walk`] would find a file at this path, if it is in a folder that the walk visits.
+    pub(crate) fn matches(&self, path: &Path) -> bool {
+        let skips_hidden = !matches!(self.parts.last(), Some(Part::Name(_, true)));
+        let is_skipped = skips_hidden && path.file_name().is_some_and(hidden);
+        let captures = self.captures(path).filter(|_| !is_skipped);
+        captures.is_some_and(|captures| !self.exclude.has(&self.base, path, &captures))
+    }
+
     /// Searches for files and folders that match.
     pub(crate) fn walk(&self, found: &mut dyn FnMut(Entry<'_>)) {
         self.walk_folder(&self.base, &self.parts, &mut Captures::new(), found);

@@ -35,11 +35,13 @@ fn no_library_has_a_cycle_of_modules() {
 }
 
 #[test]
-fn no_layer_of_the_router_has_a_cycle_of_modules() {
+fn no_layer_of_a_core_has_a_cycle_of_modules() {
     let files = files();
-    for layer in ["client", "connection", "events", "memory", "redis", "state"] {
+    let routing = ["client", "connection", "events", "memory", "redis", "state"];
+    let layers = routing.map(|layer| ("routing", layer));
+    for (library, layer) in layers.into_iter().chain([("tailing", "tail")]) {
         // A layer is checked like a library. Its paths that begin with `crate::` lead to other layers.
-        let folder = format!("crates/routing/src/{layer}/");
+        let folder = format!("crates/{library}/src/{layer}/");
         let as_library = |path| {
             let text = read(path).replace(&format!("crate::{layer}::"), "super::");
             text.replace("crate::", "")

@@ -1,4 +1,9 @@
 //! Reads back what the store has at the end, and compares it with what applications wrote.
+//!
+//! Each line must be in the store exactly once, with these exceptions:
+//!
+//! - A line that was written and erased between two checks may be missing.
+//! - Outside ordinary rotation, a line may be missing or repeated if the process has counted that for its stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -12,27 +17,63 @@ use crate::seal;
 /// The text of each log: its scope, its first generation, and its content.
 type Logs = BTreeMap<(String, GenerationId), Vec<u8>>;
 
+/// What has happened to the lines of a world, and what its process has reported.
+#[derive(Clone, Default)]
+pub(super) struct Record {
+    /// All lines of applications.
+    pub(super) written: BTreeSet<String>,
+    /// Lines that were erased before the running process had checked them.
+    pub(super) erased_unchecked: BTreeSet<String>,
+    /// Lines that were erased without a copy after a check, or were written to a deleted file.
+    pub(super) endangered: BTreeSet<String>,
+    /// Lines of a file that cannot be told from a rewritten one.
+    pub(super) ambiguous: BTreeSet<String>,
+    /// Whether there are fewer descriptors than files, which puts all lines outside ordinary rotation.
+    pub(super) lacks_descriptors: bool,
+    /// The streams for which the process has counted a loss.
+    pub(super) counted_losses: BTreeSet<char>,
+    /// The streams for which the process has counted a file as saved again.
+    pub(super) counted_duplicates: BTreeSet<char>,
+}
+
+impl Record {
+    fn excuses_loss(&self, line: &str) -> bool {
+        let is_extraordinary = self.lacks_descriptors || self.endangered.contains(line);
+        self.erased_unchecked.contains(line)
+            || is_extraordinary && self.counted_losses.contains(&stream_of(line))
+    }
+
+    fn excuses_duplicate(&self, line: &str) -> bool {
+        let is_extraordinary = self.lacks_descriptors || self.ambiguous.contains(line);
+        is_extraordinary && self.counted_duplicates.contains(&stream_of(line))
+    }
+}
+
+/// The stream of a path, or of a line, which begins with the path of its log.
+pub(super) fn stream_of(path: &str) -> char {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    name.chars().next().unwrap_or_default()
+}
+
 /// Panics if a line is missing in the store, is there twice, or was never written.
 pub(super) fn check_store(worlds: &[Arc<World>]) {
     let logs = read_logs(&worlds[worlds.len() - 1]);
     let saved = count_lines(&logs);
 
-    let mut written = BTreeSet::new();
-    let mut may_be_lost = BTreeSet::new();
-    let mut may_be_twice = BTreeSet::new();
-    for world in worlds {
-        may_be_twice.extend(world.may_be_twice());
-        written.extend(world.written());
-        may_be_lost.extend(world.may_be_lost());
-    }
+    let records: Vec<Record> = worlds.iter().map(|world| world.record()).collect();
+    let written: BTreeMap<&String, &Record> = records
+        .iter()
+        .flat_map(|record| record.written.iter().map(move |line| (line, record)))
+        .collect();
 
     let never_written: Vec<&String> = saved
         .keys()
-        .filter(|line| !written.contains(*line))
+        .filter(|line| !written.contains_key(*line))
         .collect();
     let missing: Vec<&String> = written
-        .difference(&may_be_lost)
-        .filter(|line| !saved.contains_key(*line))
+        .iter()
+        .filter(|(line, record)| !saved.contains_key(**line) && !record.excuses_loss(line))
+        .map(|(line, _)| *line)
         .collect();
     assert!(
         missing.is_empty(),
@@ -44,7 +85,12 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
 
     let duplicates: Vec<&String> = saved
         .iter()
-        .filter(|(line, count)| **count > 1 && !may_be_twice.contains(*line))
+        .filter(|(line, count)| {
+            **count > 1
+                && !written
+                    .get(line)
+                    .is_some_and(|it| it.excuses_duplicate(line))
+        })
         .map(|(line, _)| line)
         .collect();
     let places = duplicates.first().map(|line| places_of(&logs, line));

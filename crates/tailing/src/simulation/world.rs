@@ -8,7 +8,7 @@ mod outage;
 mod store;
 mod workers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,6 +19,8 @@ use testing::Rng;
 use self::inode::SimInode;
 use self::outage::Outage;
 use self::workers::Worker;
+use super::judge::{Record, stream_of};
+use crate::tail::Incident;
 
 pub(super) use self::disk::{SimDisk, SimFile, SimMedium};
 pub(super) use self::store::SimStore;
@@ -67,12 +69,7 @@ struct State {
     copying: Option<Copying>,
     /// When a file was last emptied after copying.
     emptied_ms: u64,
-    /// All lines of applications.
-    written: BTreeSet<String>,
-    /// Lines that may be missing in the store, such as those written between a copy and the emptying of its file.
-    may_be_lost: BTreeSet<String>,
-    /// Lines that may be in the store twice, because their file cannot be told from a rewritten one.
-    may_be_twice: BTreeSet<String>,
+    record: Record,
     line_count: u64,
     workers: Vec<Worker>,
 
@@ -86,6 +83,10 @@ struct State {
     moves_to_folder: bool,
     /// The file system knows no times of birth.
     has_no_birth_times: bool,
+    /// Logs have quiet periods, and archives get the time of their log's last write.
+    is_like_logrotate: bool,
+    /// Applications write nothing before this time.
+    quiet_until_ms: u64,
     /// How many files the process may keep open.
     open_max: usize,
     /// The folders in the store name a day.
@@ -166,9 +167,7 @@ impl World {
             paths: BTreeMap::new(),
             copying: None,
             emptied_ms: 0,
-            written: BTreeSet::new(),
-            may_be_lost: BTreeSet::new(),
-            may_be_twice: BTreeSet::new(),
+            record: Record::default(),
             line_count: 0,
             workers: Vec::new(),
             matches_rotated,
@@ -176,6 +175,8 @@ impl World {
             adds_padding: seed.is_multiple_of(4),
             moves_to_folder: seed % 5 < 2,
             has_no_birth_times,
+            is_like_logrotate: false,
+            quiet_until_ms: 0,
             open_max: usize::MAX,
             has_date_folders: false,
             host,
@@ -224,7 +225,13 @@ impl World {
     }
 
     pub(super) fn set_open_max(&self, open_max: usize) {
-        self.state().open_max = open_max;
+        let mut state = self.state();
+        state.open_max = open_max;
+        state.record.lacks_descriptors = true;
+    }
+
+    pub(super) fn act_like_logrotate(&self) {
+        self.state().is_like_logrotate = true;
     }
 
     pub(super) fn use_date_folders(&self) {
@@ -240,6 +247,12 @@ impl World {
         let mut state = self.state();
         state.now_ms += state.rng.draw() % 2_000;
         state.actions_left = 3;
+        for file in &mut state.files {
+            file.checked = file.read_to;
+        }
+        if state.is_like_logrotate && state.rng.one_in(30) {
+            state.quiet_until_ms = state.now_ms + state.rng.draw() % 60_000;
+        }
         state.continue_copy();
         if !state.is_calm {
             state.act(true);
@@ -270,19 +283,21 @@ impl World {
         state.objects.clone()
     }
 
-    /// All lines of applications.
-    pub(super) fn written(&self) -> BTreeSet<String> {
-        self.state().written.clone()
+    pub(super) fn record(&self) -> Record {
+        self.state().record.clone()
     }
 
-    /// Lines that may be missing in the store.
-    pub(super) fn may_be_lost(&self) -> BTreeSet<String> {
-        self.state().may_be_lost.clone()
-    }
-
-    /// Lines that may be in the store twice.
-    pub(super) fn may_be_twice(&self) -> BTreeSet<String> {
-        self.state().may_be_twice.clone()
+    /// Notes the incidents and the losses that a process has counted.
+    pub(super) fn note_reports(&self, reports: &[(Option<Incident>, PathBuf)]) {
+        let record = &mut self.state().record;
+        for (incident, path) in reports {
+            let stream = stream_of(&path.to_string_lossy());
+            match incident {
+                Some(Incident::Conflict) => false,
+                Some(Incident::SavedAgain) => record.counted_duplicates.insert(stream),
+                _ => record.counted_losses.insert(stream),
+            };
+        }
     }
 
     /// Prepares the next life of the process after a crash. Applications write on meanwhile.
@@ -304,7 +319,12 @@ impl World {
         for file in &mut state.files {
             // The process may have crashed before it wrote down what it saw.
             file.was_seen = false;
+            file.read_to = 0;
+            file.checked = 0;
         }
+        // A crash destroys the lines in memory together with the knowledge of them.
+        let record = &mut state.record;
+        record.erased_unchecked.append(&mut record.endangered);
         for worker in &mut state.workers {
             worker.was_noticed = false;
         }
@@ -377,16 +397,28 @@ impl State {
             if self.prints_events && !lost_text.is_empty() {
                 println!("file {number} loses {} lines", lost_text.lines().count());
             }
-            self.may_be_lost
+            self.record
+                .erased_unchecked
                 .extend(lost_text.lines().map(str::to_owned));
 
             // The file has the time of a write whose lines are gone. So it looks like a report that a job has
             // written again with the same lines.
             if !lost_text.is_empty() && file.text.len() <= file.synced {
                 let text = String::from_utf8_lossy(&file.text);
-                self.may_be_twice.extend(text.lines().map(str::to_owned));
+                self.record
+                    .ambiguous
+                    .extend(text.lines().map(str::to_owned));
             }
         }
+    }
+
+    /// Records that the lines of a file from this offset on are about to be destroyed.
+    fn erase(&mut self, index: usize, from: usize) {
+        let file = &self.files[index];
+        let (checked, unchecked) = file.text[from..].split_at(file.checked.saturating_sub(from));
+        let lines = |text| str::from_utf8(text).unwrap().lines().map(str::to_owned);
+        self.record.endangered.extend(lines(checked));
+        self.record.erased_unchecked.extend(lines(unchecked));
     }
 
     /// Whether the first bytes of a file have been compared. For a long file, that takes a while.

@@ -5,8 +5,9 @@
 //! is emptied, or deleted in favour of an archive. A file whose original stays as it is gets saved, unless it is a
 //! snapshot as the directive `copy` of logrotate and `cp -p` make them.
 
-use super::identity::{PROOF_BYTES, file_name, numbered_original};
+use super::identity::PROOF_BYTES;
 use super::log::{Log, State};
+use super::names::{file_name, numbered_original};
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Stat, Writers};
@@ -22,9 +23,6 @@ impl<D: Disk> Tail<D> {
         log: &Log<D::File>,
         now: Now,
     ) -> bool {
-        if log.is_younger_than(&unidentified.stat) {
-            return false;
-        }
         match log.state {
             State::Followed(_) => {
                 self.awaits_rotation(unidentified, now) || is_snapshot(unidentified, log)

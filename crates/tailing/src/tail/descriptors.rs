@@ -1,36 +1,33 @@
 //! Closes files and opens them again, so that there may be more logs than file descriptors.
 //!
-//! A rotated file is closed when it is saved and its writers have left it. Other files are closed only when
-//! descriptors run out: first saved ones, the quietest first. A closed file is checked by its path, and opened again
-//! when it has changed or is to be uploaded.
+//! A file with unsaved lines is never closed. A rotated file is closed when it is saved and its writers have left it.
+//! Other saved files are closed only when descriptors run out, the quietest first. A closed file is checked by its
+//! path. If it has changed and no descriptor is free, it waits for its turn, and the open files are uploaded sooner.
 //!
 //! Deleting a closed file destroys its content. Its log is then searched for in copies, as after a restart. If there is
-//! none, the unsaved bytes count as lost. The file may have got further lines unseen, which is reported too.
+//! none, the file may have got further lines unseen, which is reported.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Descriptor, Event, Log, Proof, State, Trust};
-use super::scan::folder_of;
+use super::names::folder_of;
 use super::unidentified::UnidentifiedFile;
-use super::{LOG_TARGET, Now, Tail};
+use super::{Now, Tail};
 use crate::disk::{Disk, File, Inode, Stat};
 use crate::generation::Cause;
 
 /// A rotated file stays open for this long after its last line, because its writer may not have moved on yet.
 const ROTATED_OPEN_MS: u64 = 10_000;
 
-/// Added to the time of a file's last growth, these numbers give the order in which files are closed.
-const SAVED: u64 = 0;
+/// Files are closed in the order of their last growth. This number is added for deleted files, which come last.
 const DELETED_AND_SAVED: u64 = 1 << 60;
-const UNSAVED: u64 = 2 << 60;
-/// The rank of a file that another thread reads, or whose lines would be lost.
-const NEVER: u64 = u64::MAX - 1;
-/// The rank of a deleted file that is not identified yet. Deciding about it may need a file that is closed.
-const AWAITS_OTHERS: u64 = u64::MAX;
+/// The rank of a file that another thread reads, or that has unsaved lines.
+const NEVER: u64 = u64::MAX;
 
 impl<D: Disk> Tail<D> {
     /// Opens the file at `path` if it has this inode. Another file may have the name by now.
@@ -73,9 +70,13 @@ impl<D: Disk> Tail<D> {
 
         let path = log.generation.path.clone();
         let inode = log.generation.inode;
-        // A first look may keep the file open for long. Known files must not wait: their uploads free descriptors.
-        let may_wait = followed.trust == Trust::Unseen;
-        if !self.make_room(now) && may_wait {
+        let ticket = log.ticket();
+        // Unidentified files may hold all descriptors while they wait for this log.
+        if !self.make_room(now) && self.logs.count(List::Open) > 0 {
+            let ticket = ticket.unwrap_or_else(|| self.next_ticket());
+            let log = self.logs.get_mut(&slot)?;
+            log.is_unwatched = true;
+            log.state.followed_mut()?.descriptor = Descriptor::Waiting { ticket };
             return None;
         }
         let file = self.open(&path, inode);
@@ -126,10 +127,13 @@ impl<D: Disk> Tail<D> {
         }
 
         let path = unidentified.found.path.clone();
+        let ticket = unidentified.ticket;
         let is_unchanged = self.is_unchanged(&path, &unidentified.stat);
         let is_still_empty = is_unchanged && !unidentified.has_content();
         let may_open = !is_still_empty && self.make_room(now);
         let file = may_open.then(|| self.open(&path, inode)).flatten();
+        let must_wait = !may_open && !is_still_empty;
+        let ticket = must_wait.then(|| ticket.unwrap_or_else(|| self.next_ticket()));
         if file.is_none() && self.unread.contains_key(&path) {
             // Each search tries the file again, and reports it.
             self.unidentified_files.remove(&inode);
@@ -139,6 +143,7 @@ impl<D: Disk> Tail<D> {
             return false;
         };
         unidentified.looked_ms = now.ms;
+        unidentified.ticket = ticket;
         if !is_unchanged && file.is_some() {
             // Another file may have got the number of the copy.
             unidentified.copy_of = None;
@@ -146,6 +151,53 @@ impl<D: Disk> Tail<D> {
         unidentified.stat.unclear |= !is_unchanged && file.is_none();
         unidentified.file = file;
         unidentified.file.is_some()
+    }
+
+    fn next_ticket(&mut self) -> u64 {
+        self.last_ticket += 1;
+        self.last_ticket
+    }
+
+    /// Opens the files that wait for a descriptor, in the order in which they began to wait.
+    pub(super) fn open_waiting(&mut self, now: Now) {
+        self.update_lists(now);
+        // A file that has to wait again gets a new ticket, and its turn in the next call.
+        let last_ticket = self.last_ticket;
+        loop {
+            let is_due = |ticket: u64| ticket <= last_ticket;
+            let log = self
+                .logs
+                .first(List::AwaitsDescriptor)
+                .filter(|it| is_due(it.0));
+            let file = self
+                .unidentified_files
+                .first(List::AwaitsDescriptor)
+                .filter(|it| is_due(it.0));
+            let has_room = (log.is_some() || file.is_some()) && self.make_room(now);
+            match (log, file) {
+                (_, Some((ticket, inode))) if has_room && log.is_none_or(|log| ticket < log.0) => {
+                    // The scan that has found the file has also checked the logs of which it may be a copy.
+                    let was_current = std::mem::replace(&mut self.is_current, true);
+                    self.decide(inode, now);
+                    self.is_current = was_current;
+                }
+                (Some((_, slot)), _) if has_room || self.logs.count(List::Open) == 0 => {
+                    self.look_at(slot, now);
+                    self.settle(slot, now);
+                }
+                _ => return,
+            }
+            self.update_lists(now);
+        }
+    }
+
+    /// Notes whether files wait for a descriptor, which makes uploads due sooner.
+    pub(super) fn note_shortage(&mut self, now: Now) {
+        let lacks_descriptors = self.lag(now).waiting_files > 0;
+        if lacks_descriptors != self.lacks_descriptors {
+            self.lacks_descriptors = lacks_descriptors;
+            self.outdate_lists();
+        }
     }
 
     /// Closes files until another one may be opened. Returns `false` if too many files cannot be closed.
@@ -162,16 +214,22 @@ impl<D: Disk> Tail<D> {
             match self.unidentified_files.first(List::Open) {
                 Some((rank, inode)) if rank < log_rank => self.close_unidentified(inode, rank, now),
                 _ if log_rank < NEVER => self.close_log(slot, log_rank, now),
-                // No descriptor will become free while the closed files wait, so one more file is opened.
-                Some((AWAITS_OTHERS, _)) => return first_log.is_none(),
                 _ => return false,
             }
         }
     }
 
-    /// Closes the file of a log for lack of descriptors, unless a last look gives it another rank.
+    /// Closes the file of a log for lack of descriptors, unless a last look gives it another rank. A file that is
+    /// written all the time gets no last look, or it would never make room for others.
     fn close_log(&mut self, slot: usize, rank: u64, now: Now) {
-        self.look_at(slot, now);
+        let file = self
+            .logs
+            .get(&slot)
+            .and_then(|log| log.state.followed()?.file());
+        let has_name = file.is_some_and(|file| file.stat().is_ok_and(|it| it.links > 0));
+        if !self.lacks_descriptors || !has_name {
+            self.look_at(slot, now);
+        }
         self.note_closing(slot);
         let Some(log) = self.logs.get(&slot) else {
             return;
@@ -187,6 +245,7 @@ impl<D: Disk> Tail<D> {
             !self.needs_no_descriptor(log, now)
         };
         if is_deleted {
+            self.report_unknown_writers(slot);
             self.release(slot, Event::GivenUp, now);
         }
         if let Some(log) = self.logs.get_mut(&slot) {
@@ -222,7 +281,7 @@ impl<D: Disk> Tail<D> {
         self.look_at(slot, now);
         if let Some(log) = self.logs.get_mut(&slot)
             && matches!(log.state, State::Followed(_))
-            && log.closing_rank().is_some_and(|rank| rank < UNSAVED)
+            && log.closing_rank().is_some_and(|rank| rank < NEVER)
         {
             log.close(now);
         }
@@ -269,7 +328,9 @@ impl<D: Disk> Tail<D> {
         {
             let bytes = unidentified.stat.size.max(unidentified.found.stat.size);
             self.count_loss(&path, Cause::Gone, bytes);
-            self.report_unwatched(&path);
+            if unidentified.stat.inode == inode {
+                self.report(Incident::DeletedWhileClosed, &path);
+            }
         }
     }
 
@@ -278,7 +339,6 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        self.memory_bytes -= log.memory_bytes();
         log.recent = None;
         log.apply(event, now.ms, self.scans);
         if log.generation.inode.born_ns == 0 {
@@ -299,17 +359,6 @@ impl<D: Disk> Tail<D> {
         let new_path = paths.get(&inode.number)?.clone();
         self.is_at(&new_path, inode).then_some(new_path)
     }
-
-    /// Reports a file that was deleted while it was closed for lack of descriptors.
-    pub(super) fn report_unwatched(&mut self, path: &Path) {
-        self.deleted_while_closed += 1;
-        tracing::warn!(
-            target: LOG_TARGET,
-            path = %path.display(),
-            "a log was deleted while it was closed for lack of file descriptors; any lines that it got after the last \
-             check are lost. Raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)"
-        );
-    }
 }
 
 // === impl Log ===
@@ -320,19 +369,25 @@ impl<F> Log<F> {
         let followed = self.state.followed()?;
         followed.file()?;
 
-        let is_being_read =
-            self.is_uploading() || followed.stat.unclear || followed.trust == Trust::Comparing;
-        let is_saved = self.unsaved() == 0 && !self.is_unseen();
+        let is_being_read = self.is_uploading() || followed.stat.unclear;
         let is_deleted = matches!(self.state, State::Deleted(..));
-        Some(if is_being_read || is_deleted && !is_saved {
+        // An incomplete line may wait for a day, and is still in the file then.
+        let is_saved = self.unsaved() == 0 || !is_deleted && self.has_only_unfinished();
+        Some(if is_being_read || !is_saved || self.is_unseen() {
             NEVER
         } else if is_deleted {
             DELETED_AND_SAVED + self.grown_ms
-        } else if is_saved {
-            SAVED + self.grown_ms
         } else {
-            UNSAVED + self.grown_ms
+            self.grown_ms
         })
+    }
+
+    /// The place of the log's closed file among those that wait for a descriptor.
+    pub(super) fn ticket(&self) -> Option<u64> {
+        match self.state.followed()?.descriptor {
+            Descriptor::Waiting { ticket } => Some(ticket),
+            _ => None,
+        }
     }
 
     fn close(&mut self, now: Now) {
@@ -349,16 +404,12 @@ impl<F> UnidentifiedFile<F> {
     pub(super) fn closing_rank(&self) -> Option<u64> {
         self.file.as_ref()?;
         let is_deleted = self.stat.links == 0;
-        Some(if self.stat.unclear {
+        Some(if self.unsaved() > 0 || is_deleted && self.has_content() {
             NEVER
-        } else if is_deleted && self.has_content() {
-            AWAITS_OTHERS
         } else if is_deleted {
             DELETED_AND_SAVED + self.since_ms
-        } else if self.unsaved() == 0 {
-            SAVED + self.since_ms
         } else {
-            UNSAVED + self.since_ms
+            self.since_ms
         })
     }
 }

@@ -25,12 +25,16 @@ pub(super) enum List {
     Unsaved,
     /// Logs with an incomplete line of so many bytes.
     Unfinished,
+    /// Logs with so many bytes in the buffer.
+    Buffered,
     /// Deleted files with so many unsaved bytes.
     Pinned,
     /// Deleted files of this size that are saved and stay open.
     Held,
     /// Open files, in the order in which they are closed when descriptors run out.
     Open,
+    /// Closed files that must be read, in the order in which they get a descriptor.
+    AwaitsDescriptor,
     /// Items by the hashes of their names and other keys.
     Keys,
 }
@@ -174,6 +178,11 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
     /// The entry with the lowest number, and among these with the lowest key.
     pub(super) fn first(&self, list: List) -> Option<(u64, K)> {
         self.list(list).first().copied()
+    }
+
+    /// All entries of a list, beginning with the highest number.
+    pub(super) fn descending(&self, list: List) -> Vec<(u64, K)> {
+        self.list(list).iter().rev().copied().collect()
     }
 
     /// The items whose number in a list is at most `limit`, in the order of their keys.

@@ -15,6 +15,8 @@ impl<D: Disk> Tail<D> {
         let oldest_ms = logs.first(List::Waiting).map_or(now.ms, |(ms, _)| ms);
         Lag {
             files: self.owners.len(),
+            waiting_files: logs.count(List::AwaitsDescriptor)
+                + self.unidentified_files.count(List::AwaitsDescriptor),
             unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
             unfinished_bytes: logs.sum(List::Unfinished),
             overdue_ms: now.ms.saturating_sub(oldest_ms + self.policy.age_ms),
@@ -70,16 +72,22 @@ impl<D: Disk> Tail<D> {
             next_look(log.grown_ms, looked_ms, now)
         };
 
+        let ticket = log.ticket();
         let numbers = [
             (List::Outdated, self.next_deadline(log, now)),
-            (List::Look, Some(look_ms)),
+            (List::Look, ticket.is_none().then_some(look_ms)),
+            (List::AwaitsDescriptor, ticket),
             (List::Upload, self.urgency(log, now).map(u64::from)),
             (List::Waiting, log.due_since.filter(|_| has_lines)),
-            (List::Unseen, log.is_unseen().then_some(0)),
+            (
+                List::Unseen,
+                (log.is_unseen() && ticket.is_none()).then_some(0),
+            ),
             (List::AwaitsSearch, log.upload.awaits_search.then_some(0)),
             (List::UnrecordedLoss, log.has_unrecorded_loss().then_some(0)),
             (List::Unsaved, nonzero(unsaved.max(log.is_unseen().into()))),
             (List::Unfinished, is_unfinished.then_some(unsaved)),
+            (List::Buffered, nonzero(log.memory_bytes())),
             (List::Pinned, nonzero(log.pinned())),
             (List::Held, nonzero(log.held())),
             (List::Open, log.closing_rank()),
@@ -100,7 +108,10 @@ impl<D: Disk> Tail<D> {
         } else {
             next_look(unidentified.since_ms, unidentified.looked_ms, now)
         };
-        entries.push((List::Look, look_ms));
+        entries.push(match unidentified.ticket {
+            Some(ticket) => (List::AwaitsDescriptor, ticket),
+            None => (List::Look, look_ms),
+        });
         if unsaved > 0 {
             entries.push((List::Unsaved, unsaved));
         }

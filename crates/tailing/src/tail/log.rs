@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use super::identity::file_name;
-use super::lookup::Opening;
+use super::names::file_name;
+use super::opening::Opening;
 use super::recent::Recent;
 use crate::disk::{Source, Stat, Window};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS, unescaped};
 use crate::prefix::Prefix;
+
+/// At most so many unsaved bytes are compared with the file at each check.
+const COMPARED_BYTES: u64 = 512 * 1024;
 
 /// A log from its first line until it is rotated, emptied or deleted.
 pub(super) struct Log<F> {
@@ -33,8 +36,7 @@ pub(super) struct Log<F> {
     pub(super) rotation: Rotation,
     /// When a search first found that the log is rotated.
     pub(super) rotated_ms: Option<u64>,
-    /// Whether the file stays only for a program that may write to it: it is held open after its deletion, or
-    /// `delete-after` has spared it.
+    /// Whether `delete-after` has spared the file, because a program may write to it.
     pub(super) is_kept: bool,
     /// The folder in the store for further lines, if an earlier process has saved the log in another one. That
     /// happens when a new pod takes over a volume.
@@ -95,6 +97,10 @@ pub(super) enum Descriptor<F> {
     Open(Arc<F>),
     Closed {
         since_ms: u64,
+    },
+    /// The file is closed and must be read, but no descriptor is free. Lower tickets get one first.
+    Waiting {
+        ticket: u64,
     },
     /// The file was closed and could not be opened again: it was moved or deleted, or may not be read.
     Unreachable,
@@ -163,6 +169,8 @@ pub(super) struct Upload {
     pub(super) unfinished: u64,
     /// Whether the first upload waits for a search, because the file may have a copy with earlier lines; see `order`.
     pub(super) awaits_search: bool,
+    /// Whether the next upload is due at once, because the buffer is filling up.
+    pub(super) is_early: bool,
 }
 
 /// Whether the store was asked for the seal of a log that is to be deleted.
@@ -277,7 +285,7 @@ impl<F> Followed<F> {
     pub(super) fn file(&self) -> Option<&Arc<F>> {
         match &self.descriptor {
             Descriptor::Open(file) => Some(file),
-            Descriptor::Closed { .. } | Descriptor::Unreachable => None,
+            _ => None,
         }
     }
 }
@@ -327,10 +335,7 @@ impl<F> Log<F> {
             State::Followed(followed) | State::Deleted(followed, _) => {
                 followed.stat.size.max(saved)
             }
-            State::Replaced(_) => self
-                .recent
-                .as_ref()
-                .map_or(saved, |recent| recent.end().max(saved)),
+            State::Replaced(_) => self.buffered_end().max(saved),
             State::Missing(_) | State::Excluded | State::Succeeded => saved,
         }
     }
@@ -367,9 +372,7 @@ impl<F> Log<F> {
     /// Size of a deleted file that is saved, and stays open for a program that may write to it.
     pub(super) fn held(&self) -> u64 {
         match &self.state {
-            State::Deleted(followed, _) if self.is_kept && self.unsaved() == 0 => {
-                followed.stat.size
-            }
+            State::Deleted(followed, _) if self.unsaved() == 0 => followed.stat.size,
             _ => 0,
         }
     }
@@ -379,8 +382,17 @@ impl<F> Log<F> {
     pub(super) fn is_unseen(&self) -> bool {
         let followed = self.state.followed();
         followed.is_some_and(|followed| {
-            followed.trust != Trust::Known || matches!(followed.descriptor, Descriptor::Unreachable)
+            let is_unreadable = matches!(
+                followed.descriptor,
+                Descriptor::Waiting { .. } | Descriptor::Unreachable
+            );
+            followed.trust != Trust::Known || is_unreadable
         })
+    }
+
+    /// Whether an upload is running, or was interrupted and may have arrived.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_uploading() || self.generation.intent.is_some()
     }
 
     pub(super) fn is_uploading(&self) -> bool {
@@ -395,21 +407,39 @@ impl<F> Log<F> {
                 .cloned()
                 .map_or(Source::Missing, Source::File),
             State::Replaced(_) => match &self.recent {
-                Some(recent) => Source::Memory(recent.start, recent.bytes.as_slice().into()),
+                Some(recent) => Source::Memory(recent.bytes.clone()),
                 None => Source::Missing,
             },
             State::Missing(_) | State::Excluded | State::Succeeded => Source::Missing,
         }
     }
 
-    /// Bytes in memory that are not saved.
-    pub(super) fn unsaved_bytes(&self) -> &[u8] {
+    /// The first unsaved bytes, as far as they are in memory. A file that no longer has them was rewritten.
+    pub(super) fn unsaved_bytes(&self) -> Vec<u8> {
+        let saved = self.generation.saved;
+        let mut bytes = vec![
+            0;
+            self.buffered_end()
+                .saturating_sub(saved)
+                .min(COMPARED_BYTES) as usize
+        ];
         let recent = self.recent.as_ref();
-        recent.map_or(&[], |recent| recent.from(self.generation.saved))
+        let length = recent.map_or(0, |it| it.bytes.read_at(&mut bytes, saved));
+        bytes.truncate(length);
+        bytes
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.recent.as_ref().map_or(0, |recent| recent.bytes.len())
+    /// The offset up to which the log is saved or in memory.
+    pub(super) fn buffered_end(&self) -> u64 {
+        self.recent
+            .as_ref()
+            .map_or(self.generation.saved, |it| it.bytes.end)
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.recent
+            .as_ref()
+            .map_or(0, |it| it.bytes.end - it.bytes.start)
     }
 
     /// The fingerprint of the log's first `end` bytes, if it is known without reading the file.

@@ -5,21 +5,18 @@
 //! many logs: `identity` decides.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::Path;
 
 use super::Tail;
-use super::identity::file_name;
 use super::indexed::{Entry, List};
 use super::log::{Log, State};
-use super::scan::folder_of;
+use super::names::{file_name, folder_of};
+use super::opening::{OPENING_BYTES, Opening, hashed};
 use super::unidentified::UnidentifiedFile;
-use crate::disk::{Disk, File, Found, Stat};
+use crate::disk::{Disk, Found, Stat};
 use crate::generation::{Generation, unescaped};
 
-/// Logs are found by this many of their first bytes.
-const OPENING_BYTES: usize = 64;
 /// Comparing a file with this many logs is quicker than reading its first bytes for a second lookup.
 const FEW_LOGS: usize = 8;
 /// A name that no stream or folder has. The logs of all streams that have lost their file are found under it.
@@ -45,22 +42,13 @@ pub(super) enum Key<'k> {
     Unsaved(&'k str),
     /// Unidentified files that are copies of the log in this slot.
     CopyOf(usize),
-    /// Unidentified files of this size that are copies of any log.
-    CopySize(u64),
-}
-
-/// The first bytes of a log, as far as they were read.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Opening {
-    length: usize,
-    hash: u64,
 }
 
 // === impl Tail ===
 
 impl<D: Disk> Tail<D> {
     /// The slots of the logs of a stream that a file may continue or copy, in ascending order. `first_bytes` returns
-    /// what [`read_opening`] reads from the file.
+    /// the first bytes of the file.
     pub(super) fn related_logs(
         &self,
         stream: &str,
@@ -90,9 +78,7 @@ impl<D: Disk> Tail<D> {
             return by_name().collect();
         };
         // A log may have been shorter than its copy when it was last read.
-        let openings: Vec<u64> = (0..=first_bytes.len())
-            .map(|length| Key::Opening(stream, Opening::new(&first_bytes[..length]).hash).hashed())
-            .collect();
+        let openings = opening_keys(stream, &first_bytes, 0);
         let by_opening = || self.logs.with_hashes(&openings);
         // The first bytes of a tiny file do not find the logs that have grown since it was copied.
         if has_few_names || first_bytes.len() < OPENING_BYTES {
@@ -106,6 +92,12 @@ impl<D: Disk> Tail<D> {
         } else {
             by_name().collect()
         }
+    }
+
+    /// Some logs that begin with the same bytes as a file, whatever their names are.
+    pub(super) fn logs_that_begin_with(&self, stream: &str, first_bytes: &[u8]) -> Vec<usize> {
+        let openings = opening_keys(stream, first_bytes, 1);
+        self.logs.with_hashes(&openings).take(FEW_LOGS).collect()
     }
 
     /// The hashed names of the files from which a new file may have been copied. If many files of the stream have such
@@ -162,18 +154,11 @@ impl<D: Disk> Tail<D> {
     }
 }
 
-/// Reads the bytes by which logs are found from a file whose text has this size.
-pub(super) fn read_opening(file: &impl File, size: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; OPENING_BYTES.min(usize::try_from(size).unwrap_or(usize::MAX))];
-    let length = file.read_at(&mut bytes, 0)?;
-    bytes.truncate(length);
-    Ok(bytes)
-}
-
-fn hashed(value: &(impl Hash + ?Sized)) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+/// The hashed keys of the logs that begin with at least `length_min` of these bytes.
+fn opening_keys(stream: &str, first_bytes: &[u8], length_min: usize) -> Vec<u64> {
+    (length_min..=first_bytes.len())
+        .map(|length| Key::Opening(stream, Opening::new(&first_bytes[..length]).hash).hashed())
+        .collect()
 }
 
 // === impl Key ===
@@ -187,22 +172,6 @@ impl<'k> Key<'k> {
 
     pub(super) fn hashed(&self) -> u64 {
         hashed(self)
-    }
-}
-
-// === impl Opening ===
-
-impl Opening {
-    pub(super) fn new(bytes: &[u8]) -> Self {
-        Self {
-            length: bytes.len(),
-            hash: hashed(bytes),
-        }
-    }
-
-    /// Whether a file of this size has more bytes by which its log can be found.
-    pub(super) fn may_grow(&self, size: u64) -> bool {
-        self.length < OPENING_BYTES && (self.length as u64) < size
     }
 }
 
@@ -272,7 +241,6 @@ impl<F> UnidentifiedFile<F> {
         }
         if let Some((slot, _)) = self.copy_of {
             add(Key::CopyOf(slot));
-            add(Key::CopySize(self.stat.size));
         }
     }
 }

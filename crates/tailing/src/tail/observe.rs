@@ -3,8 +3,8 @@
 use std::io;
 
 use super::log::{Followed, Log, Trust};
-use super::lookup::{Opening, read_opening};
-use super::recent::LOG_BYTES_MAX;
+use super::opening::{Opening, read_opening};
+use crate::disk::chunks::Chunks;
 use crate::disk::{File, Stat, WINDOW_BYTES, Window};
 use crate::generation::{Generation, UNCERTAIN_NS};
 use crate::prefix::Prefix;
@@ -27,8 +27,8 @@ pub(super) enum Observation {
     Known(Box<Seen>),
     /// The file has the known content, and was written to without getting longer.
     WrittenAgain,
-    /// The file has lost its last lines. They may come back.
-    Shorter,
+    /// The file has lacked its last lines since this time. They may come back.
+    Shorter { since_ms: u64 },
     /// The file has other content.
     Replaced,
 }
@@ -41,8 +41,8 @@ pub(super) struct Seen {
     pub(super) opening: Opening,
     /// The window at the end of the file.
     pub(super) edge: Window,
-    /// Bytes that were added since the last look, if there is room for them in memory.
-    pub(super) added: Option<Vec<u8>>,
+    /// The bytes that are neither saved nor in memory, if there is room for them.
+    pub(super) added: Option<Chunks>,
     /// If the saved content was read again: its fingerprint, and the modification time before the read.
     pub(super) compared: Option<(Prefix, u64)>,
     /// Whether the file was written to while it was read, so that the time of the last write may be older than
@@ -58,7 +58,7 @@ impl<F: File> Log<F> {
         followed: &Followed<F>,
         file: &F,
         stat: &Stat,
-        budget_bytes: usize,
+        budget_bytes: u64,
         now_ms: u64,
     ) -> Observation {
         let is_as_written = stat.is_as_written(&followed.stat);
@@ -74,12 +74,12 @@ impl<F: File> Log<F> {
             _ => {}
         }
         if stat.size < followed.stat.size {
-            let is_waiting = match followed.trust {
-                Trust::Shorter { since_ms } => now_ms < since_ms + SHORTER_MS,
-                _ => true,
+            let since_ms = match followed.trust {
+                Trust::Shorter { since_ms } => since_ms,
+                _ => now_ms,
             };
-            return if is_waiting && self.begins_with(file, stat.size) {
-                Observation::Shorter
+            return if now_ms < since_ms + SHORTER_MS && self.begins_with(file, stat.size) {
+                Observation::Shorter { since_ms }
             } else {
                 Observation::Replaced
             };
@@ -93,7 +93,10 @@ impl<F: File> Log<F> {
         } else {
             self.opening
         };
-        let added = self.read_added(followed, file, stat.size, budget_bytes);
+        let from = self.buffered_end();
+        let has_room = (from + 1..=from + budget_bytes).contains(&stat.size);
+        let read_added = || Chunks::read(from, stat.size, |buffer, at| file.read_at(buffer, at));
+        let added = has_room.then(read_added).flatten();
         // This check comes after the reads, so that their bytes are known to belong to the same content.
         match self.still_has_known(followed, file) {
             Ok(true) => {}
@@ -104,12 +107,8 @@ impl<F: File> Log<F> {
         let mut compared = None;
         if self.is_doubtful(followed, stat) {
             match self.compare(file) {
-                Ok(Some(Compared::Same(content, modified_ns))) => {
-                    compared = Some((content, modified_ns));
-                }
-                Ok(Some(Compared::Different)) => return Observation::Replaced,
-                Ok(None) => return Observation::Comparing,
-                Err(_) => return Observation::Unclear,
+                Ok(same) => compared = Some(same),
+                Err(observation) => return observation,
             }
         }
         if self.is_written_again(followed, stat) {
@@ -157,32 +156,6 @@ impl<F: File> Log<F> {
         Ok(length == unsaved.len() && file_bytes == unsaved)
     }
 
-    /// Reads the bytes that were added since the last look. `None` if there is no room for them, or if bytes
-    /// are missing before them.
-    fn read_added(
-        &self,
-        followed: &Followed<F>,
-        file: &F,
-        size: u64,
-        budget_bytes: usize,
-    ) -> Option<Vec<u8>> {
-        let from = followed.stat.size;
-        let known_end = match &self.recent {
-            Some(recent) => recent.end(),
-            None => self.generation.saved,
-        };
-        let length = usize::try_from(size - from).ok()?;
-        if known_end != from
-            || length > budget_bytes
-            || self.memory_bytes() + length > LOG_BYTES_MAX
-        {
-            return None;
-        }
-        let mut added = vec![0; length];
-        let read_bytes = file.read_at(&mut added, from).ok()?;
-        (read_bytes == length).then_some(added)
-    }
-
     /// Whether the file may have other content between its ends: it was written to without getting longer,
     /// or while log-sidecar was not running.
     fn is_doubtful(&self, followed: &Followed<F>, stat: &Stat) -> bool {
@@ -223,28 +196,18 @@ impl<F: File> Log<F> {
             && !followed.has_vague_time
     }
 
-    /// Compares a file with all saved content. Returns `None` while the comparison is running.
-    fn compare(&self, file: &F) -> io::Result<Option<Compared>> {
+    /// Compares a file with all saved content. Returns its fingerprint and the time of the last write before it was
+    /// read, or else the result of this look.
+    fn compare(&self, file: &F) -> Result<(Prefix, u64), Observation> {
         let Generation { content, tail, .. } = &self.generation;
-        let Some(content) = content else {
-            return Ok(Some(Compared::Different));
-        };
-        let Some(beginning) = file.beginning(content.end)? else {
-            return Ok(None);
-        };
+        let content = content.as_ref().ok_or(Observation::Replaced)?;
+        let beginning = file.beginning(content.end).or(Err(Observation::Unclear))?;
+        let beginning = beginning.ok_or(Observation::Comparing)?;
         // After a restart, the last bytes of the content are known by the window alone.
-        let has_tail = tail.end != content.end || tail.is_in(file)?;
-        Ok(Some(match beginning.prefix {
-            Some(found) if has_tail && found.is_same(content) => {
-                Compared::Same(found, beginning.modified_ns)
-            }
-            _ => Compared::Different,
-        }))
+        let has_tail = tail.end != content.end || tail.is_in(file).or(Err(Observation::Unclear))?;
+        match beginning.prefix {
+            Some(found) if has_tail && found.is_same(content) => Ok((found, beginning.modified_ns)),
+            _ => Err(Observation::Replaced),
+        }
     }
-}
-
-enum Compared {
-    /// The same bytes as were saved, and the time of the last write before they were read.
-    Same(Prefix, u64),
-    Different,
 }

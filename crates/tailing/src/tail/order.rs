@@ -4,8 +4,8 @@
 //! is read: it is in the copy then, and the file gets later lines. So the copy and the file exchange their numbers.
 //! A number cannot change after the first upload, so that upload waits for a search that would find such a copy.
 
-use super::identity::{file_name, is_copy_name};
 use super::log::{Log, State};
+use super::names::{file_name, is_copy_name};
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Found, Stat};
@@ -45,8 +45,7 @@ impl<D: Disk> Tail<D> {
             };
             let generation = &log.generation;
             // The number is a part of each object, so it cannot change after the first upload has begun.
-            let is_unsent =
-                generation.objects == 0 && generation.intent.is_none() && !log.is_uploading();
+            let is_unsent = generation.objects == 0 && !log.is_busy();
             // A file that changed while it was read may have later lines than its time says.
             let may_be_later = followed.has_vague_time || has_later_lines(&followed.stat, copy);
             generation.stream == copy.stream

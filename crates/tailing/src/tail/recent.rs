@@ -1,74 +1,44 @@
 //! The last bytes of a log, kept in memory: they are saved from here if the file is overwritten, and a
 //! copy that lacks the last lines is recognised by them.
 
+use crate::disk::chunks::Chunks;
 use crate::prefix::Prefix;
 
-/// Maximum number of bytes kept in memory for one log.
-pub(super) const LOG_BYTES_MAX: usize = 512 * 1024;
-/// Maximum number of bytes kept in memory for all logs together.
-pub(super) const ALL_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Saved bytes are kept for this long.
-pub(super) const SAVED_MS: u64 = 60_000;
-
-/// A contiguous range of a log that ends with the last byte seen.
+/// A contiguous range of a log that includes its first unsaved byte.
 #[derive(Debug)]
 pub(super) struct Recent {
-    /// Offset of the first byte in the file.
-    pub(super) start: u64,
-    pub(super) bytes: Vec<u8>,
-    /// Fingerprint of the content before `start`. `None` if an earlier version of log-sidecar saved that
+    pub(super) bytes: Chunks,
+    /// Fingerprint of the content before the range. `None` if an earlier version of log-sidecar saved that
     /// content.
     before: Option<Prefix>,
     /// The last time at which some of these bytes were saved.
     pub(super) saved_ms: u64,
 }
 
-// === impl Recent ===
-
 impl Recent {
-    /// Creates an empty range at offset `start`.
-    pub(super) fn new(start: u64, before: Option<Prefix>) -> Self {
+    pub(super) fn new(bytes: Chunks, before: Option<Prefix>) -> Self {
         Self {
-            start,
-            bytes: Vec::new(),
-            before: before.filter(|prefix| prefix.end == start && prefix.is_resumed()),
+            before: before.filter(|prefix| prefix.end == bytes.start && prefix.is_resumed()),
+            bytes,
             saved_ms: 0,
         }
     }
 
-    pub(super) fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
-    }
-
-    /// Returns the bytes from a file offset on, or an empty slice if the offset is outside this range.
-    pub(super) fn from(&self, offset: u64) -> &[u8] {
-        let distance = offset.checked_sub(self.start);
-        let index = distance.and_then(|distance| usize::try_from(distance).ok());
-        index
-            .and_then(|index| self.bytes.get(index..))
-            .unwrap_or_default()
-    }
-
     /// Returns the fingerprint of the log's first `end` bytes, if `end` is within this range.
     pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
-        let length = usize::try_from(end.checked_sub(self.start)?).ok()?;
-        let bytes = self.bytes.get(..length)?;
-        let mut content = self.before.clone()?;
-        content.update(bytes);
+        let is_within = (self.bytes.start..=self.bytes.end).contains(&end);
+        let mut content = self.before.clone().filter(|_| is_within)?;
+        self.bytes.slices(0, end).for_each(|it| content.update(it));
         Some(content)
     }
 
     /// Drops the bytes before `start` and keeps only their fingerprint, which `before` may supply.
     pub(super) fn forget_before(&mut self, start: u64, before: Option<&Prefix>) {
-        let Some(length) = start.checked_sub(self.start) else {
-            return;
-        };
-        let length = usize::try_from(length).unwrap_or(usize::MAX);
-        let usable_prefix = before.filter(|prefix| prefix.end == start && prefix.is_resumed());
-        self.before = usable_prefix.cloned().or_else(|| self.content_at(start));
-        self.bytes.drain(..length.min(self.bytes.len()));
-        self.bytes.shrink_to_fit();
-        self.start = start;
+        if start >= self.bytes.start {
+            let usable_prefix = before.filter(|prefix| prefix.end == start && prefix.is_resumed());
+            self.before = usable_prefix.cloned().or_else(|| self.content_at(start));
+            self.bytes.drop_before(start);
+        }
     }
 }
 
@@ -76,15 +46,26 @@ impl Recent {
 mod tests {
     use super::*;
 
+    fn chunks(start: u64, text: &[u8]) -> Chunks {
+        let read_at = |buffer: &mut [u8], _| {
+            buffer.copy_from_slice(text);
+            Ok(text.len())
+        };
+        Chunks::read(start, start + text.len() as u64, read_at).unwrap()
+    }
+
     #[test]
     fn the_fingerprint_is_known_only_for_offsets_in_memory() {
-        let mut recent = Recent::new(0, Some(Prefix::default()));
-        recent.bytes.extend(b"one\ntwo\nthree\n");
+        let mut recent = Recent::new(chunks(0, b"one\ntwo\n"), Some(Prefix::default()));
+        recent.bytes.append(chunks(8, b"three\n"));
         let whole = recent.content_at(14).unwrap();
         recent.forget_before(4, None);
-        assert_eq!((recent.start, recent.end()), (4, 14));
-        assert_eq!(recent.from(8), b"three\n");
-        assert_eq!(recent.from(3), b"");
+        assert_eq!((recent.bytes.start, recent.bytes.end), (4, 14));
+
+        let mut buffer = [0; 8];
+        assert_eq!(recent.bytes.read_at(&mut buffer, 3), 0);
+        assert_eq!(recent.bytes.read_at(&mut buffer, 7), 7);
+        assert_eq!(&buffer, b"\nthree\n\0");
         assert!(recent.content_at(14).unwrap().is_same(&whole));
         assert_eq!(recent.content_at(3), None);
         assert_eq!(recent.content_at(15), None);

@@ -50,11 +50,11 @@ impl<D: Disk> Tail<D> {
         };
 
         if !self.is_left_by_writers(log, now) {
-            let path = log.generation.path.clone();
-            if self.mark_kept(slot) {
+            if let Some(log) = self.logs.get_mut(&slot).filter(|log| !log.is_kept) {
+                log.is_kept = true;
                 tracing::info!(
                     target: LOG_TARGET,
-                    path = %path.display(),
+                    path = %log.generation.path.display(),
                     "keeping a saved log in spite of `delete-after`: a program may still have it open. The file is \
                      deleted when its writer is seen to close it"
                 );
@@ -153,15 +153,8 @@ impl<D: Disk> Tail<D> {
 
     /// Saves a whole file again as a new log, because its content may differ from the saved content.
     fn save_again(&mut self, slot: usize, file: &D::File, now: Now) {
-        let Some(log) = self.logs.get(&slot) else {
-            return;
-        };
-        let Ok(stat) = file.stat() else {
-            return;
-        };
-        let path = log.generation.path.display();
-        tracing::info!(target: LOG_TARGET, %path, "saving a file again: it may have other content than what was saved");
-        self.saved_again += 1;
-        self.replace(slot, stat, now);
+        if let Ok(stat) = file.stat() {
+            self.replace(slot, stat, now);
+        }
     }
 }

@@ -12,13 +12,14 @@
 //! | as before, but seems to be open | it has been quiet for [`Tail::writer_timeout_ms`]: the program may only read |
 //! | is open for writing | never |
 //!
-//! Most of these facts are no proof, so a deleted file stays open for late lines; see [`Tail::must_hold`].
+//! Most of these facts are no proof, so a deleted file without a successor stays open for late lines; see [`Tail::must_hold`].
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::identity::{file_name, letters, numbered_original};
+use super::incidents::Incident;
 use super::log::{Log, Proof, Rotation, State};
+use super::names::{file_name, letters, numbered_original};
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Stat, Writers};
 use crate::generation::{Phase, unescaped};
@@ -161,7 +162,22 @@ impl<D: Disk> Tail<D> {
         if is_own_deletion && now.ms < since_ms + self.writer_timeout_ms() {
             return true;
         }
+        let has_successor = log.rotation != Rotation::None || log.is_rotated();
+        if has_successor && matches!(writers, Writers::Unknown | Writers::Closed) {
+            return false;
+        }
         self.may_get_lines(writers, &followed.stat, since_ms, now)
+    }
+
+    /// Reports a deleted file that is about to be closed, if a program may still have it open.
+    pub(super) fn report_unknown_writers(&mut self, slot: usize) {
+        if let Some(log) = self.logs.get(&slot)
+            && matches!(log.state, State::Deleted(..))
+            && log.writers() == Writers::Unknown
+        {
+            let path = log.generation.path.clone();
+            self.report(Incident::ClosedWithUnknownWriters, &path);
+        }
     }
 
     /// How long a quiet file is kept for a writer that may exist.

@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use tracing::debug;
 
-use super::identity::{Answer, file_name};
+use super::identity::Answer;
+use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Event, Followed, Log, State};
-use super::lookup::{LOST_LOGS, read_opening};
+use super::lookup::LOST_LOGS;
+use super::names::{file_name, folder_of};
+use super::opening::read_opening;
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_packed_ending};
 use crate::generation::Cause;
@@ -32,7 +35,7 @@ struct Candidate<F> {
 impl<D: Disk> Tail<D> {
     /// Searches for files. Known files are looked at first, so that it is known which logs have lost theirs.
     pub fn scan(&mut self, now: Now) {
-        self.look(now);
+        self.look_at_due(now);
         self.rescan = false;
         for slot in self.logs.all(List::AwaitsSearch) {
             if let Some(log) = self.logs.get_mut(&slot) {
@@ -96,7 +99,10 @@ impl<D: Disk> Tail<D> {
         }
         self.look_at_unseen(now);
         self.mark_rotated(has_unnamed_files, now);
-        self.paths_beside.clear();
+        for path in self.disk.take_missed() {
+            self.report(Incident::Missed, &path);
+        }
+        self.plan_uploads(now);
         if self.scans == 0 {
             // No upload is due before the first search.
             self.outdate_lists();
@@ -189,13 +195,11 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        let is_sent = log.is_uploading() || log.generation.intent.is_some();
         let may_leave = matches!(log.state, State::Missing(_) | State::Followed(_));
-        if is_sent || !may_leave || !self.disk.is_excluded(&log.generation.path) {
+        if log.is_busy() || !may_leave || !self.disk.is_excluded(&log.generation.path) {
             return;
         }
 
-        self.memory_bytes -= log.memory_bytes();
         log.recent = None;
         log.due_since = None;
         log.apply(Event::Excluded, now.ms, self.scans);
@@ -424,6 +428,7 @@ impl<D: Disk> Tail<D> {
     /// Continues a log in a copy, which has all that was saved, or all of it but the last lines.
     pub(super) fn take_copy(&mut self, slot: usize, path: &Path, file: Arc<D::File>, now: Now) {
         let Ok(stat) = file.stat() else { return };
+        self.report_unknown_writers(slot);
         self.disown(slot);
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
@@ -454,7 +459,6 @@ impl<D: Disk> Tail<D> {
             from = generation.saved,
             "found a known log under a new name"
         );
-        self.memory_bytes -= log.memory_bytes();
         log.recent = None;
         let followed = Followed::new(Some(file), known_end, edge);
         log.apply(Event::Found(followed), now.ms, self.scans);
@@ -463,10 +467,6 @@ impl<D: Disk> Tail<D> {
         self.write(slot);
         self.look_at(slot, now);
     }
-}
-
-pub(super) fn folder_of(path: &Path) -> PathBuf {
-    path.parent().unwrap_or(Path::new(".")).to_owned()
 }
 
 // === impl Log ===

@@ -2,10 +2,14 @@
 
 use super::indexed::List;
 use super::log::{Log, Proof, State};
-use super::{Job, Now, PartialLine, Tail, day, hour};
+use super::{Job, Now, PartialLine, Tail};
 use crate::disk::Disk;
 use crate::generation::Phase;
+use crate::period::Period;
 use crate::save::Part;
+
+/// While files wait for a descriptor, lines are uploaded after this time, so that their files can be closed.
+const SHORTAGE_AGE_MS: u64 = 5_000;
 
 /// The priority of an upload. Earlier variants are uploaded first; among equals, the upload that has waited
 /// longer comes first.
@@ -55,7 +59,8 @@ impl<D: Disk> Tail<D> {
                 }
             }
             let log = self.logs.get(&slot)?;
-            let is_of_this_hour = log.generation.is_of_hour(day(now), hour(now));
+            let period = Period::at(now.wall_ms);
+            let is_of_this_hour = log.generation.is_of_hour(period.day, period.hour);
             let may_end = log.is_open() && log.generation.intent.is_none();
             let needs_new_folder = self.policy.daily && !is_of_this_hour || log.new_place.is_some();
             if !needs_new_folder || !may_end {
@@ -72,6 +77,7 @@ impl<D: Disk> Tail<D> {
         let end = log.end();
         let to = end.min(log.generation.saved + object_bytes_max);
         log.upload.running = Some(now.ms);
+        log.upload.is_early = false;
         log.upload.tried = to;
         log.upload.tried_settled = is_settled;
         let followed = log.state.followed();
@@ -83,7 +89,7 @@ impl<D: Disk> Tail<D> {
             has_split: is_settled && to == end,
             edge: followed.map(|followed| followed.edge).unwrap_or_default(),
             recent: match followed {
-                Some(_) => log.unsaved_bytes().to_vec(),
+                Some(_) => log.unsaved_bytes(),
                 // Bytes in memory do not change.
                 None => Vec::new(),
             },
@@ -127,14 +133,24 @@ impl<D: Disk> Tail<D> {
         let since_ms = log.due_since.unwrap_or(now.ms);
         let is_due = self.draining.is_some()
             || unsaved >= self.policy.raw
-            || since_ms + self.policy.age_ms <= now.ms;
+            || log.upload.is_early
+            || since_ms + self.age_ms() <= now.ms;
         is_due.then_some(Urgency::Lines(since_ms))
+    }
+
+    /// How long a line may wait for its upload.
+    fn age_ms(&self) -> u64 {
+        if self.lacks_descriptors {
+            self.policy.age_ms.min(SHORTAGE_AGE_MS)
+        } else {
+            self.policy.age_ms
+        }
     }
 
     /// The next time at which [`Tail::urgency`] or [`Tail::lacks_line_end`] may change for a log that stays as it is.
     pub(super) fn next_deadline(&self, log: &Log<D::File>, now: Now) -> Option<u64> {
         let line_deadlines = [
-            log.due_since.unwrap_or_default() + self.policy.age_ms,
+            log.due_since.unwrap_or_default() + self.age_ms(),
             log.grown_ms + self.quiet_timeout_ms(),
             log.grown_ms + self.policy.idle_ms,
             log.rotated_ms.unwrap_or(log.grown_ms) + self.quiet_timeout_ms(),

@@ -1,5 +1,6 @@
 //! Tests how often the disk is asked, which files are deleted, and clocks that jump.
 
+mod buffer;
 mod closing;
 mod copytruncate;
 mod growth;
@@ -219,6 +220,7 @@ fn tail(files: &Files, delete_ms: Option<u64>) -> Tail<Files> {
         daily: true,
         delete_ms,
         pinned_max: None,
+        uploads_early: true,
         partial_line: PartialLine::AtEndOfLog,
     };
     let journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
@@ -413,7 +415,7 @@ fn a_drain_waits_until_a_loss_is_recorded_in_the_store() {
         wall_ms: ms,
     };
     // The text is too long to be kept in memory, so it is lost when the file is emptied.
-    files.write("a.log", &"a line\n".repeat(100_000), 0);
+    files.write("a.log", &"a line\n".repeat(3_000_000), 0);
     tail.scan(at(0));
     lock(&files.0).texts.clear();
     files.write("a.log", "", 100);
@@ -426,7 +428,7 @@ fn a_drain_waits_until_a_loss_is_recorded_in_the_store() {
         assert!(lag.unsaved_bytes + lag.unrecorded_losses > 0, "at {ms} ms");
     }
     let lost_bytes: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
-    assert_eq!(lost_bytes, 700_000);
+    assert_eq!(lost_bytes, 21_000_000);
     assert_eq!(tail.lag(at(20_000)).unsaved_bytes, 0);
 
     save(&mut tail, &store, at(20_000));

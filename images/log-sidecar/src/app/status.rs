@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use management::facts::{Facts, Level, Table, rough_duration, rough_size};
+use tailing::tail::Incident;
 
 use super::{Snapshot, Tailer};
 
@@ -56,12 +57,24 @@ fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
         );
         facts.add(Level::Trouble, "lost", &lost);
     }
+    let missed = snapshot.count(Incident::Missed);
+    if missed > 0 {
+        let text = format!("{missed} files were removed before they could be opened");
+        facts.add(Level::Trouble, "missed", &text);
+    }
 }
 
 fn add_files(snapshot: &Snapshot, facts: &mut Facts) {
     match snapshot.lag.files {
         0 if snapshot.has_searched => facts.add(Level::Warning, "files", "no log file is watched"),
         files => facts.add(Level::Ok, "files", &format!("{files} watched")),
+    }
+    if snapshot.lag.waiting_files > 0 {
+        let text = format!(
+            "{} files wait for a file descriptor",
+            snapshot.lag.waiting_files
+        );
+        facts.add(Level::Warning, "waiting", &text);
     }
 
     let mut unread = Table::new("Files that cannot be read", &["Path", "Reason"], &[]);

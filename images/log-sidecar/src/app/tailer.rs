@@ -3,8 +3,9 @@
 //! One thread looks at files (`watch`), and others upload (`uploads`).
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
@@ -15,7 +16,7 @@ use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
 use tailing::generation::Cause;
 use tailing::journal::Journal;
-use tailing::tail::{Lag, Now, Policy, Tail};
+use tailing::tail::{Incident, Lag, Now, Policy, Tail};
 
 use super::pauses::Pauses;
 use crate::clock::wall_ms;
@@ -74,11 +75,7 @@ pub(crate) struct Snapshot {
     pub(crate) unread: BTreeMap<PathBuf, String>,
     /// Lost bytes by cause.
     pub(crate) lost: Vec<(&'static str, u64)>,
-    pub(crate) conflicts: u64,
-    /// Number of files that are saved once more.
-    pub(crate) saved_again: u64,
-    /// Number of files that were deleted while they were closed for lack of descriptors.
-    pub(crate) deleted_while_closed: u64,
+    pub(crate) incidents: BTreeMap<Incident, u64>,
     /// Whether a drain has put off the next search until its uploads are done. The drain cannot end before that search.
     pub(super) is_search_postponed: bool,
     /// Why uploads fail.
@@ -92,6 +89,10 @@ pub(crate) struct Snapshot {
 // === impl Snapshot ===
 
 impl Snapshot {
+    pub(crate) fn count(&self, incident: Incident) -> u64 {
+        self.incidents.get(&incident).copied().unwrap_or_default()
+    }
+
     /// Why the last upload has failed or, before the first one, the test of the store.
     pub(crate) fn store_failure(&self) -> Option<&str> {
         self.store_error
@@ -192,9 +193,7 @@ impl Tailer {
         snapshot.lag = lag;
         snapshot.overdue_without_pauses_ms = snapshot.pauses.subtract_from(lag.overdue_ms, now.ms);
         snapshot.lost = lost.into();
-        snapshot.conflicts = tail.conflicts();
-        snapshot.saved_again = tail.saved_again();
-        snapshot.deleted_while_closed = tail.deleted_while_closed();
+        snapshot.incidents.clone_from(tail.incidents());
         snapshot.has_searched = true;
     }
 
@@ -253,15 +252,8 @@ impl Tailer {
         }
 
         let snapshot = self.snapshot.lock();
-        let mut unsaved_bytes = snapshot.lag.unsaved_bytes;
-        for path in snapshot.unread.keys() {
-            if let Ok(metadata) = path.metadata()
-                && metadata.is_file()
-            {
-                unsaved_bytes += metadata.len();
-            }
-        }
-        unsaved_bytes
+        let unread_bytes: u64 = snapshot.unread.keys().map(|path| unread_size(path)).sum();
+        snapshot.lag.unsaved_bytes + unread_bytes
     }
 
     /// The termination message for so many unsaved bytes, with the reason if one is known.
@@ -335,6 +327,15 @@ impl Drain for Tailer {
         self.store.set_draining(false);
         self.wake();
         Ok(())
+    }
+}
+
+/// The size of a file or directory that cannot be read. An unknown size counts as one byte, and never as zero.
+pub(super) fn unread_size(path: &Path) -> u64 {
+    match path.metadata() {
+        Ok(metadata) if metadata.is_dir() => 1,
+        Ok(metadata) => metadata.len(),
+        Err(error) => u64::from(error.kind() != ErrorKind::NotFound),
     }
 }
 

@@ -37,6 +37,7 @@ impl Tailer {
         let mut has_event = true;
         let mut next_look_ms = 0;
         let mut postponed_ms = None;
+        let mut has_reported_shortage = false;
         while !self.is_ending() {
             heartbeat.beat();
             self.lock().disk().read_events();
@@ -69,6 +70,7 @@ impl Tailer {
                 if last_search.replace(Instant::now()).is_none() {
                     let files = tail.lag(self.now()).files;
                     info!(files, unread = tail.unread().len(), "following logs");
+                    tail.disk().warn_of_mounted_files();
                 }
                 if let Some(events) = &events {
                     let earlier = std::mem::replace(&mut watches, watch_folders(events, &tail));
@@ -79,6 +81,14 @@ impl Tailer {
                 }
             }
             self.take_snapshot(&mut tail);
+            let waiting_files = self.snapshot.lock().lag.waiting_files;
+            if waiting_files > 0 && !has_reported_shortage {
+                has_reported_shortage = true;
+                warn!(
+                    waiting_files,
+                    "there are more logs than file descriptors, so files wait for their turn; raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)"
+                );
+            }
             postponed_ms = self.postponed_search(&mut tail);
             next_look_ms = postponed_ms.unwrap_or(next_look_ms);
             self.snapshot.lock().is_search_postponed = postponed_ms.is_some();

@@ -95,6 +95,10 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
         daily: has_daily_folders && date_from == DateFrom::Upload,
         delete_ms: keys.delete_after.map(Time::millis),
         pinned_max: keys.max_pinned.map(|bytes| bytes.0),
+        // A user who sets the size or the age of objects gets no smaller ones.
+        uploads_early: top
+            .get("cut")
+            .is_none_or(|cut| cut.get("age").or(cut.get("raw")).is_none()),
         partial_line: match keys.layout.0 {
             _ if !redaction.is_none() => PartialLine::AfterIdle,
             Layout::Lines => PartialLine::AtEndOfLog,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tailing::generation::Compression;
 
+use super::hole;
 use super::packed::At;
 
 /// How a file is packed.
@@ -59,10 +60,10 @@ impl Format {
             let whole = io::Cursor::new(first_bytes).chain(reader);
             reader = match format {
                 Some(format) if format != Self::Zip => format.unpack(whole)?,
-                _ => return Ok(Box::new(whole)),
+                _ => return hole::skip(whole),
             };
         }
-        Ok(reader)
+        hole::skip(reader)
     }
 
     fn unpack(self, packed: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {

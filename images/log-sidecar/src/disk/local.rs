@@ -14,7 +14,6 @@ use management::listener::is_spare;
 use management::{LoggedReasons, lock};
 use rustix::fs::{AtFlags, CWD, OFlags, Statx, StatxFlags, StatxTimestamp, statx};
 use rustix::process::{Resource, getrlimit};
-use tailing::disk::text_end::TextEnd;
 use tailing::disk::{
     Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
     has_packed_ending,
@@ -22,9 +21,11 @@ use tailing::disk::{
 
 use super::archive_format::Format;
 use super::compare::{Comparisons, Task};
+use super::hole::LeadingHole;
+use super::mounts;
 use super::packed::{At, Contents, Packed, may_be_incomplete};
-use super::raw::RawFile;
-use super::writers::{WatchedFile, WriterWatch};
+use super::text_end::TextEnd;
+use super::writers::{Departure, WatchedFile, WriterWatch};
 use crate::config::Logs;
 use crate::pattern::Entry;
 
@@ -36,6 +37,8 @@ const TICK_NS: u64 = 4_000_000;
 const NEIGHBOURS_MAX: usize = 10_000;
 /// For each file that matches a pattern, so many more files are searched: the file itself and its rotations.
 const NEIGHBOURS_PER_FILE: usize = 10;
+/// With fewer descriptors, no log can be opened and uploaded.
+const DESCRIPTORS_MIN: u64 = 40;
 /// Fewest descriptors that are left for connections, uploads and comparisons.
 const SPARE_DESCRIPTORS_MIN: usize = 64;
 
@@ -68,6 +71,8 @@ pub(crate) struct LocalFile {
     /// Whether the file was opened by a name with an ending such as `.zip`.
     has_packed_name: bool,
     text_end: Mutex<TextEnd>,
+    /// Offsets in an uncompressed file count from the end of this hole.
+    hole: LeadingHole,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
     watched: Option<WatchedFile>,
@@ -126,6 +131,23 @@ impl Local {
         if let Some(watch) = &self.writer_watch {
             watch.read_events();
         }
+    }
+
+    /// Warns of logs that are mounted as single files. Rotation outside the container is invisible for those.
+    pub(crate) fn warn_of_mounted_files(&self) {
+        for path in mounts::mount_points() {
+            if self.is_log(&path) && path.is_file() {
+                tracing::warn!(
+                    path = %path.display(),
+                    "a log is mounted as a single file, so no line after its next rotation can be saved; mount its directory instead"
+                );
+            }
+        }
+    }
+
+    /// Whether a pattern names this path and does not exclude it.
+    fn is_log(&self, path: &Path) -> bool {
+        self.logs.iter().any(|logs| logs.path.matches(path))
     }
 
     /// Finds the files of one stream alone.
@@ -213,8 +235,15 @@ impl Disk for Local {
         let mut all = Vec::with_capacity(found.len());
         all.extend(found.into_iter().filter_map(|(path, (stream, folder))| {
             let path = PathBuf::from(path);
-            // One that is gone again was never there.
-            let stat = stat(&path).ok()?;
+            let stat = match stat(&path) {
+                Ok(stat) => stat,
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    unread.push((path, error.to_string()));
+                    return None;
+                }
+                // The file was deleted just now, or is a link without a target.
+                Err(_) => return None,
+            };
             Some(Found {
                 path,
                 stat,
@@ -223,6 +252,14 @@ impl Disk for Local {
             })
         }));
         (all, unread)
+    }
+
+    fn take_missed(&self) -> Vec<PathBuf> {
+        let departures = self.writer_watch.iter().flat_map(|it| it.take_departures());
+        let is_missed = |it: &Departure| {
+            self.is_log(&it.from) && !it.to.as_ref().is_some_and(|to| self.is_log(to))
+        };
+        departures.filter(is_missed).map(|it| it.from).collect()
     }
 
     fn is_excluded(&self, path: &Path) -> bool {
@@ -307,6 +344,7 @@ impl Disk for Local {
             packed: OnceLock::new(),
             has_packed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
+            hole: LeadingHole::default(),
             contents,
             comparisons: Arc::clone(&self.comparisons),
             watched,
@@ -330,6 +368,16 @@ impl Disk for Local {
         }
         result
     }
+}
+
+/// Fails if the limit of open files leaves no descriptor for a log and its upload.
+pub(crate) fn ensure_descriptors() -> anyhow::Result<()> {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    anyhow::ensure!(
+        limit >= DESCRIPTORS_MIN,
+        "log-sidecar needs {DESCRIPTORS_MIN} file descriptors and may use {limit}; raise the limit of open files, such as --ulimit nofile"
+    );
+    Ok(())
 }
 
 /// How many logs may stay open: three quarters of the limit of this process, or fewer if that limit is tiny.
@@ -438,6 +486,7 @@ impl LocalFile {
             packed: OnceLock::new(),
             has_packed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
+            hole: LeadingHole::default(),
             contents: Arc::default(),
             comparisons: Arc::default(),
             watched: None,
@@ -501,10 +550,14 @@ impl File for LocalFile {
         }
 
         let mut text_end = lock(&self.text_end);
-        let size = text_end.find(&RawFile(&self.file), raw_stat.size, raw_stat.modified_ns)?;
+        let previous = *text_end;
+        let end = text_end.find(&self.file, raw_stat.size, raw_stat.modified_ns)?;
+        if *text_end != previous {
+            self.hole.update(&self.file, end)?;
+        }
         Ok(Stat {
-            size,
-            has_padding: size < raw_stat.size,
+            size: end.saturating_sub(self.hole.length()),
+            has_padding: end < raw_stat.size,
             ..raw_stat
         })
     }
@@ -530,7 +583,7 @@ impl File for LocalFile {
         self.comparisons.ask(inode, modified_ns, end, || {
             let content = match self.packed() {
                 Some(packed) => packed.reader()?,
-                None => Box::new(At(Arc::clone(&self.file), 0)),
+                None => Box::new(At(Arc::clone(&self.file), self.hole.length())),
             };
             Ok(Task {
                 inode,
@@ -562,6 +615,7 @@ impl File for LocalFile {
         if let Some(packed) = self.packed() {
             return packed.read_at(buffer, offset);
         }
+        let offset = offset + self.hole.length();
         let mut length = 0;
         while length < buffer.len() {
             match self

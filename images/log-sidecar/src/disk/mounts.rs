@@ -1,7 +1,7 @@
-//! Tells whether a folder is on a volume that ends with its pod.
+//! Reads what the mounts of this process say about the logs.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Whether a folder is on an `emptyDir` of Kubernetes, so that no earlier pod has had its files.
 pub(crate) fn ends_with_pod(folder: &Path) -> bool {
@@ -9,13 +9,23 @@ pub(crate) fn ends_with_pod(folder: &Path) -> bool {
     is_on_empty_dir(folder, &mounts)
 }
 
+/// The files and directories on which something is mounted.
+pub(super) fn mount_points() -> Vec<PathBuf> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mount_points = parse(&mounts).map(|(_, path)| PathBuf::from(path.replace(r"\040", " ")));
+    mount_points.collect()
+}
+
 /// `mounts` has a line for each mount. Its fourth field is the mounted folder, and its fifth one the mount point.
-fn is_on_empty_dir(folder: &Path, mounts: &str) -> bool {
-    let mounts = mounts.lines().filter_map(|line| {
+fn parse(mounts: &str) -> impl Iterator<Item = (&str, &str)> {
+    mounts.lines().filter_map(|line| {
         let mut fields = line.split(' ').skip(3);
         Some((fields.next()?, fields.next()?))
-    });
-    let innermost = mounts
+    })
+}
+
+fn is_on_empty_dir(folder: &Path, mounts: &str) -> bool {
+    let innermost = parse(mounts)
         .filter(|(_, mount_point)| folder.starts_with(mount_point))
         .max_by_key(|(_, mount_point)| mount_point.len());
     innermost.is_some_and(|(source, _)| source.contains("/kubernetes.io~empty-dir/"))

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex};
 use management::lock;
 use tailing::disk::{Stat, Writers};
 
+pub(super) use openings::Departure;
 use openings::Openings;
 use processes::Processes;
 
@@ -65,6 +66,12 @@ impl WriterWatch {
         if let Some(openings) = &self.openings {
             lock(openings).read_events();
         }
+    }
+
+    /// The new files that have lost a name since the last call, and that this process has never opened.
+    pub(super) fn take_departures(&self) -> Vec<Departure> {
+        let openings = self.openings.as_ref();
+        openings.map_or_else(Vec::new, |it| lock(it).take_departures())
     }
 
     /// Begins to observe a file that this process has just opened at `path`.

@@ -5,6 +5,7 @@
 
 mod java;
 mod logrotate;
+mod matrix;
 mod pipes;
 mod python;
 

@@ -1,10 +1,10 @@
 //! Files that are renamed, copied, emptied, packed and deleted, by hand and by `logrotate`.
 
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -234,7 +234,7 @@ fn an_emptied_file_loses_nothing_that_was_seen() {
 #[test]
 fn lost_bytes_are_reported() {
     let rig = Rig::new("cut: {age: 1h, raw: 1GiB}");
-    let text = lines(0..30_000);
+    let text = lines(0..500_000);
     rig.write("a.log", &text);
     let child = rig.start();
     let unsaved = || String::from_utf8(rig.run(&["status"]).stdout).unwrap();
@@ -583,4 +583,32 @@ fn a_renamed_log_stays_while_a_visible_process_has_it_open() {
     drop(worker);
     wait::until("the closed log is deleted", || !rotated.exists());
     rig.finish(child, 15);
+}
+
+#[test]
+fn with_default_settings_a_truncated_megabyte_is_saved() {
+    let rig = Rig::new("");
+    let child = rig.start();
+    let text = lines(0..30_000);
+    rig.write("a.log", &text);
+    let unsaved = format!("log_sidecar_unsaved_bytes {}\n", text.len());
+    wait::until("the lines are seen", || {
+        let metrics = http::get(child.address("probe"), "/metrics").unwrap();
+        metrics.text().contains(&unsaved)
+    });
+    fs::write(rig.logs().join("a.log"), lines(30_000..30_001)).unwrap();
+    rig.finish(child, 30_001);
+}
+
+#[test]
+fn a_drain_fails_if_the_directory_of_the_logs_cannot_be_read() {
+    let Some(rig) = Rig::of_nobody("") else {
+        return;
+    };
+    rig.write("a.log", &lines(0..10));
+    // The second mode shows the names of the files, and nothing else.
+    for mode in [0o700, 0o744] {
+        fs::set_permissions(rig.logs(), Permissions::from_mode(mode)).unwrap();
+        assert_eq!(rig.run(&["drain"]).status.code(), Some(3), "{mode:o}");
+    }
 }

@@ -117,7 +117,7 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     expect(&system, "WorkqueueItemsGivenUp", "queue has given up: 1.");
 
     wait::until("log-sidecar has seen the lines", || {
-        prometheus.has_data("log_sidecar_unsaved_bytes > 2e6")
+        prometheus.has_data("log_sidecar_unsaved_bytes >= 18e6")
     });
     system.empty_audit_log()?;
     system.kill("worker-0");

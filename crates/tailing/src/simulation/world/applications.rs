@@ -1,6 +1,6 @@
 //! Lets applications and their tools change logs: write, rotate, copy and empty, pack, delete.
 //!
-//! Some things would lose lines whatever log-sidecar did, and are left out or remembered in `may_be_lost`:
+//! Some things would lose lines whatever log-sidecar did, and are left out or recorded for the judge:
 //! a rotated name that no pattern matches, for example, is found only if the file was seen before.
 
 use std::path::{Path, PathBuf};
@@ -36,6 +36,7 @@ impl State {
             2 => self.finish_copy(),
             3 => self.pack(),
             4 if self.rng.one_in(4) => self.pack_again(),
+            _ if self.now_ms < self.quiet_until_ms => {}
             _ => self.write(&path),
         }
     }
@@ -108,10 +109,10 @@ impl State {
             file.text.extend(line.as_bytes());
             file.text.push(b'\n');
             file.padding = file.padding.saturating_sub(line.len() + 1);
-            if copying.is_some() {
-                self.may_be_lost.insert(line.clone());
+            if file.links == 0 {
+                self.record.endangered.insert(line.clone());
             }
-            self.written.insert(line);
+            self.record.written.insert(line);
         }
 
         // Mapped memory is written to without changing the time of the file.
@@ -162,8 +163,7 @@ impl State {
             self.create(path, text);
             return;
         };
-        let old_text = String::from_utf8_lossy(&self.files[index].text).into_owned();
-        self.may_be_lost.extend(old_text.lines().map(str::to_owned));
+        self.erase(index, 0);
         if action == 2 {
             let file = &mut self.files[index];
             let modified_ms = self.now_ms.max(file.modified_ms + 1);
@@ -193,7 +193,7 @@ impl State {
 
         self.line_count += 1;
         self.print(|| format!("report {}", lines.join(", ")));
-        self.written.extend(lines);
+        self.record.written.extend(lines);
         text.into_bytes()
     }
 
@@ -247,6 +247,7 @@ impl State {
         let was_seen = file.was_seen && self.emptied_ms < self.now_ms;
         let copy_path = self.shift_rotated(path);
         let copy = self.create(&copy_path, text);
+        self.files[copy].original_modified_ms = Some(self.files[index].modified_ms);
         self.copying = Some(Copying {
             file: index,
             copy,
@@ -272,7 +273,11 @@ impl State {
     }
 
     pub(super) fn finish_copy(&mut self) {
-        if let Some(Copying { file, .. }) = self.copying.take() {
+        if let Some(Copying { file, copy, .. }) = self.copying.take() {
+            self.erase(
+                file,
+                self.files[copy].text.len().min(self.files[file].text.len()),
+            );
             self.print(|| format!("file {file} is emptied"));
             self.files[file].replace(Vec::new(), self.now_ms);
             self.emptied_ms = self.now_ms;
@@ -298,6 +303,11 @@ impl State {
         self.paths.remove(&path);
         let packed = PathBuf::from(format!("{}.{}.gz", path.display(), self.files.len()));
         self.replace_by_packed(index, &packed);
+        if self.is_like_logrotate {
+            let file = &self.files[index];
+            let modified_ms = file.original_modified_ms.unwrap_or(file.modified_ms);
+            self.files[self.paths[&packed]].modified_ms = modified_ms;
+        }
     }
 
     /// Unpacks a file and packs it again. Like gzip, both steps keep the time of the last write.

@@ -2,10 +2,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::{Bug, World};
-use crate::disk::text_end::{Bytes, TextEnd};
 use crate::disk::{
     Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
 };
@@ -20,7 +19,6 @@ pub(in crate::simulation) struct SimFile {
     world: Arc<World>,
     /// Index of the file in `State::files`.
     index: usize,
-    text_end: Mutex<TextEnd>,
 }
 
 // === impl SimDisk ===
@@ -88,7 +86,6 @@ impl Disk for SimDisk {
         Ok(SimFile {
             world: Arc::clone(&self.0),
             index,
-            text_end: Mutex::default(),
         })
     }
 
@@ -124,8 +121,7 @@ impl File for SimFile {
         let file = &state.files[self.index];
         let is_being_unpacked = state.now_ms < file.unpacked_ms;
         let stat = file.stat();
-        let mut text_end = self.text_end.lock().unwrap();
-        let size = text_end.find(file, stat.size, stat.modified_ns)?;
+        let size = file.text.len() as u64;
         Ok(Stat {
             unclear: is_being_unpacked,
             size: if is_being_unpacked { 0 } else { size },
@@ -139,10 +135,13 @@ impl File for SimFile {
         state.step()?;
         let is_saving = state.is_saving;
         let file = &mut state.files[self.index];
-        let length = file.read_at(buffer, offset)?;
+        let length = file.read_at(buffer, offset);
         let has_read_end = offset + length as u64 == file.text.len() as u64;
         // A file that is only compared or uploaded does not count as seen.
-        file.was_seen |= !is_saving && has_read_end && !file.text.is_empty();
+        if !is_saving && has_read_end && !file.text.is_empty() {
+            file.was_seen = true;
+            file.read_to = file.text.len();
+        }
         Ok(length)
     }
 

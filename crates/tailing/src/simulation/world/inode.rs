@@ -1,9 +1,8 @@
 //! A simulated file, under whatever names it has.
 
 use std::collections::BTreeMap;
-use std::io;
 
-use crate::disk::{Inode, Stat, WINDOW_BYTES, Window, text_end};
+use crate::disk::{Inode, Stat, WINDOW_BYTES, Window};
 
 pub(super) struct SimInode {
     pub(super) inode: Inode,
@@ -24,6 +23,11 @@ pub(super) struct SimInode {
     pub(super) open: u32,
     /// Whether the process has looked at this content.
     pub(super) was_seen: bool,
+    /// How much of the text the process has read in its checks, and how much of that before the current turn.
+    pub(super) read_to: usize,
+    pub(super) checked: usize,
+    /// For a copy, the time of the last write to its original.
+    pub(super) original_modified_ms: Option<u64>,
     /// Hashes of windows that were asked for. Computing them again would take most of the time.
     windows: BTreeMap<u64, Window>,
 }
@@ -45,6 +49,9 @@ impl SimInode {
             is_touched: false,
             open: 0,
             was_seen: false,
+            read_to: 0,
+            checked: 0,
+            original_modified_ms: None,
             windows: BTreeMap::new(),
         }
     }
@@ -61,6 +68,8 @@ impl SimInode {
         self.synced = 0;
         self.modified_ms = modified_ms;
         self.was_seen = false;
+        self.read_to = 0;
+        self.checked = 0;
         self.windows.clear();
     }
 
@@ -96,10 +105,8 @@ impl SimInode {
             has_padding: false,
         }
     }
-}
 
-impl text_end::Bytes for SimInode {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> usize {
         let offset = usize::try_from(offset).unwrap();
         let size = self.text.len() + self.padding;
         let length = size.saturating_sub(offset).min(buffer.len());
@@ -107,10 +114,6 @@ impl text_end::Bytes for SimInode {
         let text = &text[..text.len().min(length)];
         buffer[..text.len()].copy_from_slice(text);
         buffer[text.len()..length].fill(0);
-        Ok(length)
-    }
-
-    fn written_parts(&self, size: u64) -> io::Result<Vec<(u64, u64)>> {
-        Ok(vec![(0, size)])
+        length
     }
 }

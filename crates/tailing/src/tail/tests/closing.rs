@@ -49,23 +49,55 @@ fn the_quietest_file_is_closed_when_descriptors_run_out() {
 }
 
 #[test]
-fn the_deletion_of_a_closed_file_is_counted_with_its_unsaved_bytes() {
+fn a_file_with_unsaved_lines_stays_open_and_the_others_wait() {
     let files = Files::default();
     let store = Objects::default();
     lock(&files.0).open_max = Some(1);
     let mut tail = tail(&files, None);
-    files.write("a.log", "seen, and not saved\n", 0);
-    files.write("b.log", "", 1);
-    files.write("c.log", "open\n", 2);
-    tail.scan(at(1));
-    assert_eq!(open_names(&tail), ["c.log"]);
+    for name in ["a.log", "b.log", "c.log"] {
+        files.write(name, &format!("{name}\n"), 0);
+    }
+    (1..20).for_each(|second| tail.scan(at(second)));
+    assert_eq!(open_names(&tail), ["a.log"]);
+    assert_eq!(tail.lag(at(20)).waiting_files, 2);
 
-    files.write("b.log", "never seen\n", 1500);
-    lock(&files.0)
-        .texts
-        .retain(|path, _| path.ends_with("c.log"));
-    (2..20).for_each(|second| save(&mut tail, &store, at(second)));
-    assert_eq!(lines(&store), ["open"]);
-    assert_eq!(tail.lost(Cause::Gone), 20);
-    assert_eq!(tail.deleted_while_closed(), 2);
+    lock(&files.0).texts.remove(Path::new("/logs/b.log"));
+    (20..23).for_each(|second| save(&mut tail, &store, at(second)));
+    assert_eq!(lines(&store), ["a.log", "c.log"]);
+    assert_eq!(tail.lost(Cause::Gone), 6);
+    assert_eq!(tail.lag(at(23)).waiting_files, 0);
+}
+
+#[test]
+fn the_deletion_of_a_closed_file_is_counted() {
+    let files = Files::default();
+    let store = Objects::default();
+    lock(&files.0).open_max = Some(1);
+    let mut tail = tail(&files, None);
+    files.write("a.log", "saved\n", 0);
+    files.write("b.log", "open\n", 1);
+    (1..4).for_each(|second| save(&mut tail, &store, at(second)));
+    assert_eq!(open_names(&tail), ["b.log"]);
+
+    lock(&files.0).texts.remove(Path::new("/logs/a.log"));
+    (4..20).for_each(|second| save(&mut tail, &store, at(second)));
+    assert_eq!(tail.incidents()[&Incident::DeletedWhileClosed], 1);
+}
+
+#[test]
+fn logs_that_grow_all_the_time_take_turns() {
+    let files = Files::default();
+    let store = Objects::default();
+    lock(&files.0).open_max = Some(1);
+    let mut tail = tail(&files, None);
+    for second in 1..20 {
+        for name in ["a.log", "b.log", "c.log"] {
+            files.write(name, &format!("{name} {second}\n"), second * 1000);
+        }
+        save(&mut tail, &store, at(second));
+    }
+    let saved = lines(&store);
+    for line in ["a.log 10", "b.log 10", "c.log 10"] {
+        assert!(saved.iter().any(|it| it == line), "{line}");
+    }
 }

@@ -1,6 +1,9 @@
 //! Tests which files with the lines of another log are left out as copies.
 
 use std::fs;
+use std::io::Write;
+
+use tailing::tail::Incident;
 
 use super::volume::Volume;
 
@@ -169,26 +172,21 @@ fn the_log_of_another_program_is_saved_although_an_equal_log_is_emptied() {
 }
 
 #[test]
-fn an_archive_is_a_copy_only_by_its_name_or_by_the_deletion_that_follows_it() {
+fn an_archive_with_an_unrelated_name_is_a_copy_only_if_it_is_long() {
     let cases = [
-        ("web.log.zst", true, 2),
-        ("db2.log.zst", true, 2),
-        ("db1-2026-01-31.log.zst", true, 1),
-        ("backup.log.zst", false, 1),
+        ("web.log.zst", 1, 2),
+        ("db2.log.zst", 1, 2),
+        ("db1-2026-01-31.log.zst", 1, 1),
+        ("backup.log.zst", 200, 200),
     ];
     // All archives are written first, so that the test waits for them only once.
-    let volumes = cases.map(|(name, is_deleted_first, _)| {
+    let volumes = cases.map(|(name, line_count, _)| {
         let mut volume = Volume::new("*.log*", "");
-        volume.append("db1.log", TEXT);
+        volume.append("db1.log", &TEXT.repeat(line_count));
         volume.run(3);
-        if is_deleted_first {
-            volume.stop();
-            volume.remove("db1.log");
-        }
-        volume.open_packed(name, TEXT);
-        if !is_deleted_first {
-            volume.remove("db1.log");
-        }
+        volume.stop();
+        volume.open_packed(name, &TEXT.repeat(line_count));
+        volume.remove("db1.log");
         volume
     });
     for (mut volume, (name, _, saved_count)) in volumes.into_iter().zip(cases) {
@@ -196,4 +194,78 @@ fn an_archive_is_a_copy_only_by_its_name_or_by_the_deletion_that_follows_it() {
         volume.run(30);
         assert_eq!(volume.saved().len(), saved_count, "{name}");
     }
+}
+
+#[test]
+fn a_file_that_repeats_a_known_log_is_counted() {
+    let mut volume = Volume::new("*.log*", "");
+    volume.append("app.log", TEXT);
+    volume.append("other.log", "other lines\n");
+    volume.run(15);
+    assert_eq!(volume.count(Incident::SavedAgain), 0);
+
+    volume.append("backup.log", TEXT);
+    volume.run(15);
+    assert_eq!(volume.count(Incident::SavedAgain), 1);
+
+    // The volume was copied, and the application has written to the copy.
+    volume.stop();
+    fs::copy(volume.path("other.log"), volume.path("copy")).unwrap();
+    volume.rename("copy", "other.log");
+    volume.append("other.log", "more\n");
+    volume.run(15);
+    assert_eq!(volume.count(Incident::SavedAgain), 1);
+    assert_eq!(volume.saved().len(), 5);
+}
+
+#[test]
+fn a_new_device_number_repeats_nothing() {
+    let mut volume = Volume::new("*.log*", "");
+    volume.append("app.log", TEXT);
+    volume.run(3);
+    volume.change_device_number();
+    volume.append("app.log", "later\n");
+    volume.run(15);
+    assert_eq!(volume.saved(), ["later", "started"]);
+    assert_eq!(volume.count(Incident::SavedAgain), 0);
+}
+
+#[test]
+fn a_hole_after_copytruncate_is_not_saved() {
+    let mut volume = Volume::new("*.log*", "");
+    let mut application = fs::File::create(volume.path("app.log")).unwrap();
+    let lines = [0, 1, 2].map(|round| format!("a line that was written in round {round}"));
+    for (round, line) in lines.iter().enumerate() {
+        writeln!(application, "{line}").unwrap();
+        volume.run(3);
+        let content = fs::read_to_string(volume.path("app.log")).unwrap();
+        volume.open_packed(&format!("app.log.{round}.zst"), &content);
+        application.set_len(0).unwrap();
+        volume.run_until_unpacked();
+        volume.run(15);
+    }
+    assert_eq!(volume.saved(), lines);
+}
+
+#[test]
+fn a_file_that_comes_and_goes_between_two_searches_is_counted() {
+    let mut volume = Volume::new("*.log*", "");
+    volume.run(1);
+    volume.append("app.log", "kept\n");
+    volume.rename("app.log", "app.log.1");
+    volume.append("notes.txt", "no log\n");
+    volume.remove("notes.txt");
+    volume.append("app.log.2", "compressed\n");
+    volume.open_packed("app.log.2.zst", "compressed\n");
+    volume.remove("app.log.2");
+    volume.run(1);
+    assert_eq!(volume.count(Incident::Missed), 0);
+
+    volume.append("app.log", "replaced\n");
+    volume.rename("app.log", "app.log.3");
+    volume.append("app.log", "moved away\n");
+    volume.rename("app.log", "app.log.3");
+    volume.rename("app.log.3", "app.old");
+    volume.run(1);
+    assert_eq!(volume.count(Incident::Missed), 2);
 }

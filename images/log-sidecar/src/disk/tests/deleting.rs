@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use tailing::tail::Incident;
+
 use super::volume::Volume;
 
 const DELETE: &str = "delete-after: 2s";
@@ -101,7 +103,13 @@ fn lines_that_come_long_after_a_deletion_are_saved() {
             let mut application = volume.open("app.log", first_text);
             volume.run(3);
             volume.remove("app.log");
-            volume.append("app.log", "of another program\n");
+            // Without evidence of a writer, a successor would end the wait.
+            let other = if is_opened_before_start {
+                "other.log"
+            } else {
+                "app.log"
+            };
+            volume.append(other, "of another program\n");
             volume.run(70);
             assert_eq!(volume.lag().held_bytes, first_text.len() as u64);
 
@@ -184,7 +192,12 @@ fn late_lines_of_an_uncounted_writer_are_saved() {
         volume.run(1);
         let mut worker = volume.open("worker-1.log", "first\n");
         volume.append("worker-1.log", "");
-        volume.append("worker-2.log", "second\n");
+        let other = if settings.is_empty() {
+            "other.log"
+        } else {
+            "worker-2.log"
+        };
+        volume.append(other, "second\n");
         volume.run(10);
         if settings.is_empty() {
             volume.remove("worker-1.log");
@@ -199,5 +212,26 @@ fn late_lines_of_an_uncounted_writer_are_saved() {
         volume.skip_days(1);
         volume.run(20);
         assert_eq!(volume.lag().files, 1, "the deleted file is closed");
+    }
+}
+
+#[test]
+fn a_deleted_log_with_a_successor_is_closed_within_a_minute() {
+    for [old, new] in [
+        ["app-2026-01-30.log", "app-2026-01-31.log"],
+        ["app.log.1", "app.log"],
+    ] {
+        let mut volume = Volume::with_config("*.log*", "");
+        volume.append(old, "old\n");
+        volume.append(new, "new\n");
+        volume.run(65);
+        volume.remove(old);
+        volume.run(1);
+        assert_eq!(volume.lag().held_bytes, 4, "{old}");
+
+        volume.run(45);
+        assert_eq!(volume.lag().held_bytes, 0, "{old}");
+        assert_eq!(volume.lag().files, 1, "{old}");
+        assert_eq!(volume.count(Incident::ClosedWithUnknownWriters), 1);
     }
 }

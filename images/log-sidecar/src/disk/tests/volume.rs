@@ -13,7 +13,7 @@ use tailing::journal::Journal;
 use tailing::object::Packer;
 use tailing::save::Saver;
 use tailing::seal::Layout;
-use tailing::tail::{Lag, Now, Tail};
+use tailing::tail::{Incident, Lag, Now, Tail};
 use tempfile::TempDir;
 
 use super::objects::Objects;
@@ -44,11 +44,15 @@ struct Process {
 impl Volume {
     /// Creates an empty folder. `settings` are further lines of the configuration.
     pub(super) fn new(pattern: &str, settings: &str) -> Self {
+        Self::with_config(pattern, &format!("cut: {{age: 1s}}\n{settings}"))
+    }
+
+    /// The same with the default of `cut.age`.
+    pub(super) fn with_config(pattern: &str, settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let top = folder.path().display();
         let text = format!(
-            "logs: [{{stream: web, path: '{top}/logs/{pattern}'}}]\nstore: {{url: 'file://{top}/store'}}\n\
-             cut: {{age: 1s}}\n{settings}"
+            "logs: [{{stream: web, path: '{top}/logs/{pattern}'}}]\nstore: {{url: 'file://{top}/store'}}\n{settings}"
         );
         let config_path = folder.path().join("config.yml");
         fs::write(&config_path, text).unwrap();
@@ -168,6 +172,23 @@ impl Volume {
 
     pub(super) fn stop(&mut self) {
         self.process = None;
+    }
+
+    /// Stops log-sidecar, and lets its journal name another device than the files have.
+    pub(super) fn change_device_number(&mut self) {
+        self.stop();
+        let state_path = self.folder.path().join("state");
+        let (folder, mut recorded) = Folder::open(&state_path).unwrap().unwrap();
+        for generation in recorded.generations.values_mut() {
+            generation.inode.device += 1;
+        }
+        drop(Journal::new(Box::new(folder), recorded.entries()));
+    }
+
+    /// How often the running process has reported an incident.
+    pub(super) fn count(&self, incident: Incident) -> u64 {
+        let incidents = self.tail().incidents();
+        incidents.get(&incident).copied().unwrap_or_default()
     }
 
     fn tail(&self) -> &Tail<Local> {

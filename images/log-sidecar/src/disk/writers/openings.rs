@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags};
-use tailing::disk::Writers;
+use tailing::disk::{Writers, has_packed_ending};
 
 /// Most files with a watch. All processes of a user share the kernel's limit, which may be as low as 8,192.
 const WATCHES_MAX: usize = 4096;
@@ -38,10 +38,22 @@ pub(super) struct Openings {
     counts: Counts,
 }
 
+/// A file that was renamed or deleted before this process had opened it.
+pub(in crate::disk) struct Departure {
+    pub(in crate::disk) from: PathBuf,
+    /// The new path, unless the file was deleted or has left the watched folders.
+    pub(in crate::disk) to: Option<PathBuf>,
+}
+
+/// The watch of a folder, and the name of a file in it.
+type Name = (i32, OsString);
+
 #[derive(Default)]
 struct Counts {
     /// Files that were created in a watched folder, by the folder's watch and their current names.
-    created: BTreeMap<(i32, OsString), Count>,
+    created: BTreeMap<Name, Count>,
+    /// The old and the new name of each file that was renamed or deleted before this process had opened it.
+    departures: Vec<(Name, Option<Name>)>,
     /// A file between the two events of a rename, with the cookie that connects these events.
     renamed: Option<(u32, Count)>,
     /// Files that this process has open, by their watches.
@@ -57,6 +69,8 @@ struct Count {
     own: u32,
     /// Whether writers may have opened the file before the counting began. Their number is never known.
     is_incomplete: bool,
+    /// Whether this process has ever opened the file.
+    was_followed: bool,
     /// Whether any writer has closed the file.
     was_closed: bool,
     /// The size at the first question after the last writer closed the file. A later change proves another writer.
@@ -86,14 +100,17 @@ impl Openings {
 
     /// Watches a file that this process has just opened at `path`. Returns the number of the watch.
     pub(super) fn watch_file(&mut self, path: &Path, file: &fs::File) -> Option<i32> {
-        if self.counts.files.len() >= WATCHES_MAX {
-            return None;
-        }
         let open_file = format!("/proc/self/fd/{}", file.as_raw_fd());
-        let number = inotify::add_watch(&self.events, open_file, FILE_EVENTS).ok()?;
+        let has_room = self.counts.files.len() < WATCHES_MAX;
+        let watch = has_room.then(|| inotify::add_watch(&self.events, open_file, FILE_EVENTS));
+        let earlier_departures = self.counts.departures.len();
         self.read_events();
+        let count_by_name = self
+            .name(path)
+            .and_then(|name| self.counts.follow(name, earlier_departures));
+        let number = watch?.ok()?;
 
-        let earlier_count = self.count_by_name(path).unwrap_or(Count {
+        let earlier_count = count_by_name.unwrap_or(Count {
             is_incomplete: true,
             closed_size: size(file),
             ..Count::default()
@@ -104,10 +121,27 @@ impl Openings {
         Some(number)
     }
 
-    fn count_by_name(&self, path: &Path) -> Option<Count> {
+    fn name(&self, path: &Path) -> Option<Name> {
         let folder = *self.folders.get(path.parent()?)?;
-        let name = path.file_name()?.to_owned();
-        self.counts.created.get(&(folder, name)).copied()
+        Some((folder, path.file_name()?.to_owned()))
+    }
+
+    pub(super) fn take_departures(&mut self) -> Vec<Departure> {
+        self.read_events();
+        let departures = std::mem::take(&mut self.counts.departures);
+        if departures.is_empty() {
+            return Vec::new();
+        }
+
+        let folders: BTreeMap<_, _> = self.folders.iter().map(|(path, wd)| (*wd, path)).collect();
+        let path = |(folder, name): Name| Some(folders.get(&folder)?.join(name));
+        let departure = |(from, to): (Name, Option<Name>)| {
+            Some(Departure {
+                from: path(from)?,
+                to: to.and_then(path),
+            })
+        };
+        departures.into_iter().filter_map(departure).collect()
     }
 
     /// Undoes one call of [`Openings::watch_file`].
@@ -171,21 +205,59 @@ impl Counts {
         if flags.contains(ReadFlags::CREATE) && self.created.len() < NAMES_MAX {
             self.created.insert(key, Count::default());
         } else if flags.contains(ReadFlags::MOVED_FROM) {
-            let count = self.created.remove(&key);
-            self.renamed = count.map(|count| (event.cookie(), count));
+            self.renamed = self.remove(key).map(|count| (event.cookie(), count));
         } else if flags.contains(ReadFlags::MOVED_TO) {
-            self.created.remove(&key);
             let renamed = self
                 .renamed
                 .take_if(|(cookie, _)| *cookie == event.cookie());
-            if let Some((_, count)) = renamed {
-                self.created.insert(key, count);
+            if renamed.is_some_and(|(_, count)| !count.was_followed)
+                && let Some((_, to)) = self.departures.last_mut()
+            {
+                to.get_or_insert_with(|| key.clone());
             }
-        } else if flags.contains(ReadFlags::DELETE) {
+            self.remove(key.clone());
+            self.created.extend(renamed.map(|(_, count)| (key, count)));
+        } else if flags.contains(ReadFlags::DELETE) && self.is_compressed(&key) {
             self.created.remove(&key);
+        } else if flags.contains(ReadFlags::DELETE) {
+            self.remove(key);
         } else if let Some(count) = self.created.get_mut(&key) {
             count.add(flags);
         }
+    }
+
+    /// Takes its name from a new file.
+    fn remove(&mut self, name: Name) -> Option<Count> {
+        let count = self.created.remove(&name)?;
+        if !count.was_followed && self.departures.len() < NAMES_MAX {
+            self.departures.push((name, None));
+        }
+        Some(count)
+    }
+
+    /// Whether a new archive beside a file has its name and an extension such as `.gz`.
+    fn is_compressed(&self, name: &Name) -> bool {
+        let names = self.created.range(name..).map(|(other, _)| other);
+        names
+            .take_while(|other| {
+                other.0 == name.0 && other.1.as_bytes().starts_with(name.1.as_bytes())
+            })
+            .skip(1)
+            .any(|other| {
+                has_packed_ending(other.1.as_bytes())
+                    && Path::new(&other.1).file_stem() == Some(&name.1)
+            })
+    }
+
+    /// Notes that this process has opened a file, which may have been renamed in the departures from `first` on.
+    fn follow(&mut self, mut name: Name, mut first: usize) -> Option<Count> {
+        while let Some(index) = self.departures[first..].iter().position(|it| it.0 == name) {
+            first += index;
+            name = self.departures.remove(first).1?;
+        }
+        let count = self.created.get_mut(&name)?;
+        count.was_followed = true;
+        Some(*count)
     }
 
     /// Forgets all counts, because the kernel has dropped events.

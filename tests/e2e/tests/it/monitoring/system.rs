@@ -280,7 +280,7 @@ impl System {
 
     /// Writes more lines than log-sidecar keeps in its memory.
     pub(super) fn fill_audit_log(&self) -> Result<()> {
-        self.write("audit/app.log", &"GET /\n".repeat(400_000))
+        self.write("audit/app.log", &"GET /\n".repeat(3_000_000))
     }
 
     /// Empties the log without a copy.

@@ -1,0 +1,78 @@
+//! Keeps unsaved lines in one bounded buffer for all logs, so that they survive a truncation of their file, and
+//! uploads them early when the buffer would overflow.
+
+use super::copies::ROTATION_MS;
+use super::indexed::List;
+use super::log::Log;
+use super::lookup::Key;
+use super::names::{file_name, is_copy_name};
+use super::recent::Recent;
+use super::{Now, Tail};
+use crate::disk::Disk;
+use crate::disk::chunks::Chunks;
+
+/// Size of the buffer. Half of it is for a minute of lines at 100 KB/s, and the rest for uploads in progress.
+pub(super) const BUFFER_BYTES: u64 = 16 * 1024 * 1024;
+/// So many saved bytes of a log stay in the buffer, to recognise a copy that lacks the last lines.
+pub(super) const SAVED_BYTES_MAX: u64 = BUFFER_BYTES / 4;
+/// Saved bytes are kept for this long.
+pub(super) const SAVED_MS: u64 = 60_000;
+
+impl<D: Disk> Tail<D> {
+    /// Makes the logs due whose lines are not in the buffer, and the largest ones while the buffer is half full.
+    pub(super) fn request_early_uploads(&mut self, now: Now) {
+        self.update_lists(now);
+        let mut unsaved_bytes = self.logs.sum(List::Unsaved);
+        for (bytes, slot) in self.logs.descending(List::Unsaved) {
+            let Some(log) = self.logs.get(&slot) else {
+                continue;
+            };
+            let needs_room = unsaved_bytes > BUFFER_BYTES / 2 || log.buffered_end() < log.end();
+            let is_early = needs_room
+                && self.policy.uploads_early
+                && !log.is_uploading()
+                && !self.is_being_copied(log, now);
+            if is_early != log.upload.is_early
+                && let Some(log) = self.logs.get_mut(&slot)
+            {
+                log.upload.is_early = is_early;
+            }
+            unsaved_bytes -= bytes;
+        }
+    }
+
+    /// Whether rotation seems to be copying a log. A copy that lacks saved lines is hard to recognise.
+    fn is_being_copied(&self, log: &Log<D::File>, now: Now) -> bool {
+        let name = file_name(&log.generation.path);
+        let key = Key::Unsaved(&log.generation.stream);
+        !self.lacks_descriptors
+            && self.unidentified_with(&key).any(|copy| {
+                let is_fresh = !copy.stat.is_packed && now.ms < copy.since_ms + ROTATION_MS;
+                is_fresh && is_copy_name(name, file_name(&copy.found.path), false)
+            })
+    }
+}
+
+impl<F> Log<F> {
+    /// Adds the bytes that follow [`Log::buffered_end`].
+    pub(super) fn remember(&mut self, added: Chunks) {
+        match &mut self.recent {
+            Some(recent) => recent.bytes.append(added),
+            None => {
+                let before = self.generation.content.clone();
+                self.recent = Some(Box::new(Recent::new(added, before)));
+            }
+        }
+    }
+
+    /// Frees the saved bytes in the buffer, except for the last `kept_bytes`.
+    pub(super) fn forget_saved(&mut self, kept_bytes: u64) {
+        let saved = self.generation.saved;
+        self.recent
+            .take_if(|it| it.bytes.end < saved || it.bytes.end == saved && kept_bytes == 0);
+        if let Some(recent) = &mut self.recent {
+            let content = self.generation.content.as_ref();
+            recent.forget_before(saved.saturating_sub(kept_bytes), content);
+        }
+    }
+}

@@ -1,0 +1,482 @@
+//! Decides whether a file that belongs to no log is a new log, or a copy that rotation has made.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tracing::debug;
+
+use super::copies::is_snapshot;
+use super::identity::Answer;
+use super::incidents::Incident;
+use super::indexed::List;
+use super::log::{Followed, Log, State};
+use super::names::file_name;
+use super::opening::read_opening;
+use super::unidentified::UnidentifiedFile;
+use super::{Now, Tail, is_random};
+use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window};
+use crate::generation::{Generation, GenerationId, Phase, escaped};
+use crate::period::Period;
+use crate::prefix::Prefix;
+
+/// The name by which users of log-sidecar select the log lines of this module.
+const LOG_TARGET: &str = "log_sidecar::tail::strangers";
+
+/// Time within which a program like `shred` is expected to overwrite a file and delete it.
+const WIPED_MS: u64 = 5_000;
+/// A file whose comparison with a log has not ended after this time is saved as a new log.
+const COMPARISON_TIMEOUT_MS: u64 = 3_600_000;
+
+/// The log that a file belongs to.
+#[derive(Debug)]
+enum Identity {
+    /// A new log.
+    New,
+    /// The file in which this log continues.
+    Continues(usize),
+    /// A copy of the file of this log. Nothing of it is saved while the log has its file.
+    CopyOf(usize),
+    /// The file is still empty, being decompressed, or being compared.
+    Unknown,
+}
+
+impl<D: Disk> Tail<D> {
+    /// Opens a file that belongs to no log and tries to identify it. `sequence` is its number in its stream, if
+    /// it has one already.
+    pub(super) fn add_unidentified(&mut self, found: Found, sequence: Option<u32>, now: Now) {
+        let inode = found.stat.inode;
+        if self.owners.contains_key(&inode) || self.unidentified_files.contains_key(&inode) {
+            return;
+        }
+
+        let unidentified = UnidentifiedFile::new(found, sequence, now);
+        self.unidentified_files.insert(inode, unidentified);
+        self.decide(inode, now);
+    }
+
+    /// Keeps an overwritten file for identification, which begins when all logs have been checked.
+    pub(super) fn add_overwritten(&mut self, found: Found, file: Arc<D::File>, now: Now) {
+        let stat = found.stat;
+        let unidentified = UnidentifiedFile {
+            file: Some(file),
+            stat,
+            ..UnidentifiedFile::new(found, None, now)
+        };
+        if !self.unidentified_files.contains_key(&stat.inode) {
+            self.unidentified_files.insert(stat.inode, unidentified);
+        }
+    }
+
+    /// Whether rotation may give the name of this file to a copy of a known log.
+    pub(super) fn has_name_of_copy(&mut self, found: &Found, now: Now) -> bool {
+        self.update_lists(now);
+        let names = self.names_of_originals(found);
+        self.logs.with_hashes(&names).next().is_some()
+    }
+
+    /// Checks the unassigned files that may have changed.
+    pub(super) fn check_unidentified(&mut self, now: Now) {
+        self.update_lists(now);
+        for inode in self.unidentified_files.up_to(List::Look, now.ms) {
+            self.decide(inode, now);
+        }
+    }
+
+    /// Assigns a file to a new or an existing log, if enough is known about the file.
+    pub(super) fn decide(&mut self, inode: Inode, now: Now) {
+        if !self.reopen_unidentified(inode, now) {
+            return;
+        }
+        self.update_lists(now);
+        let Some(mut unidentified) = self.unidentified_files.remove(&inode) else {
+            return;
+        };
+        let Some(file) = unidentified.file.clone() else {
+            return;
+        };
+        let stat = match file.stat() {
+            Ok(stat) => stat,
+            Err(error) => {
+                self.unread
+                    .insert(unidentified.found.path, error.to_string());
+                return;
+            }
+        };
+        if stat.size != unidentified.stat.size {
+            unidentified.since_ms = now.ms;
+            unidentified.is_proven_copy = false;
+        }
+        unidentified.stat = stat;
+        unidentified.looked_ms = now.ms;
+        if stat.links == 0 && stat.size > 0 && is_random(file.as_ref()) {
+            // A program like `shred` has overwritten the file and deleted it.
+            return;
+        }
+
+        let identity = match self.identify(&mut unidentified, &file, now) {
+            Identity::New if !self.is_current => {
+                // The file may be a copy of a log whose own file has just vanished. The next search tells.
+                self.rescan = true;
+                Identity::Unknown
+            }
+            identity => identity,
+        };
+        if let Identity::CopyOf(slot) = identity
+            && let Some(log) = self.logs.get(&slot)
+            && !unidentified.is_proven_copy
+        {
+            let has_lost_file = log.state.is_searched();
+            unidentified.is_proven_copy = has_lost_file || is_snapshot(&unidentified, log);
+        }
+        match identity {
+            Identity::New => {
+                let searched_stat = unidentified.found.stat;
+                let slot = self.begin(unidentified.found, file, unidentified.sequence, now);
+                // Files that are found after this one are compared with its first lines.
+                self.look_at(slot, now);
+                self.await_search_if_changed(slot, &searched_stat);
+            }
+            Identity::Continues(slot) => {
+                self.take_copy(slot, &unidentified.found.path, file, now);
+            }
+            // This deleted copy is not needed, but another copy may replace it, so the original log waits
+            // longer.
+            Identity::CopyOf(slot) if stat.links == 0 && self.is_in_original(&unidentified) => {
+                let scans = self.scans;
+                let original = self.logs.get_mut(&slot);
+                if let Some(ended) = original.and_then(|log| log.state.ended_mut()) {
+                    ended.since_ms = now.ms;
+                    ended.scans = scans;
+                }
+            }
+            Identity::CopyOf(_) | Identity::Unknown => {
+                self.unidentified_files.insert(inode, unidentified);
+            }
+        }
+    }
+
+    /// Whether a program may still write to an empty file that was deleted, or has a name that no pattern matches.
+    pub(super) fn may_be_filled(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> bool {
+        let writers = unidentified.writers();
+        self.may_get_lines(writers, &unidentified.stat, unidentified.since_ms, now)
+    }
+
+    /// Whether the log of which this file is a copy has all its lines.
+    fn is_in_original(&self, unidentified: &UnidentifiedFile<D::File>) -> bool {
+        unidentified.copy_of.is_some_and(|(slot, size)| {
+            let original = self.logs.get(&slot);
+            size == unidentified.stat.size && original.is_some_and(|log| log.end() >= size)
+        })
+    }
+
+    fn identify(
+        &self,
+        unidentified: &mut UnidentifiedFile<D::File>,
+        file: &D::File,
+        now: Now,
+    ) -> Identity {
+        let stat = unidentified.stat;
+        if stat.unclear || stat.size == 0 {
+            return Identity::Unknown;
+        }
+        if is_being_wiped(file, &stat, now) {
+            return Identity::Unknown;
+        }
+        if let Some(identity) = self.identify_copy(unidentified, now) {
+            return identity;
+        }
+
+        let mut is_comparing = false;
+        let mut slot_with_same_head = None;
+        let Found { path, stream, .. } = &unidentified.found;
+        let related_slots =
+            self.related_logs(stream, path, &stat, || read_opening(file, stat.size));
+        for slot in &related_slots {
+            let Some(log) = self.logs.get(slot) else {
+                continue;
+            };
+            let has_lost_file = matches!(log.state, State::Missing(_) | State::Replaced(_));
+            if !has_lost_file || log.generation.stream != unidentified.found.stream {
+                continue;
+            }
+            if log.is_barely_known() {
+                let head = log.generation.head;
+                if head.end > 0 && head.is_in(file).unwrap_or(false) {
+                    slot_with_same_head = Some(*slot);
+                }
+                continue;
+            }
+            match log.continues_in(&unidentified.found.path, file, &stat) {
+                Answer::Yes if log.is_known_by_head(stat.size) => slot_with_same_head = Some(*slot),
+                Answer::Yes => return Identity::Continues(*slot),
+                Answer::Later => {
+                    is_comparing = true;
+                    if log.is_busy() || log.unsaved() > 0 {
+                        // The timeout must not turn an outage of the store into duplicates.
+                        unidentified.since_ms = now.ms;
+                    }
+                }
+                Answer::AfterUpload => {
+                    unidentified.copy_of = Some((*slot, stat.size));
+                    unidentified.is_proven_copy = true;
+                    return Identity::Unknown;
+                }
+                Answer::No => {}
+            }
+        }
+        let may_wait = now.ms < unidentified.since_ms + COMPARISON_TIMEOUT_MS;
+        if is_comparing && may_wait {
+            return Identity::Unknown;
+        }
+
+        match self.original_of(unidentified, file, &related_slots, now) {
+            Identity::CopyOf(original) => {
+                unidentified.copy_of = Some((original, stat.size));
+                return Identity::CopyOf(original);
+            }
+            Identity::Unknown if may_wait => return Identity::Unknown,
+            _ => {}
+        }
+        // A log that matches only by its first bytes has nothing saved, so a wrong match does no harm.
+        slot_with_same_head.map_or(Identity::New, Identity::Continues)
+    }
+
+    /// Decides about a file that was found to be a copy before.
+    fn identify_copy(
+        &self,
+        unidentified: &mut UnidentifiedFile<D::File>,
+        now: Now,
+    ) -> Option<Identity> {
+        let (slot, size) = unidentified.copy_of?;
+        let log = self.logs.get(&slot)?;
+        if size != unidentified.stat.size {
+            return None;
+        }
+        if !unidentified.is_proven_copy && !self.may_be_left_out(unidentified, log, now) {
+            unidentified.copy_of = None;
+            return None;
+        }
+
+        let is_replaced = match &log.state {
+            State::Followed(_) => false,
+            // A program that has the deleted file open may still write to it.
+            State::Deleted(..) => {
+                self.is_quiet_for_long(log, now) && !self.must_hold(log, true, now)
+            }
+            State::Missing(_) | State::Replaced(_) => true,
+            State::Excluded | State::Succeeded => return None,
+        };
+        if !is_replaced {
+            return Some(Identity::CopyOf(slot));
+        }
+
+        Some(match log.continues_in_copy(size) {
+            Answer::Yes => Identity::Continues(slot),
+            _ => Identity::Unknown,
+        })
+    }
+
+    /// Searches for the log of which this file is a copy, while the log's own file can still be read.
+    fn original_of(
+        &self,
+        unidentified: &UnidentifiedFile<D::File>,
+        file: &D::File,
+        related_slots: &BTreeSet<usize>,
+        now: Now,
+    ) -> Identity {
+        let UnidentifiedFile { found, stat, .. } = unidentified;
+        let Ok(Some(edge)) = file.window(stat.size) else {
+            return Identity::Unknown;
+        };
+
+        let head = file.window(stat.size.min(WINDOW_BYTES));
+        let head = head.ok().flatten().unwrap_or_default();
+        let mut is_comparing = false;
+        for slot in related_slots {
+            let Some(log) = self.logs.get(slot) else {
+                continue;
+            };
+            let generation = &log.generation;
+            if generation.head.end == head.end && generation.head != head {
+                continue;
+            }
+            let Some(followed) = log.state.followed() else {
+                continue;
+            };
+            // Names are compared first, because windows are read from the disk.
+            if generation.stream != found.stream || !log.may_be_copied_to(&found.path, stat) {
+                continue;
+            }
+            if !self.may_be_left_out(unidentified, log, now) {
+                continue;
+            }
+            // The log may have grown since it was copied.
+            let begins_alike =
+                stat.size < generation.head.end || generation.head.is_in(file).unwrap_or(false);
+            if !begins_alike {
+                continue;
+            }
+            let Some(log_file) = self.borrow_file(log) else {
+                // The closed file was moved or deleted. The next search will show that.
+                return Identity::Unknown;
+            };
+            let log_file = log_file.as_ref();
+            if edge.is_in(log_file).unwrap_or(false) {
+                match self.has_content_of(*slot, file, stat.size) {
+                    Answer::Yes => return Identity::CopyOf(*slot),
+                    Answer::No => {}
+                    Answer::Later | Answer::AfterUpload => is_comparing = true,
+                }
+                continue;
+            }
+            if !followed.edge.is_in(log_file).unwrap_or(false) {
+                // The original may have been emptied just now. The next check will show that.
+                return Identity::Unknown;
+            }
+        }
+        if is_comparing {
+            Identity::Unknown
+        } else {
+            Identity::New
+        }
+    }
+
+    /// Whether a log has everything that a copy of this size has.
+    pub(super) fn has_content_of(&self, slot: usize, copy: &D::File, size: u64) -> Answer {
+        let Some(log) = self.logs.get(&slot) else {
+            return Answer::No;
+        };
+        let log_content = match (log.content_at(size), log.state.followed()) {
+            (Some(content), _) => Some(content),
+            (None, Some(_)) => match self.borrow_file(log).map(|file| file.beginning(size)) {
+                None | Some(Ok(None)) => return Answer::Later,
+                Some(Ok(Some(beginning))) => beginning.prefix,
+                Some(Err(_)) => None,
+            },
+            (None, None) => None,
+        };
+        let copy = match copy.beginning(size) {
+            Ok(None) => return Answer::Later,
+            Ok(Some(beginning)) => beginning.prefix,
+            Err(_) => None,
+        };
+        match log_content.zip(copy) {
+            Some((log_content, copy)) if log_content.is_same(&copy) => Answer::Yes,
+            _ => Answer::No,
+        }
+    }
+
+    /// Whether a file has the first kilobyte of a known log, or is shorter and has nothing else.
+    fn begins_like_known_log(&self, found: &Found, file: &D::File) -> bool {
+        let Ok(stat) = file.stat() else { return false };
+        let first_bytes = read_opening(file, stat.size).unwrap_or_default();
+        let begins_alike = |log: &Log<D::File>| {
+            let head = log.generation.head;
+            if log.end() == 0 && !log.is_busy() {
+                return false;
+            }
+            if head.end <= stat.size {
+                return head.end > 0 && head.is_in(file).unwrap_or(false);
+            }
+            match log.source().window(stat.size) {
+                Ok(Some(window)) => window.is_in(file).unwrap_or(false),
+                _ => (log.opening.is_in(&first_bytes))
+                    .unwrap_or_else(|| log.may_be_copied_to(&found.path, &stat)),
+            }
+        };
+
+        let mut slots =
+            self.related_logs(
+                &found.stream,
+                &found.path,
+                &stat,
+                || Ok(first_bytes.clone()),
+            );
+        slots.extend(self.logs_that_begin_with(&found.stream, &first_bytes));
+        let logs = slots.iter().filter_map(|slot| self.logs.get(slot));
+        stat.size > 0
+            && logs
+                .filter(|log| log.generation.stream == found.stream)
+                .any(begins_alike)
+    }
+
+    /// Saves a file from its first byte, and counts it if that may repeat lines. `sequence` is the file's number in its
+    /// stream, if it has one already.
+    pub(super) fn begin(
+        &mut self,
+        found: Found,
+        file: Arc<D::File>,
+        sequence: Option<u32>,
+        now: Now,
+    ) -> usize {
+        let empty_window = Window::nothing();
+        let inode = found.stat.inode;
+        let sequence = sequence.unwrap_or_else(|| self.next_sequence(&found.stream));
+        let sequence = self.order_before_original(&found, sequence, now);
+        self.update_lists(now);
+        if self.begins_like_known_log(&found, &file) {
+            self.report(Incident::SavedAgain, &found.path);
+        }
+
+        let Period { day, hour } = Period::at(now.wall_ms);
+        let mut generation = Generation {
+            id: GenerationId {
+                file: inode.number,
+                born_ns: inode.born_ns,
+                round: 0,
+            },
+            sequence,
+            follows: None,
+            replaces: None,
+            name: escaped(file_name(&found.path)).into(),
+            stream: found.stream,
+            place: found.folder,
+            inode,
+            path: found.path,
+            day,
+            hour,
+            start: 0,
+            saved: 0,
+            seen: 0,
+            head: empty_window,
+            tail: empty_window,
+            content: Some(Prefix::default()),
+            modified_ns: 0,
+            closed_ns: None,
+            objects: 0,
+            stored: 0,
+            chain: Default::default(),
+            intent: None,
+            gaps: Vec::new(),
+            phase: Phase::Open,
+        };
+        generation.id.round = self.next_round(&generation, now);
+        debug!(
+            target: LOG_TARGET,
+            path = %generation.path.display(),
+            folder = generation.folder(),
+            "found a new log"
+        );
+        let state = State::Followed(Followed::new(Some(file), 0, empty_window));
+        let slot = self.add(generation, state, now);
+        if let Some(followed) = self
+            .logs
+            .get_mut(&slot)
+            .and_then(|log| log.state.followed_mut())
+        {
+            // Lines that were written long ago are due at once.
+            let written_ms = found.stat.modified_ns / 1_000_000;
+            let age_ms = now.wall_ms.saturating_sub(written_ms);
+            followed.looked_ms = now.ms.saturating_sub(age_ms.min(self.policy.age_ms));
+        }
+        self.owners.insert(inode, slot);
+        self.write(slot);
+        slot
+    }
+}
+
+/// Whether a program like `shred` is probably overwriting this file before it deletes it. Other files with
+/// random bytes are saved when they have not changed for a while.
+fn is_being_wiped(file: &impl File, stat: &Stat, now: Now) -> bool {
+    stat.modified_ns / 1_000_000 + WIPED_MS > now.wall_ms && is_random(file)
+}

@@ -1,0 +1,88 @@
+//! Counts and logs each event that may have repeated or lost lines.
+
+use std::path::Path;
+
+use tracing::{error, info, warn};
+
+use super::{LOG_TARGET, Tail};
+use crate::disk::Disk;
+use crate::generation::{Cause, Gap};
+use crate::journal::Entry;
+
+/// An event that may have repeated or lost lines of a file.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Incident {
+    /// The file is saved from its first byte, although it begins like a known log.
+    SavedAgain,
+    /// Another process has saved an object under a key that this process needed.
+    Conflict,
+    /// The file was created and removed before it could be opened.
+    Missed,
+    /// The file was deleted while it was closed for lack of descriptors.
+    DeletedWhileClosed,
+    /// A deleted file was closed, although it is unknown whether a program still writes to it.
+    ClosedWithUnknownWriters,
+}
+
+impl<D: Disk> Tail<D> {
+    /// Counts an incident, and logs it with the path of its file.
+    pub(super) fn report(&mut self, incident: Incident, path: &Path) {
+        *self.incidents.entry(incident).or_default() += 1;
+        #[cfg(test)]
+        self.reported.push((Some(incident), path.to_owned()));
+
+        let path = path.display();
+        match incident {
+            Incident::SavedAgain => {
+                info!(target: LOG_TARGET, %path, "saving a file from its first line, although it begins like a known log; lines may be saved twice");
+            }
+            Incident::Conflict => {
+                error!(target: LOG_TARGET, %path, "another log-sidecar saves to the same place in the store; give each its own store.url");
+            }
+            Incident::Missed => {
+                warn!(target: LOG_TARGET, %path, "a log was created and removed before it could be opened, so its lines are lost; keep more rotated files, and let the pattern match them");
+            }
+            Incident::DeletedWhileClosed => {
+                warn!(target: LOG_TARGET, %path, "a log was deleted while it was closed for lack of file descriptors, so its last lines may be lost; raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)");
+            }
+            Incident::ClosedWithUnknownWriters => {
+                info!(target: LOG_TARGET, %path, "closed a deleted log to free its space; no program is known to have it open");
+            }
+        }
+    }
+
+    /// Records that some bytes of a log are lost and can never be saved.
+    pub(super) fn lose(&mut self, slot: usize, cause: Cause, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+
+        log.generation.gaps.push(Gap { cause, bytes });
+        let path = log.generation.path.clone();
+        self.count_loss(&path, cause, bytes);
+        self.write(slot);
+    }
+
+    /// Counts and reports lost bytes of the file that was at `path`.
+    pub(super) fn count_loss(&mut self, path: &Path, cause: Cause, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
+        let lost_bytes = self.lost.entry(cause).or_default();
+        *lost_bytes += bytes;
+        let total_bytes = *lost_bytes;
+        self.journal.write(&Entry::Lost {
+            cause,
+            bytes: total_bytes,
+        });
+        #[cfg(test)]
+        self.reported.push((None, path.to_owned()));
+
+        let path = path.display();
+        let cause = cause.as_str();
+        error!(target: LOG_TARGET, %path, cause, bytes, "log lines were lost before they could be saved");
+    }
+}

@@ -1,0 +1,144 @@
+//! Relates the name of a log to the names that rotation gives its copies.
+
+use std::path::{Path, PathBuf};
+
+use memchr::memrchr;
+
+use crate::disk::has_packed_ending;
+
+pub(super) fn folder_of(path: &Path) -> PathBuf {
+    path.parent().unwrap_or(Path::new(".")).to_owned()
+}
+
+/// The name of a file. Its path was found in a folder, so it does not end with `/` or `..`.
+pub(super) fn file_name(path: &Path) -> &[u8] {
+    let path = path.as_os_str().as_encoded_bytes();
+    let name_start = memrchr(b'/', path).map_or(0, |slash| slash + 1);
+    &path[name_start..]
+}
+
+/// Whether rotation usually gives such a name to the log `original`: `app.log.old`, `app-2026-01-31.log` or
+/// `app.log.gz` to `app.log`, and `app.log.2.gz` to `app.log.1`. Another program writes to `app-worker.log`.
+pub(super) fn is_rotated_name(original: &[u8], name: &[u8]) -> bool {
+    if name.starts_with(original) {
+        return true;
+    }
+    let has_same_base = |base| numbered_original(name).any(|other| other == base);
+    if numbered_original(original).any(has_same_base) {
+        return true;
+    }
+
+    let plain = without_packed_ending(name).unwrap_or(name);
+    let digit_count = |name: &[u8]| name.len() - letters(name).len();
+    is_copy_name(original, plain, false) && digit_count(plain) > digit_count(original)
+}
+
+/// Returns `app.log` for `app.log.gz`, and `None` for a name without such an ending.
+fn without_packed_ending(name: &[u8]) -> Option<&[u8]> {
+    let ending_start = memrchr(b'.', name).filter(|_| has_packed_ending(name));
+    ending_start.map(|start| &name[..start])
+}
+
+/// The names from which rotation may have made this one by appending a number or a date, an ending such as `.gz`, or
+/// both: `app.log` and `app.log.1` for `app.log.1.gz`.
+pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let unpacked = without_packed_ending(name);
+    let plain = unpacked.unwrap_or(name);
+
+    let is_separator = |byte: &u8| b".-_".contains(byte);
+    let from_end = plain.iter().rev();
+    let number_length = from_end
+        .take_while(|byte| byte.is_ascii_digit() || is_separator(byte))
+        .count();
+    let ends_with_digit = plain.last().is_some_and(u8::is_ascii_digit);
+    let numbered = (plain.len() - number_length..plain.len())
+        .filter(move |start| ends_with_digit && is_separator(&plain[*start]))
+        .map(move |start| &plain[..start]);
+    unpacked.into_iter().chain(numbered)
+}
+
+/// Whether rotation may give the name `copy` to a copy of `original`: something is added to it, as in
+/// `app.log.1` or `app-2026-01-31.log`. Names that differ in numbers alone are those of two files.
+pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_packed: bool) -> bool {
+    if is_packed && !has_packed_ending(original) {
+        return true;
+    }
+    if copy.len() <= original.len() {
+        return false;
+    }
+
+    let has_number = original.iter().any(u8::is_ascii_digit);
+    if has_number && letters(original) == letters(copy) {
+        return false;
+    }
+    let common_length = |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| {
+        pairs.take_while(|(one, other)| one == other).count()
+    };
+    let same_beginning = common_length(&mut original.iter().zip(copy));
+    let same_end = common_length(&mut original.iter().rev().zip(copy.iter().rev()));
+    same_beginning + same_end >= original.len()
+}
+
+/// A name without its digits.
+pub(super) fn letters(name: &[u8]) -> Vec<u8> {
+    let letters = name.iter().filter(|byte| !byte.is_ascii_digit());
+    letters.copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_rotated_copies_are_recognised() {
+        let copies = [
+            ("app.log", "app.log.1"),
+            ("app.log", "app.log-20260131"),
+            ("app.log", "app-2026-01-31.log"),
+            ("app.log", "app.1.log"),
+            ("app.log", "app.log.old"),
+            ("0.log", "0.log.20260131-101500"),
+            ("app.log.1", "app.log.1.bak"),
+        ];
+        for (original, copy) in copies {
+            assert!(
+                is_copy_name(original.as_bytes(), copy.as_bytes(), false),
+                "{copy}"
+            );
+        }
+        let others = [
+            ("report-1.txt", "report-2.txt"),
+            ("report-1.txt", "report-12.txt"),
+            ("report-2026-01-30.txt", "report-2026-01-31.txt"),
+            ("app.log", "web.log"),
+            ("app.log.1", "app.log"),
+        ];
+        for (original, other) in others {
+            assert!(
+                !is_copy_name(original.as_bytes(), other.as_bytes(), false),
+                "{other}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_original_name_is_found_without_numbers_and_extensions() {
+        for (name, expected) in [
+            ("app.log.1", &["app.log"][..]),
+            ("app.log.2.xz", &["app.log.2", "app.log"]),
+            ("app.log-2026-01", &["app.log", "app.log-2026"]),
+            ("app-1.log", &[]),
+            ("app.log.errors", &[]),
+        ] {
+            let names = numbered_original(name.as_bytes()).map(String::from_utf8_lossy);
+            assert_eq!(names.collect::<Vec<_>>(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_compressed_copy_may_have_another_number_or_suffix() {
+        assert!(is_copy_name(b"app.log.1", b"app.log.2.gz", true));
+        assert!(is_copy_name(b"@4000000069f0.u", b"@4000000069f0.s", true));
+        assert!(!is_copy_name(b"report-1.gz", b"report-2.gz", true));
+    }
+}

@@ -1,0 +1,50 @@
+//! The first bytes of a log, by which its copies find it.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+
+use crate::disk::File;
+
+/// Logs are found by this many of their first bytes.
+pub(super) const OPENING_BYTES: usize = 64;
+
+/// The first bytes of a log, as far as they were read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Opening {
+    length: usize,
+    pub(super) hash: u64,
+}
+
+impl Opening {
+    pub(super) fn new(bytes: &[u8]) -> Self {
+        Self {
+            length: bytes.len(),
+            hash: hashed(bytes),
+        }
+    }
+
+    /// Whether a file of this size has more bytes by which its log can be found.
+    pub(super) fn may_grow(&self, size: u64) -> bool {
+        self.length < OPENING_BYTES && (self.length as u64) < size
+    }
+
+    /// Whether a file with these first bytes begins alike. `None` if too few bytes are known to tell.
+    pub(super) fn is_in(&self, first_bytes: &[u8]) -> Option<bool> {
+        let bytes = first_bytes.get(..self.length).filter(|it| !it.is_empty())?;
+        Some(hashed(bytes) == self.hash)
+    }
+}
+
+/// Reads the bytes by which logs are found from a file whose text has this size.
+pub(super) fn read_opening(file: &impl File, size: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; OPENING_BYTES.min(usize::try_from(size).unwrap_or(usize::MAX))];
+    let length = file.read_at(&mut bytes, 0)?;
+    bytes.truncate(length);
+    Ok(bytes)
+}
+
+pub(super) fn hashed(value: &(impl Hash + ?Sized)) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}

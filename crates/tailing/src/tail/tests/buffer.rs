@@ -1,0 +1,86 @@
+//! Tests that truncation loses no line that was readable for 5 seconds, and when uploads are early.
+
+use super::*;
+
+fn at(second: u64) -> Now {
+    Now {
+        ms: DAY_MS + second * 1000,
+        wall_ms: second * 1000,
+    }
+}
+
+fn tail_with_defaults(files: &Files) -> Tail<Files> {
+    let mut tail = tail(files, None);
+    tail.policy.raw = 64 << 20;
+    tail.policy.age_ms = 60_000;
+    tail
+}
+
+/// Lets a second pass in which the process looks at its files, and searches only if it has a reason.
+fn run(tail: &mut Tail<Files>, store: &Objects, second: u64) {
+    tail.look(at(second));
+    if tail.wants_scan(at(second)) {
+        tail.scan(at(second));
+    }
+    upload(tail, store, at(second));
+    assert!(tail.logs.sum(List::Buffered) <= BUFFER_BYTES);
+}
+
+fn saved_bytes(store: &Objects) -> u64 {
+    let objects = lock(&store.0);
+    let labels = objects.iter().filter_map(|object| Label::parse(object));
+    labels.map(|label| label.end - label.start).sum()
+}
+
+fn kilobytes(count: usize) -> String {
+    format!("{}\n", "x".repeat(999)).repeat(count)
+}
+
+#[test]
+fn truncation_loses_no_line_that_was_readable_for_5_seconds() {
+    for (quiet_seconds, busy_seconds, kilobytes_per_second) in
+        [(1, 5, 200), (1, 6, 3_000), (1, 1, 18_000), (601, 1, 1)]
+    {
+        let files = Files::default();
+        let store = Objects::default();
+        let mut tail = tail_with_defaults(&files);
+        files.write("a.log", &kilobytes(1), 0);
+        let writing = quiet_seconds..quiet_seconds + busy_seconds;
+        for second in 0..writing.end + 3 {
+            if writing.contains(&second) {
+                files.write("a.log", &kilobytes(kilobytes_per_second), second * 1000);
+            }
+            run(&mut tail, &store, second);
+        }
+
+        lock(&files.0).texts.clear();
+        files.write("a.log", "", 700_000);
+        (writing.end + 3..writing.end + 8).for_each(|second| run(&mut tail, &store, second));
+        let written = 1000 + 1000 * busy_seconds * kilobytes_per_second as u64;
+        assert_eq!(saved_bytes(&store), written, "{kilobytes_per_second} KB/s");
+    }
+}
+
+#[test]
+fn logs_below_100_kilobytes_per_second_get_one_object_a_minute() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail_with_defaults(&files);
+    for second in 0..130 {
+        files.write("a.log", &kilobytes(90), second * 1000);
+        files.write("b.log", &kilobytes(10), second * 1000);
+        run(&mut tail, &store, second);
+    }
+    assert_eq!(lock(&store.0).len(), 4);
+}
+
+#[test]
+fn an_explicit_age_is_not_undercut() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail_with_defaults(&files);
+    tail.policy.uploads_early = false;
+    files.write("a.log", &kilobytes(18_000), 0);
+    (0..10).for_each(|second| run(&mut tail, &store, second));
+    assert_eq!(saved_bytes(&store), 0);
+}
