@@ -35,7 +35,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
          Only workqueue-worker syncs each copy to the disk.",
     );
 
-    let copies = Case::cost(IMAGE.ordinary, "s").ratio_goal(XARGS, 1.4);
+    let copies = Case::cost(IMAGE.ordinary, "s").ratio_goal(XARGS, 1.25);
     report.record(copies, &measure(bench, Job::Copy)?, "s");
     let nothing = Case::cost("Time to run `true` for each of 2,000 small files", "s");
     let nothing = nothing.ratio_goal(PARALLEL, 1.0);
