@@ -122,6 +122,7 @@ pub struct Family {
 #[derive(Debug, Default)]
 pub struct Page {
     format: Format,
+    plain_bounds: bool,
     out: Vec<u8>,
     open: Open,
     taken: Names,
@@ -174,6 +175,16 @@ impl Page {
         Self { asked, ..self }
     }
 
+    /// With `true`, OpenMetrics spells the labels `le` and `quantile` as the text format does: `1` in place of `1.0`.
+    /// Prometheus 2 takes the two spellings for different series.
+    #[must_use]
+    pub fn plain_bounds(self, plain_bounds: bool) -> Self {
+        Self {
+            plain_bounds,
+            ..self
+        }
+    }
+
     /// Opens a family, and closes one that is open.
     pub fn begin(&mut self, header: &Header<'_>) {
         self.end();
@@ -222,6 +233,7 @@ impl Page {
             let mut writer = text::Writer {
                 out: &mut self.out,
                 open_metrics,
+                plain_bounds: self.plain_bounds,
             };
             self.left_out += writer.sample(*kind, name, labels, value);
         }
@@ -329,6 +341,7 @@ impl Page {
             text::Writer {
                 out: &mut self.out,
                 open_metrics,
+                plain_bounds: self.plain_bounds,
             }
             .header(shown, help, *kind);
         }

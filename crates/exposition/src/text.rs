@@ -8,6 +8,8 @@ pub(super) struct Writer<'a> {
     pub(super) out: &'a mut Vec<u8>,
     /// The stricter one.
     pub(super) open_metrics: bool,
+    /// See [`Page::plain_bounds`](super::Page::plain_bounds).
+    pub(super) plain_bounds: bool,
 }
 
 // === impl Writer ===
@@ -112,12 +114,22 @@ impl Writer<'_> {
             self.texts(&[labels]);
             if let Some((name, value)) = own {
                 self.texts(&[if labels.is_empty() { "" } else { "," }, name, "=\""]);
-                self.number(value);
+                self.bound(value);
                 self.out.push(b'"');
             }
             self.out.push(b'}');
         }
         self.out.push(b' ');
+    }
+
+    /// Writes the value of the label `le` or `quantile`.
+    #[inline]
+    fn bound(&mut self, value: f64) {
+        if self.plain_bounds {
+            number::push(self.out, value);
+        } else {
+            self.number(value);
+        }
     }
 
     #[inline]

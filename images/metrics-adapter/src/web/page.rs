@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::{AppState, Counters, Live};
+use crate::config::Mode;
 use crate::pull::{Answer, Deadlines, merge};
 
 /// Series that are written while the registry is locked, which takes about a tenth of a millisecond.
@@ -96,7 +97,10 @@ pub(super) async fn render(
     let answers = pulled(live, deadlines).await;
     // The limit on connections also limits how many requests wait here.
     let _permit = site.renders.acquire().await;
-    let mut page = Page::new(encoding.format).asked(names);
+    // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
+    let mut page = Page::new(encoding.format)
+        .plain_bounds(site.mode == Mode::Statsd)
+        .asked(names);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
     families(&mut page, &site.process.families()).await;

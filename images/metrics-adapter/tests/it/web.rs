@@ -132,6 +132,32 @@ fn formats_are_negotiated_and_compressed() {
 }
 
 #[test]
+fn only_statsd_exporter_spells_bounds_alike_in_both_text_formats() {
+    let folder = tempfile::tempdir().unwrap();
+    let mapping = folder.path().join("map.yml");
+    std::fs::write(&mapping, "defaults: {observer_type: histogram}").unwrap();
+    let config = folder.path().join("own.yml");
+    let inputs = "inputs: [{type: statsd, udp: \"127.0.0.1:0\", mapping: map.yml}]";
+    std::fs::write(&config, inputs).unwrap();
+    let flag = format!("--statsd.mapping-config={}", mapping.display());
+
+    for (adapter, open_metrics_bound) in [
+        (Adapter::statsd(&[&flag]), "1"),
+        (Adapter::own(&config), "1.0"),
+    ] {
+        adapter.send("request:300|ms");
+        for (accept, bound) in [
+            ("text/plain", "1"),
+            ("application/openmetrics-text", open_metrics_bound),
+        ] {
+            let page = get(adapter.page, "/metrics", &[("Accept", accept)]).text();
+            let line = format!("\nrequest_bucket{{le=\"{bound}\"}} 1\n");
+            assert!(page.contains(&line), "{accept}: {page}");
+        }
+    }
+}
+
+#[test]
 fn pushed_metrics_cannot_take_the_names_of_the_adapters_own() {
     let adapter = Adapter::statsd(&[]);
     adapter
