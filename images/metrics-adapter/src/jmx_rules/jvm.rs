@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use exposition::{Family, Kind, Labels};
 use jmx::{AttributeInfo, ObjectName, Value};
 
+use super::Naming;
 use super::budget::Budget;
 use super::flatten::{short, text};
 pub use details::{JvmDetails, NativeMemory, RuntimeProperties};
-use sources::{INFO_LABELS, SOURCES, USAGE_KEYS, USAGES};
+use sources::{INFO_LABELS, NAMES_OF_0_20, SOURCES, USAGE_KEYS, USAGES};
 
 /// Patterns for the beans that are read.
 pub(super) const QUERIES: [&str; 2] = ["java.lang:*", "java.nio:*"];
@@ -123,15 +124,36 @@ impl JvmFamilies {
             })
     }
 
+    /// Copies each family that has another name in the agent 0.20 to that name.
+    fn add_names_of_0_20(&mut self, budget: &mut Budget) {
+        for (name, old_name) in NAMES_OF_0_20 {
+            let Some(original) = self.families.get(name).cloned() else {
+                continue;
+            };
+            let family = self.family(old_name, original.kind, &original.help);
+            for (labels, value) in original.samples {
+                push(family, labels, value, budget);
+            }
+        }
+    }
+
     /// Inserts the JVM families into the sorted families of the rules. If both have a name, the family of the rules
     /// wins, so that turning the JVM metrics on changes no series of a page.
-    pub(super) fn finish(mut self, families: &mut Vec<Family>, budget: &mut Budget) {
+    pub(super) fn finish(
+        mut self,
+        families: &mut Vec<Family>,
+        naming: Naming,
+        budget: &mut Budget,
+    ) {
         if let Some(values) = self.info.take() {
             let names = INFO_LABELS.map(|label| label.name);
             let labels = Labels::new(names.into_iter().zip(values));
             let help = "Always 1; the labels have the name, vendor and version of the Java runtime";
             let family = self.family("jvm_runtime_info", Kind::Gauge, help);
             push(family, labels, 1.0, budget);
+        }
+        if naming == Naming::V0 {
+            self.add_names_of_0_20(budget);
         }
 
         for mut family in self.families.into_values() {

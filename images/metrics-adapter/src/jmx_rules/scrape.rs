@@ -195,7 +195,8 @@ impl<'a> Scrape<'a> {
             &rules.engine,
             &mut rules.budget,
         );
-        self.jvm.finish(&mut families, &mut rules.budget);
+        self.jvm
+            .finish(&mut families, rules.naming, &mut rules.budget);
         drop(self.samples);
         // More is known than was visited: something has gone.
         let seen = rules.seen;

@@ -223,6 +223,22 @@ pub(super) const USAGE_KEYS: [(&str, &str); 4] = [
     ("init", "Bytes that the JVM requested at its start"),
 ];
 
+/// The metrics that the agent 0.20 names differently: the name in 1.x, and the name in 0.20.
+pub(super) const NAMES_OF_0_20: [(&str, &str); 9] = [
+    ("jvm_memory_used_bytes", "jvm_memory_bytes_used"),
+    ("jvm_memory_committed_bytes", "jvm_memory_bytes_committed"),
+    ("jvm_memory_max_bytes", "jvm_memory_bytes_max"),
+    ("jvm_memory_init_bytes", "jvm_memory_bytes_init"),
+    ("jvm_memory_pool_used_bytes", "jvm_memory_pool_bytes_used"),
+    (
+        "jvm_memory_pool_committed_bytes",
+        "jvm_memory_pool_bytes_committed",
+    ),
+    ("jvm_memory_pool_max_bytes", "jvm_memory_pool_bytes_max"),
+    ("jvm_memory_pool_init_bytes", "jvm_memory_pool_bytes_init"),
+    ("jvm_runtime_info", "jvm_info"),
+];
+
 /// A label of `jvm_runtime_info`.
 pub(super) struct InfoLabel {
     pub(super) name: &'static str,

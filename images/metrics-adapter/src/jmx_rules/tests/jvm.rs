@@ -49,6 +49,37 @@ fn platform_beans_become_the_metrics_of_the_agent() {
 }
 
 #[test]
+fn the_naming_of_0_20_adds_the_names_of_that_agent() {
+    let keys = ["committed", "init", "max", "used"];
+    let usage = || composite(&keys.map(|key| (key, long(5))));
+    let pool = vec![("Usage", usage()), ("CollectionUsage", usage())];
+    let beans = [
+        memory(),
+        ("java.lang:name=Eden,type=MemoryPool", pool),
+        ("java.lang:type=Runtime", vec![("VmVersion", text("17"))]),
+    ];
+    let current = twice("jvmMetrics: true\nrules: []", &beans);
+    let both = twice("jvmMetrics: true\nrules: []\nnaming: jmx_0.20", &beans);
+
+    let (kept, added): (Vec<_>, Vec<_>) = both.into_iter().partition(|line| current.contains(line));
+    assert_eq!(kept, current);
+    assert_eq!(
+        added,
+        [
+            r#"gauge jvm_info{runtime="",vendor="",version="17"} 1"#,
+            r#"gauge jvm_memory_bytes_committed{area="heap"} 3"#,
+            r#"gauge jvm_memory_bytes_init{area="heap"} 1"#,
+            r#"gauge jvm_memory_bytes_max{area="heap"} 4"#,
+            r#"gauge jvm_memory_bytes_used{area="heap"} 2"#,
+            r#"gauge jvm_memory_pool_bytes_committed{pool="Eden"} 5"#,
+            r#"gauge jvm_memory_pool_bytes_init{pool="Eden"} 5"#,
+            r#"gauge jvm_memory_pool_bytes_max{pool="Eden"} 5"#,
+            r#"gauge jvm_memory_pool_bytes_used{pool="Eden"} 5"#,
+        ]
+    );
+}
+
+#[test]
 fn rules_see_only_the_platform_beans_that_the_file_selects() {
     let names = |config: &str| {
         let all = twice(&format!("jvmMetrics: true\n{config}"), &[memory()]);
