@@ -27,6 +27,7 @@ mod fair_mutex;
 mod framing;
 mod reader;
 mod receive;
+mod rejections;
 mod relay;
 mod saved_state;
 mod sockets;
@@ -41,6 +42,7 @@ pub use counters::{
 };
 pub use fair_mutex::FairMutex;
 use reader::Reader;
+pub use rejections::Rejection;
 
 /// Longest wait for the end of the reader, which takes two seconds at most.
 const JOIN_MAX: Duration = Duration::from_secs(3);
@@ -92,6 +94,7 @@ pub struct Ingest {
     started: Instant,
     listeners: Vec<Arc<sockets::Counts>>,
     relays: Vec<Arc<relay::Counts>>,
+    last_rejection: Mutex<Option<Rejection>>,
     waker: Arc<Waker>,
     stopping: AtomicBool,
     phase: Mutex<Phase>,
@@ -140,6 +143,7 @@ impl Ingest {
             started: Instant::now(),
             listeners: reader.counts(),
             relays: reader.relay_counts(),
+            last_rejection: Mutex::default(),
             waker: reader.waker(),
             stopping: AtomicBool::new(false),
             phase: Mutex::new(Phase::Bound(Box::new(reader))),
@@ -244,6 +248,18 @@ impl Ingest {
         self.relays.iter().map(|counts| counts.reading()).collect()
     }
 
+    /// Returns a line that was rejected in the last second in which any was, without waiting for the reader.
+    #[must_use]
+    pub fn last_rejection(&self) -> Option<Rejection> {
+        self.lock_last_rejection().clone()
+    }
+
+    fn lock_last_rejection(&self) -> MutexGuard<'_, Option<Rejection>> {
+        self.last_rejection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn phase(&self) -> MutexGuard<'_, Phase> {
         self.phase.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -332,13 +348,14 @@ impl<'a> LazyGuard<'a> {
         self.locked().core.begin();
     }
 
-    /// Takes whole lines.
+    /// Takes whole lines that a listener has received.
     #[inline]
-    fn take(&mut self, protocol: Protocol, lines: &[u8]) {
+    fn take(&mut self, listener: &sockets::Counts, lines: &[u8]) {
         let mut rest = lines;
         loop {
             let (lines, later) = cut(rest, self.left);
-            self.locked().take(protocol, lines);
+            let rejected = self.locked().take(listener.protocol, lines);
+            listener.add_rejected(rejected);
             self.left = self.left.saturating_sub(lines.len());
             if self.left == 0 {
                 self.release();
@@ -388,9 +405,10 @@ impl Drop for Locked<'_> {
 // === impl Locked ===
 
 impl Locked<'_> {
-    /// Takes whole lines.
+    /// Takes whole lines, and returns how many of them were rejected.
     #[inline]
-    fn take(&mut self, protocol: Protocol, lines: &[u8]) {
+    fn take(&mut self, protocol: Protocol, lines: &[u8]) -> u64 {
+        let rejected_before = self.core.rejections.count();
         match protocol {
             Protocol::Statsd => self.core.datagram(&mut self.registry, lines, self.now),
             Protocol::Graphite => {
@@ -399,6 +417,7 @@ impl Locked<'_> {
                     .graphite(&mut self.registry, lines, self.now, unix_now);
             }
         }
+        self.core.rejections.count() - rejected_before
     }
 
     fn sweep(&mut self) -> u64 {

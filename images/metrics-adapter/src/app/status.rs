@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use management::facts::{Facts, Level, Table, rough_size};
 
-use crate::ingest::{ListenerCounters, RelayCounters};
+use crate::ingest::{Ingest, ListenerCounters, RelayCounters};
 use crate::pull::Pulled;
 use crate::web::AppState;
 
@@ -16,7 +16,11 @@ pub(super) fn describe(site: &AppState, facts: &mut Facts) {
     add_scraped("Pulled inputs", &live.pulled, facts);
     add_scraped("Targets", &live.probes.sessions(), facts);
     if let Some(ingest) = &site.ingest {
-        add_listeners(&ingest.listener_counters(), facts);
+        let listeners = ingest.listener_counters();
+        add_listeners(&listeners, facts);
+        if listeners.iter().any(|listener| listener.is_rejecting) {
+            add_rejection(ingest, facts);
+        }
         add_relays(&ingest.relay_counters(), facts);
     }
 }
@@ -53,10 +57,11 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
     let mut table = Table::new(
         "Pushed inputs",
         &["Input", "State", "Address"],
-        &["Received"],
+        &["Received", "Rejected lines"],
     );
     for listener in listeners {
         let (level, state) = match listener.kernel_drops {
+            _ if listener.is_rejecting => (Level::Warning, "rejects lines".to_owned()),
             0 if listener.bytes == 0 => (Level::Ok, "nothing received yet".to_owned()),
             0 => (Level::Ok, "receives".to_owned()),
             drops => (
@@ -76,10 +81,18 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
                 &state,
                 &listener.address,
                 &rough_size(listener.bytes),
+                &listener.rejected_lines,
             ],
         );
     }
     add_with_summary(table, facts);
+}
+
+fn add_rejection(ingest: &Ingest, facts: &mut Facts) {
+    if let Some(rejection) = ingest.last_rejection() {
+        let text = format!("{} ({})", rejection.line(), rejection.reason);
+        facts.add(Level::Warning, "rejected line", &text);
+    }
 }
 
 fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {

@@ -148,6 +148,10 @@ pub struct ListenerCounters {
     pub connection_errors: u64,
     /// Connections closed because a line did not end.
     pub long_lines: u64,
+    /// Lines of which at least one part was rejected.
+    pub rejected_lines: u64,
+    /// Whether a line was rejected in the last five minutes.
+    pub is_rejecting: bool,
 }
 
 /// How bytes come in.

@@ -11,6 +11,7 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use nix::errno::Errno;
 
 use super::counters::{Protocol, Transport};
+use super::failures::RecentFailures;
 use super::receive::{BATCH, RecvBatch};
 use super::relay::Relay;
 use super::sockets::{self, Connections, Counts, Datagrams};
@@ -57,6 +58,7 @@ pub(super) struct Reader {
     /// more.
     failed: Vec<Token>,
     has_logged_non_ascii: bool,
+    rejection_reasons: RecentFailures,
 }
 
 /// Logs now and then that datagrams were lost.
@@ -138,6 +140,7 @@ impl Reader {
             ready: VecDeque::new(),
             failed: Vec::new(),
             has_logged_non_ascii: false,
+            rejection_reasons: RecentFailures::default(),
         })
     }
 
@@ -307,7 +310,7 @@ impl Reader {
         for index in 0..received.count {
             let (lines, read) = batch.get(index);
             bytes += read;
-            hold.take(counts.protocol, lines);
+            hold.take(counts, lines);
         }
         drop(hold);
         if !self.relay.is_empty() && counts.protocol == Protocol::Statsd {
@@ -343,6 +346,10 @@ impl Reader {
                  `defaults` in the mapping file"
             );
         }
+        self.report_rejections(ingest);
+        for listener in &ingest.listeners {
+            listener.tick();
+        }
         self.relay.tick();
         self.streams.tick();
         for socket in &mut self.datagrams {
@@ -352,6 +359,27 @@ impl Reader {
             if !self.ready.contains(&token) {
                 self.ready.push_back(token);
             }
+        }
+    }
+
+    /// Logs some of the lines that were rejected since the last tick, and keeps one for the status.
+    fn report_rejections(&mut self, ingest: &Ingest) {
+        self.rejection_reasons.tick();
+        let mut rejections = ingest.core().rejections.take();
+        for rejection in &rejections {
+            let protocol = rejection.protocol.as_str();
+            let reason = rejection.reason;
+            if self.rejection_reasons.is_new(reason) {
+                tracing::warn!(
+                    protocol,
+                    reason,
+                    "lines are being rejected; `ctl status` and the debug log show examples"
+                );
+            }
+            tracing::debug!(protocol, reason, line = rejection.line(), "rejected a line");
+        }
+        if let Some(rejection) = rejections.pop() {
+            *ingest.lock_last_rejection() = Some(rejection);
         }
     }
 

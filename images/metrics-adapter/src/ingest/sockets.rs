@@ -21,6 +21,8 @@ mod tests;
 
 /// Connections that wait to be taken.
 const BACKLOG: i32 = 1024;
+/// How many seconds the status shows a rejected line. Many clients send only once a minute.
+const REJECTING_TICKS: u64 = 300;
 
 /// Description and counters of a listener, shared with the threads that read them.
 #[derive(Debug)]
@@ -43,6 +45,9 @@ pub(super) struct Counts {
     pub(super) connections_cut: Meter,
     pub(super) connection_errors: Meter,
     pub(super) long_lines: Meter,
+    rejected_lines: Meter,
+    /// Seconds until the status stops showing the last rejected line.
+    rejecting_ticks: Meter,
 }
 
 /// A socket with datagrams.
@@ -100,6 +105,8 @@ impl Counts {
             connections_cut: Meter::default(),
             connection_errors: Meter::default(),
             long_lines: Meter::default(),
+            rejected_lines: Meter::default(),
+            rejecting_ticks: Meter::default(),
         })
     }
 
@@ -111,6 +118,20 @@ impl Counts {
 
     pub(super) fn kernel_drops(&self) -> u64 {
         self.kernel_drops.get()
+    }
+
+    /// Counts lines that were rejected just now.
+    pub(super) fn add_rejected(&self, lines: u64) {
+        if lines > 0 {
+            self.rejected_lines.add(lines);
+            self.rejecting_ticks.set(REJECTING_TICKS);
+        }
+    }
+
+    /// Must be called once a second.
+    pub(super) fn tick(&self) {
+        let ticks = self.rejecting_ticks.get();
+        self.rejecting_ticks.set(ticks.saturating_sub(1));
     }
 
     pub(super) fn reading(&self) -> ListenerCounters {
@@ -130,6 +151,8 @@ impl Counts {
             connections_cut: self.connections_cut.get(),
             connection_errors: self.connection_errors.get(),
             long_lines: self.long_lines.get(),
+            rejected_lines: self.rejected_lines.get(),
+            is_rejecting: self.rejecting_ticks.get() > 0,
         }
     }
 }

@@ -69,7 +69,7 @@ struct Connection {
 
 /// The last, incomplete line of a connection that its client has closed.
 struct UnfinishedLine {
-    protocol: Protocol,
+    counts: Arc<Counts>,
     framing: Framing,
 }
 
@@ -289,7 +289,7 @@ impl Streams {
             CloseReason::Stopped => {}
             CloseReason::Well => {
                 return Some(UnfinishedLine {
-                    protocol: counts.protocol,
+                    counts: Arc::clone(&counts),
                     framing,
                 });
             }
@@ -305,10 +305,10 @@ impl Streams {
 
 impl UnfinishedLine {
     fn take(self, ingest: &Ingest, relay: &mut Relay, beat: &dyn Fn()) {
-        let Self { protocol, framing } = self;
+        let Self { counts, framing } = self;
         framing.finish(|line| {
-            ingest.hold(beat).take(protocol, line);
-            if protocol == Protocol::Statsd {
+            ingest.hold(beat).take(&counts, line);
+            if counts.protocol == Protocol::Statsd {
                 relay.lines(line);
             }
         });
@@ -341,7 +341,7 @@ impl Connection {
         let mut hold = ingest.hold(beat);
         hold.begin();
         let framed = self.framing.read(bytes, |lines| {
-            hold.take(counts.protocol, lines);
+            hold.take(counts, lines);
             if counts.protocol == Protocol::Statsd && !relay.is_empty() {
                 hold.release();
                 relay.lines(lines);

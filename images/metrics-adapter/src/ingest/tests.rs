@@ -477,3 +477,26 @@ impl<'a> Running<'a> {
         self.thread.join().unwrap();
     }
 }
+
+#[test]
+fn a_listener_is_shown_as_rejecting_for_five_minutes() {
+    let config = IngestConfig {
+        udp: loopback(),
+        graphite_udp: loopback(),
+        ..config()
+    };
+    let ingest = Ingest::bind(config).unwrap();
+    sender()
+        .send_to(b"a:1|c\nb=1\nb=1", address(&ingest, 0))
+        .unwrap();
+    sender().send_to(b"c 1", address(&ingest, 1)).unwrap();
+
+    let listeners = finish(&ingest).listeners;
+    assert!(listeners[0].is_rejecting && !listeners[1].is_rejecting);
+    for _ in 0..300 {
+        ingest.listeners[0].tick();
+    }
+    let listener = ingest.listeners[0].reading();
+    assert!(!listener.is_rejecting);
+    assert_eq!(listener.rejected_lines, 2);
+}

@@ -205,3 +205,27 @@ fn inputs_are_shown_as_sockets_and_as_configured() {
     let graphite = json!({"udp": [], "tcp": ["127.0.0.1:0"], "rules": 0});
     assert_eq!(shown["graphite"], graphite);
 }
+
+#[test]
+fn a_rejected_line_is_shown_in_the_status_and_the_log() {
+    let adapter = Adapter::statsd(&["--log.level=debug"]);
+    let status = || get(adapter.admin, "/mgmt/v1/status", &[]).json()["service"].clone();
+    adapter.send("orders:1|c");
+    assert_eq!(status()["level"], "ok");
+
+    adapter.send("orders=1\norders=1");
+    let warning = "lines are being rejected; `ctl status` and the debug log show examples";
+    assert_eq!(adapter.child.logged(warning)["reason"], "malformed_line");
+    assert_eq!(adapter.child.logged("rejected a line")["line"], "orders=1");
+    until("the status has the line", || {
+        status().to_string().contains("orders=1 (malformed_line)")
+    });
+
+    let status = status();
+    assert_eq!(status["level"], "warning");
+    let rows = &status["tables"][0]["rows"];
+    assert_eq!(rows[0]["cells"][0], "statsd over udp");
+    assert_eq!(rows[0]["cells"][1], "rejects lines");
+    assert_eq!(rows[0]["cells"][4], "2");
+    assert_eq!(rows[1]["level"], "ok");
+}

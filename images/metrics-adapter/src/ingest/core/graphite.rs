@@ -9,30 +9,37 @@ use statsd::graphite::{self, Graphite};
 use statsd::mapping::{Action, MetricType};
 use statsd::registry::{GaugeChange, Registry, Seconds, Shape, Spec};
 
-use super::Core;
 use super::labels::{SeriesLabels, is_replaced};
+use super::{Core, EMPTY_NAME, OVER_LIMIT, Protocol};
 
 impl Core {
     /// Adds Graphite lines to the registry. Timestamps are compared with `unix_now`: a sample that is older than the
     /// time to live of its series is dropped.
     pub fn graphite(&mut self, registry: &mut Registry, bytes: &[u8], now: Seconds, unix_now: u64) {
         for line in bytes.split(|&byte| byte == b'\n') {
-            match graphite::parse(line) {
+            let result = match graphite::parse(line) {
                 Ok(None) => continue,
                 Ok(Some(sample)) => self.graphite_sample(registry, &sample, now, unix_now),
-                Err(reason) => self.counters.graphite_errors[reason as usize] += 1,
+                Err(reason) => {
+                    self.counters.graphite_errors[reason as usize] += 1;
+                    Err(reason.as_str())
+                }
+            };
+            if let Err(reason) = result {
+                self.rejections.add(Protocol::Graphite, reason, line);
             }
             self.counters.graphite_lines += 1;
         }
     }
 
+    /// Adds one sample to the registry. The error is the reason why the sample is rejected.
     fn graphite_sample(
         &mut self,
         registry: &mut Registry,
         sample: &Graphite<'_>,
         now: Seconds,
         unix_now: u64,
-    ) {
+    ) -> Result<(), &'static str> {
         let counters = &mut self.counters;
         counters.graphite_tag_errors += sample.bad_tags as u64;
         let mapping = &self.graphite_mapping;
@@ -48,16 +55,16 @@ impl Core {
         let sent = Duration::from_secs(sample.timestamp.unwrap_or(unix_now));
         if !ttl.is_zero() && sent.saturating_add(ttl) < Duration::from_secs(unix_now) {
             counters.graphite_expired += 1;
-            return;
+            return Err("expired_timestamp");
         }
         let (name, labels) = match &found {
             Some(found) if found.rule.action == Action::Drop => {
                 counters.graphite_dropped += 1;
-                return;
+                return Ok(());
             }
             Some(found) if found.name.is_empty() => {
                 counters.empty_metric_name += 1;
-                return;
+                return Err(EMPTY_NAME);
             }
             Some(found) => (found.name.as_str(), &found.labels[..]),
             None => (sample.name, &[][..]),
@@ -80,16 +87,18 @@ impl Core {
             labels: &labels.pairs(),
             ttl,
         };
-        let Some(id) = super::intern(counters, registry, EventKind::Gauge, &spec, now) else {
-            return;
-        };
+        let id = super::intern(counters, registry, EventKind::Gauge, &spec, now)?;
 
         let value = sample.value * settings.scale.unwrap_or(1.0);
         if labels.dropped.is_empty() {
             registry.set(id, value, now);
         } else {
             let changed = registry.change_part(id, &labels.dropped, GaugeChange::Set(value), now);
-            counters.events_over_limit += u64::from(changed.is_err());
+            if changed.is_err() {
+                counters.events_over_limit += 1;
+                return Err(OVER_LIMIT);
+            }
         }
+        Ok(())
     }
 }

@@ -448,3 +448,42 @@ mappings:
     core.sweep(&mut registry, 120);
     assert_eq!(samples(&registry, 120), ["slow_x 4"]);
 }
+
+#[test]
+fn rejected_lines_are_kept_with_their_reasons() {
+    let (mut core, mut registry) = core(1000);
+    let lines = b"a:1|c\ndrop.x:1|c\nb=\x1b1\na:x|c\na:-1|c\na:nan|c\na:1|g\na:1|g\na:2|c";
+    core.datagram(&mut registry, lines, 1);
+    core.graphite(&mut registry, b"good 1\nbad\na 1", 1, 0);
+
+    let kept = core.rejections.take();
+    let kept: Vec<String> = kept
+        .iter()
+        .map(|it| format!("{}: {}", it.reason, it.line()))
+        .collect();
+    let expected = [
+        r"malformed_line: b=\u{1b}1",
+        "malformed_value: a:x|c",
+        "illegal_negative_counter: a:-1|c",
+        "not_finite: a:nan|c",
+        "type_conflict: a:1|g",
+        "malformed_line: bad",
+        "type_conflict: a 1",
+    ];
+    assert_eq!(kept, expected);
+    assert_eq!(core.rejections.count(), 8);
+}
+
+#[test]
+fn only_the_start_of_a_few_rejected_lines_is_kept() {
+    let (mut core, mut registry) = core(1000);
+    for number in 0..100 {
+        core.line(&mut registry, format!("{number:x<999}").as_bytes(), 1);
+    }
+
+    let kept = core.rejections.take();
+    assert_eq!(kept.len(), 10);
+    assert_eq!(kept[0].line().len(), 200);
+    assert_eq!(core.rejections.count(), 100);
+    assert_eq!(core.rejections.take(), []);
+}

@@ -2,8 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
+use super::super::cut;
 use super::super::streams::TURN_BYTES;
-use super::super::{Protocol, cut};
 use super::*;
 
 #[test]
@@ -28,7 +28,11 @@ fn lines_are_cut_at_their_ends() {
 
 #[test]
 fn the_locks_are_released_regularly_in_a_flood() {
-    let ingest = Ingest::bind(config()).unwrap();
+    let config = IngestConfig {
+        udp: loopback(),
+        ..config()
+    };
+    let ingest = Ingest::bind(config).unwrap();
     let lines = b"x:1|c\n".repeat(100_000);
     let beats = Cell::new(0);
     let beat = || {
@@ -38,7 +42,7 @@ fn the_locks_are_released_regularly_in_a_flood() {
     let mut hold = ingest.hold(&beat);
     hold.begin();
     assert!(!ingest.registry.is_free() && !ingest.core.is_free());
-    hold.take(Protocol::Statsd, &lines);
+    hold.take(&ingest.listeners[0], &lines);
     drop(hold);
     assert!(beats.get() >= lines.len() / (64 << 10), "{}", beats.get());
     assert_eq!(ingest.counters().lines, 100_000);
