@@ -15,6 +15,7 @@
 //! the same `runAsUser` and `runAsGroup`. With `-XX:+DisableAttachMechanism` the interface is closed. With `-Xrs`,
 //! under which the JVM handles no signals, the socket is open from the start, and no signal is needed.
 
+mod backoff;
 mod command;
 mod process;
 mod socket;
@@ -22,6 +23,7 @@ mod socket;
 use std::path::PathBuf;
 use std::time::Instant;
 
+pub use backoff::SignalBackoff;
 use process::Process;
 
 #[cfg(test)]
@@ -149,10 +151,22 @@ pub enum AttachError {
 /// # Errors
 /// [`AttachError`]. The process is unharmed in any case.
 pub fn attach(which: &Selector, deadline: Instant) -> Result<Attached, AttachError> {
+    attach_with_backoff(which, &mut SignalBackoff::default(), deadline)
+}
+
+/// Like [`attach`], for a caller that retries. A JVM that did not open its socket is signalled ever more rarely.
+///
+/// # Errors
+/// As [`attach`]. While the JVM may not be signalled, the error of the last attempt is returned at once.
+pub fn attach_with_backoff(
+    which: &Selector,
+    backoff: &mut SignalBackoff,
+    deadline: Instant,
+) -> Result<Attached, AttachError> {
     let process = Process::find(which)?;
     let pid = process.pid;
-    let ask = |command: &command::Command| {
-        let stream = socket::open(&process, deadline)?;
+    let mut ask = |command: &command::Command| {
+        let stream = socket::open(&process, backoff, deadline)?;
         command::ask(stream, pid, command, deadline)
     };
     if let Some(url) = command::address(&ask(&command::PROPERTIES)?) {

@@ -40,7 +40,6 @@ use unreadable::Unreadable;
 
 pub use convert::value_of;
 pub use operations::Parameter;
-pub use stream::CancelFlag;
 
 /// Time limit for the call that closes a session.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -65,8 +64,6 @@ pub struct Target {
     pub stub: Option<Vec<u8>>,
     /// Connect to `host` whatever host the server advertises (default), or to what it advertises.
     pub advertised_host: bool,
-    /// Cancels a scrape for which no client waits.
-    pub given_up: CancelFlag,
 }
 
 /// Why a call has no answer.
@@ -136,7 +133,6 @@ impl Target {
             tls: None,
             stub: None,
             advertised_host: false,
-            given_up: CancelFlag::default(),
         }
     }
 }

@@ -1,10 +1,12 @@
 //! Pulled inputs, which are scraped when the metrics page is requested.
 //!
 //! All requests that wait for an input share one scrape. If a scrape takes longer than a request can wait, it
-//! continues, and the request gets the last good answer unless that is too old. A scrape may run for twice the
-//! configured timeout, or for as long as the request that started it waits, whichever is longer. It is cancelled when
-//! no request has waited for it during one whole timeout, so that a scraper's long timeout cannot bind an input to a
-//! dead connection.
+//! continues, and the request gets the last good answer unless that is too old. A scrape is overdue after twice the
+//! configured timeout, or when the request that started it stops waiting, whichever is later. It is also overdue when
+//! no request has waited for it during one whole timeout.
+//!
+//! An overdue scrape counts as failed. That of a JSON input is cancelled. That of a JVM continues as long as its
+//! connection lives: a getter cannot be cancelled, so each new attempt would block another thread of the application.
 //!
 //! Blocking work, as for JMX, runs on threads of its own.
 
@@ -46,6 +48,10 @@ const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
 const HEARTBEATS_MAX: usize = 8;
 
 static HEARTBEATS: Semaphore = Semaphore::const_new(HEARTBEATS_MAX);
+
+/// The error of a JVM whose scrape is overdue.
+const STILL_WAITING: &str =
+    "the JVM did not answer in time; no new scrape starts until it answers or its connection ends";
 
 /// When an answer must be there.
 #[derive(Clone, Copy, Debug)]
@@ -308,20 +314,13 @@ impl Pulled {
         self.config.timeout.unwrap_or(self.limits.timeout)
     }
 
-    /// Scrapes the input, and gives up when no request has waited for the configured time.
-    async fn ask(&self, end: Instant) -> Result<Scraped, Failure> {
-        self.source.give_up(false);
-        let mut scrape = std::pin::pin!(self.source.scrape(end));
-        tokio::select! {
-            result = &mut scrape => return result,
-            () = self.until_abandoned() => {}
-        }
-        let failure = Failure("cancelled, because no client was waiting for the answer".to_owned());
-        if self.source.give_up(true) {
-            // The scrape blocks its thread, and keeps its permit, until it has really ended.
-            return scrape.await.map_err(|_| failure);
-        }
-        Err(failure)
+    /// Returns when the running scrape is overdue, with the reason.
+    async fn until_overdue(&self, end: Instant) -> Failure {
+        let reason = tokio::select! {
+            () = tokio::time::sleep_until(end.into()) => "no answer before the timeout",
+            () = self.until_abandoned() => "cancelled, because no client was waiting for the answer",
+        };
+        Failure(reason.to_owned())
     }
 
     /// Returns when no request has waited for the configured time.
@@ -342,8 +341,46 @@ impl Pulled {
 
     async fn run(self: Arc<Self>, number: u64, end: Instant, place: Option<OwnedSemaphorePermit>) {
         let start = Instant::now();
-        let result = self.ask(end).await;
-        let took = start.elapsed();
+        let mut scrape = std::pin::pin!(self.source.scrape(end));
+        let mut is_failure_counted = false;
+        let result = tokio::select! {
+            result = &mut scrape => result,
+            failure = self.until_overdue(end) => {
+                if self.source.is_jmx() {
+                    self.report_overdue(start.elapsed());
+                    is_failure_counted = true;
+                    scrape.await
+                } else {
+                    Err(failure)
+                }
+            }
+        };
+        if result.is_err() && !is_failure_counted {
+            self.count_failure();
+        }
+
+        self.finish(result, start.elapsed());
+        drop(place);
+        self.ended.send_replace(number);
+    }
+
+    /// Shows the input as failing while its scrape continues.
+    fn report_overdue(&self, took: Duration) {
+        self.count_failure();
+        let mut state = self.state();
+        if state.logged_reasons.is_new(STILL_WAITING) {
+            warn!(input = self.name(), "{STILL_WAITING}");
+        }
+        state.last = Some((Err(STILL_WAITING.to_owned()), took));
+    }
+
+    fn count_failure(&self) {
+        let failures = &self.origin.counters.failures;
+        failures.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Stores and logs the result of a scrape, and lets the next one start.
+    fn finish(&self, result: Result<Scraped, Failure>, took: Duration) {
         let input = self.name();
         let mut state = self.state();
         let result = match result {
@@ -362,10 +399,6 @@ impl Pulled {
                 Ok(())
             }
             Err(failure) => {
-                self.origin
-                    .counters
-                    .failures
-                    .fetch_add(1, Ordering::Relaxed);
                 let error = failure.to_string();
                 if state.logged_reasons.is_new(&error) {
                     warn!(
@@ -378,9 +411,6 @@ impl Pulled {
         };
         state.last = Some((result, took));
         state.running = false;
-        drop(state);
-        drop(place);
-        self.ended.send_replace(number);
     }
 
     /// Leaves out what is too much, whole families at the end first.

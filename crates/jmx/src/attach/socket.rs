@@ -12,18 +12,22 @@ use nix::sys::socket::{getsockopt, sockopt};
 use rustix::fs::OFlags;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::AttachError;
 use super::process::Process;
+use super::{AttachError, SignalBackoff};
 
 /// Time between two looks for the socket; a JVM needs some ten milliseconds.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Connects to the socket through which tools attach to a JVM. If the socket does not exist yet, the JVM is asked to
 /// open it.
-pub(super) fn open(process: &Process, deadline: Instant) -> Result<UnixStream, AttachError> {
+pub(super) fn open(
+    process: &Process,
+    backoff: &mut SignalBackoff,
+    deadline: Instant,
+) -> Result<UnixStream, AttachError> {
     let path = process.path(&format!("root/tmp/.java_pid{}", process.inner_pid));
     if !exists(&path)? {
-        request_socket(process, &path, deadline)?;
+        request_socket(process, &path, backoff, deadline)?;
     }
     check(process, &path)?;
     let pid = process.pid;
@@ -74,7 +78,20 @@ pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixSt
 }
 
 /// Asks the JVM for its socket and waits for it.
-fn request_socket(process: &Process, socket: &Path, deadline: Instant) -> Result<(), AttachError> {
+fn request_socket(
+    process: &Process,
+    socket: &Path,
+    backoff: &mut SignalBackoff,
+    deadline: Instant,
+) -> Result<(), AttachError> {
+    let no_socket = AttachError::Deadline {
+        pid: process.pid,
+        what: "open its socket",
+    };
+    if !backoff.allows(process.pid, Instant::now()) {
+        return Err(no_socket);
+    }
+
     let _mark = TriggerFile::put(process)?;
     process.quit()?;
     let start = Instant::now();
@@ -83,10 +100,8 @@ fn request_socket(process: &Process, socket: &Path, deadline: Instant) -> Result
     while !exists(socket)? {
         let now = Instant::now();
         if now >= deadline {
-            return Err(AttachError::Deadline {
-                pid: process.pid,
-                what: "open its socket",
-            });
+            backoff.failed(process.pid, now);
+            return Err(no_socket);
         }
         // The first may have come before the JVM had set itself up.
         if again && now.duration_since(start) >= half {

@@ -103,6 +103,26 @@ fn only_hotspot_processes_are_signalled() {
 }
 
 #[test]
+fn a_process_without_a_socket_is_signalled_ever_more_rarely() {
+    let bystander = Bystander::start("0.5002");
+    let pid = bystander.pid();
+    let mut backoff = SignalBackoff::default();
+    let mut now = Instant::now();
+    for minutes in [1, 4, 16, 64, 256, 1024, 1440, 1440] {
+        assert!(backoff.allows(pid, now));
+        backoff.failed(pid, now);
+        now += Duration::from_mins(minutes);
+        assert!(!backoff.allows(pid, now - Duration::from_secs(1)));
+    }
+
+    // Another process does not wait, even if it gets the same PID.
+    backoff.failed(pid, now);
+    assert!(backoff.allows(pid + 1, now));
+    drop(bystander);
+    assert!(backoff.allows(pid, now));
+}
+
+#[test]
 fn attaching_to_a_missing_process_fails() {
     // Above the highest number that a kernel gives.
     for pid in [0, -1, i32::MAX] {

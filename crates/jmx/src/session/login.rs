@@ -1,6 +1,6 @@
 //! Connects to a JVM and logs in: registry, server object, `newClient`.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tls::{distrusts, speaks_no_tls};
 
@@ -10,6 +10,10 @@ use crate::serialization::{self, Graph, JavaError, Limits, NodeId, Problem};
 use super::pipeline::{Pipeline, ServerConnection};
 use super::stream::Stream;
 use super::{SessionError, Target, methods};
+
+/// Longest wait for the greeting of an RMI server, however late the deadline is. A port that stays silent may belong to
+/// another program, and no call has been sent that could hold a thread there.
+const GREETING_MAX: Duration = Duration::from_secs(30);
 
 /// Connects and logs in; gives the way to the connection object.
 pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, SessionError> {
@@ -147,20 +151,19 @@ fn dial(
             )));
         }
     };
-    let stream =
-        Stream::connect(&host, port, config, deadline, &target.given_up).map_err(|source| {
-            match source.kind() {
-                std::io::ErrorKind::TimedOut | std::io::ErrorKind::WouldBlock => {
-                    SessionError::Deadline
-                }
-                _ => SessionError::Io {
-                    target: name.clone(),
-                    source,
-                },
-            }
-        })?;
-    let connection =
+    let greeting_deadline = deadline.min(Instant::now() + GREETING_MAX);
+    let stream = Stream::connect(&host, port, config, greeting_deadline).map_err(|source| {
+        match source.kind() {
+            std::io::ErrorKind::TimedOut | std::io::ErrorKind::WouldBlock => SessionError::Deadline,
+            _ => SessionError::Io {
+                target: name.clone(),
+                source,
+            },
+        }
+    })?;
+    let mut connection =
         Connection::open(stream, Limits::default()).map_err(|error| greeting(error, &name, tls))?;
+    connection.stream().set_deadline(deadline);
     Ok(ServerConnection {
         connection,
         host,

@@ -6,21 +6,20 @@ mod tests;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use socket2::{SockRef, TcpKeepalive};
 
 /// Longest wait for a connection to one address. There may be other addresses, and a client is waiting.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
-/// How often a read checks whether the scrape was cancelled.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Time without traffic before a TCP keepalive probe is sent, and between two probes.
+const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// Cancels blocking reads and writes before their deadline. All clones share one flag.
-#[derive(Clone, Debug, Default)]
-pub struct CancelFlag(Arc<AtomicBool>);
+/// A connection ends when the JVM's host has acknowledged neither data nor probes for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// A connected stream.
 #[derive(Debug)]
@@ -34,16 +33,6 @@ pub(super) enum Stream {
 pub(super) struct DeadlineStream {
     tcp: TcpStream,
     deadline: Instant,
-    given_up: CancelFlag,
-}
-
-// === impl CancelFlag ===
-
-impl CancelFlag {
-    /// True: waits for bytes end now, as if their deadline had passed. False: no longer.
-    pub fn set(&self, given_up: bool) {
-        self.0.store(given_up, Ordering::Relaxed);
-    }
 }
 
 // === impl Stream ===
@@ -56,7 +45,6 @@ impl Stream {
         port: u16,
         tls: Option<&Arc<ClientConfig>>,
         deadline: Instant,
-        given_up: &CancelFlag,
     ) -> io::Result<Self> {
         let bare = host
             .strip_prefix('[')
@@ -65,11 +53,8 @@ impl Stream {
         let addresses: Vec<SocketAddr> = (bare, port).to_socket_addrs()?.collect();
         let tcp = connect_to_any(&addresses, deadline, CONNECT_MAX)?;
         tcp.set_nodelay(true)?;
-        let timed = DeadlineStream {
-            tcp,
-            deadline,
-            given_up: given_up.clone(),
-        };
+        detect_dead_peer(&tcp)?;
+        let timed = DeadlineStream { tcp, deadline };
         let Some(config) = tls else {
             return Ok(Self::Plain(timed));
         };
@@ -131,14 +116,8 @@ impl Write for Stream {
 
 impl Read for DeadlineStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            self.tcp
-                .set_read_timeout(Some(time_left(self.deadline)?.min(LOOK_EVERY)))?;
-            match self.tcp.read(buffer) {
-                Err(error) if is_timeout(&error) && !self.given_up.0.load(Ordering::Relaxed) => {}
-                result => return result,
-            }
-        }
+        self.tcp.set_read_timeout(Some(time_left(self.deadline)?))?;
+        self.tcp.read(buffer)
     }
 }
 
@@ -152,6 +131,17 @@ impl Write for DeadlineStream {
     fn flush(&mut self) -> io::Result<()> {
         self.tcp.flush()
     }
+}
+
+/// Lets the kernel tell a host that is gone from a JVM that is slow, so that a caller can wait as long as the
+/// connection lives.
+fn detect_dead_peer(tcp: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(tcp);
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE)
+        .with_interval(KEEPALIVE);
+    socket.set_tcp_keepalive(&keepalive)?;
+    socket.set_tcp_user_timeout(Some(SILENCE_MAX))
 }
 
 /// Connects to the first address that accepts. Each address gets its share of the remaining time,

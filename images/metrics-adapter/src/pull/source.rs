@@ -2,17 +2,20 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use exposition::Family;
-use jmx::attach::{self, Selector};
-use jmx::session::{CancelFlag, Target};
+use jmx::attach::{self, Selector, SignalBackoff};
+use jmx::session::Target;
 
 use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind};
 use crate::jmx_rules::{JmxConfig, RuleCounters};
 use crate::jolokia::Jolokia;
 use crate::json::Json;
+
+/// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its answer or with its connection.
+const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
 
 /// Result of a scrape.
 #[derive(Debug, Default)]
@@ -33,14 +36,14 @@ pub(super) struct Attached {
     process: Selector,
     rules: JmxConfig,
     collector: Option<Collector>,
-    given_up: CancelFlag,
+    backoff: SignalBackoff,
 }
 
 /// A way to ask.
 #[derive(Debug)]
 pub(super) enum Source {
-    Jmx(Arc<Mutex<Collector>>, CancelFlag),
-    Attach(Arc<Mutex<Attached>>, CancelFlag),
+    Jmx(Arc<Mutex<Collector>>),
+    Attach(Arc<Mutex<Attached>>),
     Jolokia(Arc<Jolokia>),
     Json(Arc<Json>),
 }
@@ -61,23 +64,17 @@ impl Source {
     pub(super) fn new(config: &PulledConfig, limits: &PullLimits) -> anyhow::Result<Self> {
         Ok(match &config.kind {
             PulledKind::Jmx { target, rules } => {
-                let given_up = CancelFlag::default();
-                let target = Target {
-                    given_up: given_up.clone(),
-                    ..target.clone()
-                };
-                let collector = Collector::new(target, rules.as_ref().clone());
-                Self::Jmx(Arc::new(Mutex::new(collector)), given_up)
+                let collector = Collector::new(target.clone(), rules.as_ref().clone());
+                Self::Jmx(Arc::new(Mutex::new(collector)))
             }
             PulledKind::Attach { process, rules } => {
-                let given_up = CancelFlag::default();
                 let attached = Attached {
                     process: process.clone(),
                     rules: rules.as_ref().clone(),
                     collector: None,
-                    given_up: given_up.clone(),
+                    backoff: SignalBackoff::default(),
                 };
-                Self::Attach(Arc::new(Mutex::new(attached)), given_up)
+                Self::Attach(Arc::new(Mutex::new(attached)))
             }
             PulledKind::Jolokia { remote, rules } => Self::Jolokia(Arc::new(Jolokia::new(
                 remote,
@@ -88,22 +85,23 @@ impl Source {
         })
     }
 
-    /// Whether what `jmx_exporter` says of its scrapes is to be said.
+    /// Whether the input reads the beans of a JVM.
     pub(super) fn is_jmx(&self) -> bool {
         !matches!(self, Self::Json(_))
     }
 
+    /// Waits for the answer as long as the connection lives. Only attaching to a JVM is given up at `end`.
     pub(super) async fn scrape(&self, end: Instant) -> Result<Scraped, Failure> {
         match self {
-            Self::Jmx(collector, _) => {
+            Self::Jmx(collector) => {
                 let collector = Arc::clone(collector);
                 blocking(move || {
                     let mut collector = collector.lock().unwrap_or_else(PoisonError::into_inner);
-                    read(&mut collector, end)
+                    read(&mut collector)
                 })
                 .await
             }
-            Self::Attach(attached, _) => {
+            Self::Attach(attached) => {
                 let attached = Arc::clone(attached);
                 blocking(move || {
                     attached
@@ -113,32 +111,8 @@ impl Source {
                 })
                 .await
             }
-            Self::Jolokia(jolokia) => {
-                let scrape = jolokia.scrape();
-                let late = |_| Failure("no answer before the timeout".to_owned());
-                tokio::time::timeout_at(end.into(), scrape)
-                    .await
-                    .map_err(late)?
-            }
-            Self::Json(json) => {
-                let scrape = json.scrape();
-                let late = |_| Failure("no answer before the timeout".to_owned());
-                tokio::time::timeout_at(end.into(), scrape)
-                    .await
-                    .map_err(late)?
-            }
-        }
-    }
-
-    /// Tells a scrape that blocks a thread to end (or, with false, that the next one may wait
-    /// again); true if it does so by itself, false if it ends by being dropped.
-    pub(super) fn give_up(&self, given_up: bool) -> bool {
-        match self {
-            Self::Jmx(_, flag) | Self::Attach(_, flag) => {
-                flag.set(given_up);
-                true
-            }
-            Self::Jolokia(_) | Self::Json(_) => false,
+            Self::Jolokia(jolokia) => jolokia.scrape().await,
+            Self::Json(json) => json.scrape().await,
         }
     }
 
@@ -146,7 +120,7 @@ impl Source {
     /// shows with the next scrape.
     pub(super) async fn heartbeat(&self, end: Instant) {
         let beat: Box<dyn FnOnce() + Send> = match self {
-            Self::Jmx(collector, _) => {
+            Self::Jmx(collector) => {
                 let collector = Arc::clone(collector);
                 Box::new(move || {
                     if let Ok(mut collector) = collector.try_lock() {
@@ -154,7 +128,7 @@ impl Source {
                     }
                 })
             }
-            Self::Attach(attached, _) => {
+            Self::Attach(attached) => {
                 let attached = Arc::clone(attached);
                 Box::new(move || {
                     if let Ok(mut attached) = attached.try_lock()
@@ -188,7 +162,7 @@ impl Source {
     /// Returns a function that closes the connection, unless a scrape is using it.
     pub(super) fn closer(&self) -> Option<Box<dyn FnOnce() + Send>> {
         match self {
-            Self::Jmx(collector, _) => {
+            Self::Jmx(collector) => {
                 let collector = Arc::clone(collector);
                 Some(Box::new(move || {
                     if let Ok(mut collector) = collector.try_lock() {
@@ -196,7 +170,7 @@ impl Source {
                     }
                 }))
             }
-            Self::Attach(attached, _) => {
+            Self::Attach(attached) => {
                 let attached = Arc::clone(attached);
                 Some(Box::new(move || {
                     if let Ok(mut attached) = attached.try_lock()
@@ -223,9 +197,9 @@ async fn blocking(
     })?
 }
 
-fn read(collector: &mut Collector, end: Instant) -> Result<Scraped, Failure> {
+fn read(collector: &mut Collector) -> Result<Scraped, Failure> {
     let families = collector
-        .scrape(end)
+        .scrape(Instant::now() + NO_TIME_LIMIT)
         .map_err(|error| Failure(error.to_string()))?;
     Ok(Scraped {
         families,
@@ -236,19 +210,19 @@ fn read(collector: &mut Collector, end: Instant) -> Result<Scraped, Failure> {
 // === impl Attached ===
 
 impl Attached {
-    /// A JVM that does not answer is looked for again with the next scrape: it may be another one.
+    /// A JVM whose scrape fails is looked for again with the next scrape: it may be another one.
     fn scrape(&mut self, end: Instant) -> Result<Scraped, Failure> {
         let mut collector = match self.collector.take() {
             Some(collector) => collector,
             None => self.find(end)?,
         };
-        let scraped = read(&mut collector, end)?;
+        let scraped = read(&mut collector)?;
         self.collector = Some(collector);
         Ok(scraped)
     }
 
-    fn find(&self, end: Instant) -> Result<Collector, Failure> {
-        let found = attach::attach(&self.process, end);
+    fn find(&mut self, end: Instant) -> Result<Collector, Failure> {
+        let found = attach::attach_with_backoff(&self.process, &mut self.backoff, end);
         let found = found.map_err(|error| Failure(error.to_string()))?;
         let target = Target::from_url(&found.url);
         let target = target.map_err(|error| {
@@ -256,10 +230,6 @@ impl Attached {
                 "the JVM gave an address for its management agent that cannot be used: {error}"
             ))
         })?;
-        let target = Target {
-            given_up: self.given_up.clone(),
-            ..target
-        };
         Ok(Collector::new(target, self.rules.clone()).with_pid(found.pid))
     }
 }

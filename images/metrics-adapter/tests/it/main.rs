@@ -4,6 +4,7 @@
 
 mod attach;
 mod behaviour;
+mod blocked;
 mod cli;
 mod collector;
 mod config_errors;
@@ -16,6 +17,7 @@ mod jmx;
 mod jvm;
 mod jvm_metrics;
 mod management;
+mod memory;
 mod offered;
 mod openmetrics;
 mod pause;

@@ -261,7 +261,7 @@ fn a_scraper_cannot_ask_for_more_time_than_is_configured() {
 }
 
 #[test]
-fn a_scrape_that_nobody_waits_for_is_given_up() {
+fn a_scrape_that_nobody_waits_for_counts_as_failed() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
     server.set_open(false);
     // Connections are made, and nothing is ever said.
@@ -288,7 +288,7 @@ fn a_scrape_that_nobody_waits_for_is_given_up() {
     };
     assert_eq!((failures("web"), failures("jvm")), (0.0, 0.0));
     drop(client);
-    until("both are given up", || {
+    until("both count as failed", || {
         failures("web") + failures("jvm") == 2.0
     });
 }

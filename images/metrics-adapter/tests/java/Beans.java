@@ -31,6 +31,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.TreeMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Phaser;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -87,7 +88,8 @@ import javax.rmi.ssl.SslRMIClientSocketFactory;
  * <p>Prints {@code ready PORT} (0: not served by us) when everything is registered. Then obeys lines
  * on stdin and answers each with {@code ok LINE}: {@code gc}, {@code set N} (the counter of the live
  * bean), {@code cut} (close all connections), {@code restart-server} (same ports), {@code
- * deadlock}, {@code exit}. The end of stdin is an exit too,
+ * deadlock}, {@code block} (add a bean whose getter blocks), {@code unblock}, {@code exit}.
+ * The end of stdin is an exit too,
  * so that it does not outlive the test.
  */
 public final class Beans {
@@ -134,6 +136,12 @@ public final class Beans {
                 case "deadlock":
                     deadlock();
                     break;
+                case "block":
+                    register("blocking:type=Pool", new Blocking());
+                    break;
+                case "unblock":
+                    Blocking.RELEASED.countDown();
+                    break;
                 case "cut":
                     agent.cut();
                     break;
@@ -148,6 +156,22 @@ public final class Beans {
                     continue;
             }
             System.out.println("ok " + line);
+        }
+    }
+
+    public interface BlockingMBean {
+        int getSize() throws InterruptedException;
+    }
+
+    /** A getter that waits for a lock, as that of an exhausted connection pool may. */
+    public static final class Blocking implements BlockingMBean {
+        static final CountDownLatch RELEASED = new CountDownLatch(1);
+
+        @Override
+        public int getSize() throws InterruptedException {
+            System.out.println("getter called");
+            RELEASED.await();
+            return 1;
         }
     }
 

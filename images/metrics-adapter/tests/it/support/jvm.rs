@@ -226,6 +226,12 @@ impl Jvm {
         self.child.pid().as_raw()
     }
 
+    /// How many lines of its output contain the text.
+    pub(crate) fn count_in_output(&self, text: &str) -> usize {
+        let output = self.child.log();
+        output.iter().filter(|line| line.contains(text)).count()
+    }
+
     /// Has it obey a line and waits until it did; see the head of `Beans.java`.
     pub(crate) fn command(&mut self, line: &str) {
         let answer = format!("ok {line}");
