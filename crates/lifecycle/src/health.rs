@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use processes::Stat;
 use serde::{Deserialize, Serialize};
 use settings::duration::millis;
 use telemetry::{LoggedReasons, lock};
@@ -190,12 +190,7 @@ impl Heartbeats {
 
 /// Whether a thread sleeps, according to its file `stat`. A file that cannot be read proves no fault.
 fn is_sleeping(status: &File) -> bool {
-    // The file begins like `7 (name) S 1`, and only numbers follow.
-    let mut start = [0; 64];
-    let length = status.read_at(&mut start, 0).unwrap_or(0);
-    let name_end = start[..length].iter().rposition(|byte| *byte == b')');
-    let state = name_end.and_then(|position| start.get(position + 2));
-    state.is_none_or(|state| *state == b'S')
+    Stat::read_open(status).is_none_or(|stat| stat.state == 'S')
 }
 
 // === impl Check ===

@@ -260,7 +260,7 @@ impl StateStore {
             return Ok(file);
         }
         let error = match memfd_create("snapshot", MemfdFlags::CLOEXEC) {
-            Ok(file) => return Ok((File::from(file), resource_limits::memory_bytes() / 4)),
+            Ok(file) => return Ok((File::from(file), processes::memory_bytes() / 4)),
             Err(error) => error,
         };
 
@@ -271,7 +271,7 @@ impl StateStore {
                 "creating a temporary file failed: {error}; set --save-dir to a writable folder"
             ))
         })?;
-        Ok((file, bytes_max.min(resource_limits::memory_bytes() / 4)))
+        Ok((file, bytes_max.min(processes::memory_bytes() / 4)))
     }
 
     /// Adds the numbers of saves to a page of metrics.

@@ -37,7 +37,8 @@ pub use lifecycle::{
 pub use operator_tools::api::RELOAD;
 pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};
 pub use operator_tools::{API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, published};
-pub use resource_limits::{blocking, memory_bytes};
+pub use processes::memory_bytes;
+pub use resource_limits::blocking;
 pub use settings::{
     self, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location, Secret,
     WatchedFile, bytes, duration, ensure_writable, file_in_place_of_folder, for_tests,

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::body::Bytes;
 use http_server::{Pages, Problem, Slot};
 use lifecycle::{Health, Lifecycle, Reloader, StateStore};
+use processes::Stat;
 use telemetry::locks;
 use telemetry::logging::Logging;
 use telemetry::metrics::{Families, Format, ImageMetrics, Number};
@@ -153,19 +154,8 @@ fn add_build_info(process: &ProcessInfo, all: &mut Families) {
 }
 
 fn add_process(started_at: SystemTime, all: &mut Families) {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The command name in the second field may contain spaces, so split only the text after it.
-    let fields: Vec<u64> = stat
-        .rsplit(')')
-        .next()
-        .unwrap_or_default()
-        .split_whitespace()
-        .map(|field| field.parse().unwrap_or(0))
-        .collect();
-    // proc_pid_stat(5) numbers the fields from 1, and field 3 is the first one after the command name.
-    let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0);
-    let cpu =
-        (field(14) + field(15)).number() / rustix::param::clock_ticks_per_second().max(1).number();
+    let stat = Stat::read("/proc/self/stat").unwrap_or_default();
+    let cpu = stat.own_ticks().number() / rustix::param::clock_ticks_per_second().max(1).number();
     let page_bytes = rustix::param::page_size() as u64;
     all.counter(
         "process_cpu_seconds_total",
@@ -175,12 +165,12 @@ fn add_process(started_at: SystemTime, all: &mut Families) {
     all.gauge(
         "process_resident_memory_bytes",
         "Resident memory size in bytes",
-        field(24) * page_bytes,
+        stat.resident_pages * page_bytes,
     );
     all.gauge(
         "process_virtual_memory_bytes",
         "Virtual memory size in bytes",
-        field(23),
+        stat.virtual_bytes,
     );
     all.gauge(
         "process_open_fds",
@@ -197,7 +187,7 @@ fn add_process(started_at: SystemTime, all: &mut Families) {
     all.gauge(
         "process_threads",
         "Number of threads in the process",
-        field(20),
+        stat.threads,
     );
     let start = started_at
         .duration_since(UNIX_EPOCH)

@@ -84,9 +84,9 @@ fn announce(image: &Image, state: &str) -> Option<File> {
 pub(crate) fn candidates(image: &Image) -> Vec<Process> {
     let prefix = format!("/memfd:{}", name_prefix(image));
     let mut found = Vec::new();
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+    for pid in processes::pids() {
         // A child process has the file too, for the moment between its start and its `exec`.
-        if let Some(process) = read(&entry.path(), &prefix)
+        if let Some(process) = read(Path::new(&format!("/proc/{pid}")), &prefix)
             && !found.contains(&process)
         {
             found.push(process);

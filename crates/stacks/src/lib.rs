@@ -29,10 +29,16 @@ pub enum Error {
         /// The error of the system.
         reason: std::io::Error,
     },
+    /// The system does not let this process read the memory of the other one, which needs the same permission as ptrace.
+    #[error(
+        "the system does not allow ptrace here (reading {0} is denied); the process belongs to another user, or \
+         the setting kernel.yama.ptrace_scope forbids it; add the capability SYS_PTRACE"
+    )]
+    MemoryDenied(String),
     /// The system does not let this process stop a thread.
     #[error(
         "the system does not allow ptrace here ({0}); a debugger is attached, or a seccomp profile or the \
-         setting kernel.yama.ptrace_scope forbids it"
+         setting kernel.yama.ptrace_scope forbids it; detach the debugger, or add the capability SYS_PTRACE"
     )]
     Ptrace(nix::Error),
 }

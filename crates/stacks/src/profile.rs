@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant, SystemTime};
 
+use processes::Stat;
+
 use crate::Error;
-use crate::threads::{Ticks, cpu_ns, name_and_state, read_file, run_delay_ns, thread_ids, ticks};
+use crate::threads::{Ticks, cpu_ns, run_delay_ns, stat, thread_ids, ticks};
 use crate::unwind::Process;
 
 /// How often the list of threads and their CPU times are read.
@@ -135,8 +136,7 @@ fn take_extra_samples(all: &mut [Recorded], until: Instant) {
 }
 
 fn has_ended(pid: u32) -> bool {
-    let stat = read_file(pid, pid, "stat").unwrap_or_default();
-    name_and_state(&stat).is_none_or(|(_, state)| matches!(state, 'Z' | 'X'))
+    stat(pid, pid).is_none_or(|stat| matches!(stat.state, 'Z' | 'X'))
 }
 
 impl Recorded {
@@ -241,19 +241,12 @@ fn stacks(process: &Process, recordings: &BTreeMap<u32, Recording>) -> Vec<Stack
 impl Recording {
     /// Whether the thread runs or waits for a processor. Also updates the name, which a new thread sets late.
     fn is_running(&mut self) -> bool {
-        let Some(stat) = &self.stat else {
-            return false;
-        };
-        // The id, the name and the state are at the beginning.
-        let mut bytes = [0; 128];
-        let length = stat.read_at(&mut bytes, 0).unwrap_or(0);
-        let text = String::from_utf8_lossy(&bytes[..length]);
-        let Some((name, state)) = name_and_state(&text) else {
+        let Some(stat) = self.stat.as_ref().and_then(Stat::read_open) else {
             self.stat = None;
             return false;
         };
-        name.clone_into(&mut self.name);
-        state == 'R'
+        self.name = stat.name;
+        stat.state == 'R'
     }
 
     /// Whether the thread is mostly seen in system calls, and its own code less than once in two clock ticks of its time.

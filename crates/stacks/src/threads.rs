@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use processes::Stat;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
@@ -68,8 +69,7 @@ pub(crate) fn thread_ids(pid: u32) -> Result<Vec<u32>, Error> {
 }
 
 fn read(pid: u32, tid: u32) -> Option<Thread> {
-    let stat = read_file(pid, tid, "stat")?;
-    let (name, state) = name_and_state(&stat)?;
+    let Stat { name, state, .. } = stat(pid, tid)?;
     let status = read_file(pid, tid, "status").unwrap_or_default();
     let count = |key: &str| {
         let value = status.lines().find_map(|line| line.strip_prefix(key));
@@ -81,7 +81,7 @@ fn read(pid: u32, tid: u32) -> Option<Thread> {
     Some(Thread {
         pid,
         tid,
-        name: name.to_owned(),
+        name,
         state: state_in_words(state).to_owned(),
         waits_for: waits_for(state, wchan.as_deref()).map(str::to_owned),
         wchan,
@@ -97,11 +97,9 @@ pub(crate) fn read_file(pid: u32, tid: u32, name: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The name and the state letter in the file `stat`. The name may contain spaces and parentheses.
-pub(crate) fn name_and_state(stat: &str) -> Option<(&str, char)> {
-    let (_, rest) = stat.split_once('(')?;
-    let (name, fields) = rest.rsplit_once(") ")?;
-    Some((name, fields.chars().next()?))
+/// Reads the file `stat` of a thread.
+pub(crate) fn stat(pid: u32, tid: u32) -> Option<Stat> {
+    Stat::read(format!("/proc/{pid}/task/{tid}/stat"))
 }
 
 /// CPU time of a thread since its start, in nanoseconds.
@@ -133,14 +131,12 @@ pub(crate) struct Ticks {
     pub(crate) kernel: u64,
 }
 
-/// Reads the fields 14 and 15 of proc_pid_stat(5).
+/// Reads the CPU time of a thread.
 pub(crate) fn ticks(pid: u32, tid: u32) -> Option<Ticks> {
-    let stat = read_file(pid, tid, "stat")?;
-    let (_, fields) = stat.rsplit_once(") ")?;
-    let mut times = fields.split(' ').skip(11);
+    let stat = stat(pid, tid)?;
     Some(Ticks {
-        user: times.next()?.parse().ok()?,
-        kernel: times.next()?.parse().ok()?,
+        user: stat.user_ticks,
+        kernel: stat.kernel_ticks,
     })
 }
 
@@ -172,12 +168,6 @@ fn waits_for(state: char, wchan: Option<&str>) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_may_contain_spaces_and_parentheses() {
-        let stat = "17 (a) R (b) S 1 17 17 0";
-        assert_eq!(name_and_state(stat), Some(("a) R (b", 'S')));
-    }
 
     #[test]
     fn a_process_that_does_not_exist_is_named() {

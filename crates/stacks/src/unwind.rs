@@ -48,7 +48,10 @@ struct Window<'p> {
 impl Process {
     pub(crate) fn open(pid: u32) -> Result<Self, Error> {
         let path = format!("/proc/{pid}/mem");
-        let memory = File::open(&path).map_err(Error::proc(path))?;
+        let memory = File::open(&path).map_err(|reason| match reason.kind() {
+            std::io::ErrorKind::PermissionDenied => Error::MemoryDenied(path),
+            _ => Error::Proc { path, reason },
+        })?;
         let mappings = modules::mappings(pid)?;
         let mut unwinder = UnwinderNative::new();
         for tables in mappings.iter().filter_map(|it| it.unwind_tables(pid)) {

@@ -12,7 +12,7 @@ mod limits;
 mod metrics;
 mod output;
 mod probe;
-mod processes;
+mod process_tree;
 mod program;
 mod scratch;
 mod search;

@@ -8,10 +8,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
+use processes::Cgroup;
 use rustix::process::{Resource, getrlimit};
 
-/// The files with a container's limit of processes, in version 2 and version 1 of control groups.
-const LIMIT_FILES: [&str; 2] = ["/sys/fs/cgroup/pids.max", "/sys/fs/cgroup/pids/pids.max"];
 /// How long the kernel may take to remove a thread that has ended.
 const THREAD_REMOVED_WITHIN: Duration = Duration::from_secs(1);
 
@@ -30,9 +29,7 @@ struct SpareThread {
 
 /// The lowest limit of processes that this process can see. Threads count as processes.
 pub(crate) fn processes_max() -> u64 {
-    let of_container = LIMIT_FILES
-        .into_iter()
-        .find_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
+    let of_container = Cgroup::own("pids").lowest_limit(&["pids.max"]);
     let of_user = getrlimit(Resource::Nproc).current;
     let limits = [of_container, of_user].into_iter().flatten();
     limits.min().unwrap_or(u64::MAX)

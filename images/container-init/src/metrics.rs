@@ -1,6 +1,6 @@
 //! The metrics of the program's processes, of its container, and of the program itself.
 
-pub(crate) mod container;
+mod container;
 mod merge;
 
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
 use rustix::process::{Pid, getpid};
 
 use crate::probe;
-use crate::processes::Process;
+use crate::process_tree::Process;
 use crate::program::Program;
 
 /// Time limit for the program's own metrics. Prometheus gives up after 10 seconds by default.
@@ -155,20 +155,20 @@ impl Metrics {
         };
         let pid = Pid::as_raw(self.program.pid());
         if !self.program.is_foreign() {
-            totals.cpu_ticks = Process::read(getpid()).map_or(0, |own| own.reaped_ticks);
+            totals.cpu_ticks = Process::read(getpid()).map_or(0, |own| own.stat.reaped_ticks);
         } else if self.counted_pid.swap(pid, Ordering::Relaxed) != pid {
             // The counter of a restarted container begins again.
             self.cpu_ticks.store(0, Ordering::Relaxed);
         }
         for process in self.program.processes() {
-            totals.cpu_ticks += process.own_ticks + process.reaped_ticks;
+            totals.cpu_ticks += process.stat.own_ticks() + process.stat.reaped_ticks;
             if process.is_zombie() {
                 totals.zombies += 1;
                 continue;
             }
             totals.processes += 1;
-            totals.threads += process.threads;
-            totals.resident_pages += process.resident_pages;
+            totals.threads += process.stat.threads;
+            totals.resident_pages += process.stat.resident_pages;
             let files = std::fs::read_dir(format!("/proc/{}/fd", process.pid));
             totals.open_files += files.map_or(0, |files| files.count() as u64);
         }

@@ -10,7 +10,7 @@ use rustix::param::clock_ticks_per_second;
 use rustix::process::{Pid, Signal, getpid};
 
 use crate::commands::Commands;
-use crate::processes::{self, Process};
+use crate::process_tree::{self, Process};
 use pause::Pause;
 
 /// How often a pause or a kill looks for processes that were started in the meantime.
@@ -63,7 +63,7 @@ impl Program {
 
     /// How long before this process the program was started. Only the program of a sidecar can be older.
     pub(crate) fn head_start(&self) -> Duration {
-        let start_ticks = |pid| Process::read(pid).map(|process| process.start_ticks);
+        let start_ticks = |pid| Process::read(pid).map(|process| process.stat.start_ticks);
         let Some((own, program)) = start_ticks(getpid()).zip(self.pid().and_then(start_ticks))
         else {
             return Duration::ZERO;
@@ -79,14 +79,15 @@ impl Program {
             let Some(pid) = self.pid() else {
                 return Vec::new();
             };
-            let descendants = processes::descendants(pid, |process| process.pid != own);
+            let descendants = process_tree::descendants(pid, |process| process.pid != own);
             return Process::read(pid).into_iter().chain(descendants).collect();
         }
-        processes::descendants(own, |process| {
+        process_tree::descendants(own, |process| {
             let is_command = process
+                .stat
                 .group
                 .is_some_and(|group| self.commands.has_group(group));
-            let is_own_helper = process.parent == Some(own) && is_helper(process.pid);
+            let is_own_helper = process.stat.parent == Some(own) && is_helper(process.pid);
             !is_command && !is_own_helper
         })
     }
@@ -97,7 +98,8 @@ impl Program {
             return Vec::new();
         };
         let mut members = self.processes();
-        members.retain(|process| process.pid != first.pid && process.group == first.group);
+        members
+            .retain(|process| process.pid != first.pid && process.stat.group == first.stat.group);
         members
     }
 

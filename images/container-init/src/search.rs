@@ -7,7 +7,7 @@ use std::fs;
 
 use rustix::process::{Pid, getpid};
 
-use crate::processes::{self, Process};
+use crate::process_tree::{self, Process};
 
 #[cfg(test)]
 mod tests;
@@ -61,11 +61,11 @@ struct Table {
 
 /// Finds the process with this name. Without a name, finds the first process of the pod's only application container.
 pub(crate) fn find(name: Option<&str>) -> Result<Pid, NotFound> {
-    if !processes::are_visible() {
+    if !process_tree::are_visible() {
         return Err(NotFound::Unreadable);
     }
     let table = Table {
-        entries: processes::all().filter_map(Entry::read).collect(),
+        entries: process_tree::all().filter_map(Entry::read).collect(),
         own: getpid(),
     };
     table.find(name)
@@ -87,14 +87,14 @@ impl Entry {
 
         Some(Self {
             pid: process.pid,
-            parent: process.parent,
+            parent: process.stat.parent,
             names: [short_name, file_name],
             has_command_line: !command_line.is_empty(),
             has_exec_argument: command_line.split('\0').any(|word| word == "exec"),
             control_group: read("cgroup").unwrap_or_default(),
-            start_ticks: process.start_ticks,
-            runs_program: !process.is_zombie() && !process.is_only_forked,
-            has_terminal: process.has_terminal,
+            start_ticks: process.stat.start_ticks,
+            runs_program: !process.is_zombie() && !process.stat.is_only_forked,
+            has_terminal: process.stat.has_terminal,
         })
     }
 

@@ -19,7 +19,7 @@ use management::{
     Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, PodReadiness, Subcommand,
     docs,
 };
-use supervision::own_program;
+use processes::own_program;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 

@@ -6,6 +6,7 @@
 
 mod channel;
 mod deadlines;
+mod network;
 mod program;
 mod sidecar;
 mod signals;
@@ -23,6 +24,7 @@ use tracing::{info, warn};
 
 use crate::IMAGE;
 use crate::config::ExecConfig;
+use network::NetworkWatch;
 use program::StartFailure;
 use sidecar::{Lease, RequestError, Sidecar};
 pub(crate) use signals::EarlySignal;
@@ -31,6 +33,8 @@ use term::{Outcome, Term};
 
 /// Exit code after a lost lease: `EX_TEMPFAIL` of sysexits.h.
 const LEASE_LOST: u8 = 75;
+/// Exit code after a lost network, as in all images.
+const NETWORK_LOST: u8 = 1;
 /// Exit code if the sidecar refuses the request, as for any wrong configuration.
 const REFUSED: u8 = 2;
 /// Pause before the next request for a lease, after a failure or a loss.
@@ -56,7 +60,7 @@ pub(crate) fn main(
     adopt_orphans()?;
     let runtime = blocking::runtime(1)
         .context("exec cannot start its event loop; check the limit of open files")?;
-    let exit_code = runtime.block_on(run(config));
+    let exit_code = runtime.block_on(run(config, shared));
     // A DNS lookup that hangs must not delay the exit.
     runtime.shutdown_background();
     exit_code.map(ExitCode::from)
@@ -64,9 +68,8 @@ pub(crate) fn main(
 
 /// Makes sure that this process can find all processes of a command.
 fn adopt_orphans() -> Result<()> {
-    let own_entry = std::fs::read_link("/proc/self").unwrap_or_default();
     ensure!(
-        own_entry.as_os_str() == std::process::id().to_string().as_str(),
+        processes::is_own_namespace(),
         "exec needs /proc to find the processes of its command; mount /proc for this PID namespace"
     );
     set_child_subreaper(Some(getpid())).context(
@@ -75,14 +78,16 @@ fn adopt_orphans() -> Result<()> {
 }
 
 /// Runs the command once for each lease, until it ends by itself or this process must end.
-async fn run(config: &ExecConfig) -> Result<u8> {
+async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     let sidecar = Sidecar::new(config)?;
     let mut signals = Signals::new().context("exec cannot listen for signals such as SIGTERM")?;
+    let mut network = NetworkWatch::new(shared);
     let mut pause = Duration::ZERO;
     loop {
         let lease = tokio::select! {
             biased;
             exit_code = wait_for_stop(&mut signals) => return exit_code,
+            () = network.lost() => return Ok(NETWORK_LOST),
             result = wait_for_lease(&sidecar, pause) => match result {
                 Ok(lease) => lease,
                 Err(refusal) => {
@@ -93,7 +98,7 @@ async fn run(config: &ExecConfig) -> Result<u8> {
         };
 
         let outcome = match Term::start(config, &lease) {
-            Ok(term) => term.run(&sidecar, &lease, &mut signals).await,
+            Ok(term) => term.run(&sidecar, &lease, &mut signals, &mut network).await,
             Err(error) => Err(error),
         };
         // No process of the command is left, so the next leader need not wait for the deadline.
@@ -105,6 +110,7 @@ async fn run(config: &ExecConfig) -> Result<u8> {
                 return Ok(exit_code);
             }
             Outcome::NotStarted(failure) => return Ok(report(failure)),
+            Outcome::Lost if network.is_lost() => return Ok(NETWORK_LOST),
             Outcome::Lost if config.exit_on_loss => {
                 warn!("the command was ended with its lease; exiting, as --exit-on-loss demands");
                 return Ok(LEASE_LOST);

@@ -4,22 +4,19 @@
 //! threads of the same control group are busy. Between containers, the weights of their control groups decide, and only
 //! the user can set these. So the log says at the start which weight this container has.
 
-use std::fs;
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use management::lock;
+use processes::Cgroup;
 use thread_priority::{
     NormalThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy,
     set_thread_priority_and_policy, thread_native_id,
 };
 
 /// Files with the CPU weight of this container, and half the default weight, for control groups v2 and v1.
-const LOW_WEIGHTS: [(&str, u64); 2] = [
-    ("/sys/fs/cgroup/cpu.weight", 50),
-    ("/sys/fs/cgroup/cpu/cpu.shares", 512),
-];
+const LOW_WEIGHTS: [(&str, u64); 2] = [("cpu.weight", 50), ("cpu.shares", 512)];
 
 /// How often a throttled reader checks whether the rate limit still applies.
 const ASKED_EVERY: Duration = Duration::from_millis(500);
@@ -52,10 +49,10 @@ pub(crate) fn be_idle() {
 /// A sentence that says whether the application has priority over this process.
 #[must_use]
 pub(crate) fn standing() -> String {
-    let weight = |(path, low): (&'static str, u64)| {
-        let text = fs::read_to_string(path).ok()?;
-        let weight: u64 = text.trim().parse().ok()?;
-        Some((path, weight, low))
+    let cgroup = Cgroup::own("cpu");
+    let weight = |(name, low): (&str, u64)| {
+        let path = cgroup.file(&[name])?.display().to_string();
+        Some((path, cgroup.number(&[name])?, low))
     };
     match LOW_WEIGHTS.into_iter().find_map(weight) {
         None => "the CPU weight of this container is not visible; other processes of this user come first".to_owned(),

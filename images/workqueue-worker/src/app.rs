@@ -403,14 +403,9 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
         .context("asking the kernel for the number of processors failed; a sandbox must allow sched_getaffinity")?
         .get() as u64;
     let slots = if args.jobs > 0 { args.jobs } else { processors };
-    let memory = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let kib = memory
-        .split_whitespace()
-        .nth(1)
-        .and_then(|kib| kib.parse::<u64>().ok());
     let total = Resources {
         cpu: processors * 1000,
-        memory: kib.unwrap_or(u64::MAX >> 10) << 10,
+        memory: processes::machine_memory_bytes(),
     };
     let place = args.shim.clone().map_or(ExecTarget::Here, ExecTarget::Shim);
     Ok(Machine {

@@ -22,11 +22,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
+use processes::own_program;
 use queue::ask::Ask;
 use queue::pipeline::{Kind, Pipeline, Scope};
 use queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, State, ask};
 use serde_json::{Value, json};
-use supervision::own_program;
 use tokio::time::sleep;
 use tracing::info;
 

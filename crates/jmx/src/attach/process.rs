@@ -189,11 +189,9 @@ fn read(pid: i32, name: &str, bytes_max: u64) -> Result<Vec<u8>, AttachError> {
 
 /// All processes but ours.
 fn pids() -> impl Iterator<Item = i32> {
-    let own = getpid().as_raw_nonzero().get();
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter(move |pid| *pid != own)
+    let own = getpid();
+    let others = processes::pids().filter(move |pid| *pid != own);
+    others.map(Pid::as_raw_pid)
 }
 
 fn command_line(pid: i32) -> Option<String> {

@@ -11,7 +11,7 @@ use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
 
 use crate::output::Tee;
-use crate::processes;
+use crate::process_tree;
 use crate::program::Program;
 use crate::signal::{self, Signal};
 
@@ -92,7 +92,7 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
 /// Chooses a process that has a handler for the signal. A shell is never chosen: it has no stacks to print,
 /// and bash with a trap for `EXIT` has handlers that end the script.
 fn receiver(program: &Program, first: Pid, signal: Signal) -> Option<Pid> {
-    if !processes::are_visible() {
+    if !process_tree::are_visible() {
         return Some(first);
     }
     let mut candidates = program.processes();

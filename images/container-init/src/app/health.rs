@@ -13,7 +13,7 @@ use super::state::State;
 use super::work::Work;
 use crate::config::Args;
 use crate::probe::{Caller, Probe};
-use crate::processes::Process;
+use crate::process_tree::Process;
 
 /// Failures of `--live` in a row after which `/livez` fails. One slow answer must not restart a container.
 const LIVE_FAILURES_MAX: u32 = 3;

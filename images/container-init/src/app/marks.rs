@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use crate::processes::Process;
+use crate::process_tree::Process;
 use crate::program::Program;
 
 /// A fact about a running program.
@@ -41,12 +41,10 @@ impl Marks {
     /// The marks of the program that runs at this moment.
     pub(super) fn of(program: &Program, save_dir: Option<&Path>) -> Self {
         let pid = program.pid().filter(|_| program.is_foreign());
-        let Some(Process {
-            pid, start_ticks, ..
-        }) = pid.and_then(Process::read)
-        else {
+        let Some(Process { pid, stat }) = pid.and_then(Process::read) else {
             return Self::default();
         };
+        let start_ticks = stat.start_ticks;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let name = format!("container-init-{}-{pid}-{start_ticks}", boot.trim());
 

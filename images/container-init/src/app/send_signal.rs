@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use rustix::process::kill_process;
 use serde_json::{Value, json};
 
-use crate::processes::Process;
+use crate::process_tree::Process;
 use crate::program::Program;
 use crate::signal::{self, Signal};
 

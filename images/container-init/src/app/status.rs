@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use management::facts::{Facts, Level, rough_duration};
 use management::{lock, secret};
+use processes::oom_kills;
 use rustix::process::Pid;
 
-use crate::metrics::container::oom_kills;
 use crate::program::Program;
 
 /// The exit code of a program that was killed with SIGKILL.

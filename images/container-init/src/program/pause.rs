@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 use super::{Program, SEARCHES_MAX};
-use crate::processes::{self, Process};
+use crate::process_tree::{self, Process};
 
 /// The state of a pause.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Program {
     fn pausable_processes(&self) -> Result<Vec<Process>, String> {
         let mut processes = self.processes();
         let is_listed = |pid| processes.iter().any(|process| process.pid == pid);
-        if !processes::are_visible() || !self.pid().is_none_or(is_listed) {
+        if !process_tree::are_visible() || !self.pid().is_none_or(is_listed) {
             return Err(
                 "the processes of the program cannot be read from /proc; check that /proc is mounted, and the limit of \
                  open files"

@@ -7,7 +7,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open, test_kill_process};
 
-use crate::processes::Process;
+use crate::process_tree::Process;
 
 /// A process that is not a child of this one.
 pub(super) enum Foreign {
@@ -30,7 +30,7 @@ impl Foreign {
             Err(error) if open(getpid()).is_ok() => error,
             Err(_) if is_gone(pid) => Errno::SRCH,
             Err(_) => {
-                let start_ticks = Process::read(pid).map(|process| process.start_ticks);
+                let start_ticks = Process::read(pid).map(|process| process.stat.start_ticks);
                 return Ok(Self::LookedUp { pid, start_ticks });
             }
         };
@@ -54,7 +54,7 @@ impl Foreign {
             }
             Self::LookedUp { pid, start_ticks } => match Process::read(*pid).zip(*start_ticks) {
                 Some((process, start_ticks)) => {
-                    process.is_zombie() || process.start_ticks != start_ticks
+                    process.is_zombie() || process.stat.start_ticks != start_ticks
                 }
                 None => is_gone(*pid),
             },

@@ -10,7 +10,7 @@ use super::{KILL_TIME, OWN_FAILURE, Phase, Supervisor};
 use crate::config::Target;
 use crate::config::values::StopStep;
 use crate::signal::{self, Signal};
-use crate::{processes, warn};
+use crate::{process_tree, warn};
 
 /// A stop that is under way.
 pub(super) struct Stop {
@@ -164,7 +164,7 @@ impl Supervisor {
             if self
                 .program
                 .pid()
-                .and_then(processes::Process::read)
+                .and_then(process_tree::Process::read)
                 .is_some_and(|it| it.is_stopped())
             {
                 self.send(Signal::CONT);
@@ -183,7 +183,7 @@ impl Supervisor {
     /// Sends SIGTERM to all processes that are left after the end of the first one, whose id was `group`. Returns
     /// whether any were seen.
     pub(super) fn ask_leftovers_to_end(&self, group: Pid) -> bool {
-        if !processes::are_visible() {
+        if !process_tree::are_visible() {
             signal_blindly(Some(group), by_number::Signal::SIGTERM);
             return false;
         }
@@ -198,7 +198,7 @@ impl Supervisor {
             // SIGINT and SIGQUIT, and so have not noticed the first one.
             let sent_signal = self
                 .group_stop_signal
-                .filter(|_| process.group == Some(group));
+                .filter(|_| process.stat.group == Some(group));
             if sent_signal.is_none_or(|signal| process.ignores(signal)) {
                 process.signal(Signal::TERM);
             }
@@ -211,13 +211,13 @@ impl Supervisor {
 
     pub(super) fn has_no_leftovers(&self) -> bool {
         // An orphan that has just ended is reaped in the next turn, so it counts too.
-        processes::are_visible() && self.program.processes().is_empty()
+        process_tree::are_visible() && self.program.processes().is_empty()
     }
 
     /// Kills all processes of the program, also those that are started in the meantime.
     pub(super) fn kill_all(&self) {
         self.send(Signal::KILL);
-        if !processes::are_visible() {
+        if !process_tree::are_visible() {
             signal_blindly(self.program.pid(), by_number::Signal::SIGKILL);
             return;
         }

@@ -12,9 +12,10 @@ use management::{
 use super::{Args, Flags, TTL_MAX, TTL_MIN, files, in_units, values};
 
 /// The flags of the image that have an effect on `exec`.
-const IMAGE_FLAGS: [&str; 8] = [
+const IMAGE_FLAGS: [&str; 9] = [
     "config",
     "election",
+    "exit-on-network-loss",
     "http",
     "http-token-file",
     "id",

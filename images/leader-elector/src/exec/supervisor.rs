@@ -13,13 +13,13 @@ use nix::sys::signal::{SigSet, Signal as NixSignal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{self, getpgid, getpgrp};
 use process_wrap::std::{CommandWrap, ResetSigmask};
+use processes::descendants;
 use raft_leases::Boottime;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
 };
 use rustix_libc_wrappers::process::SignalExt;
-use supervision::descendants;
 
 use super::channel::{self, Order, Received, Report};
 use super::deadlines::Deadlines;

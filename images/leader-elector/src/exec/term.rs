@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use management::{LoggedReasons, duration};
+use processes::{descendants, own_program};
 use raft_leases::Boottime;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
-use supervision::{descendants, own_program};
 use tokio::io::Interest;
 use tokio::net::UnixDatagram;
 use tokio::sync::watch;
@@ -22,6 +22,7 @@ use tracing::{info, warn};
 
 use super::channel::{self, Order, Received, Report};
 use super::deadlines::Deadlines;
+use super::network::NetworkWatch;
 use super::program::{KILLED, StartFailure};
 use super::sidecar::{Lease, RequestError, Sidecar};
 use super::signals::{Event, PassedSignal, Signals};
@@ -41,7 +42,7 @@ pub(super) enum Outcome {
     /// The command has ended with this exit code, by itself or after a request to stop.
     Ended(u8),
     NotStarted(StartFailure),
-    /// The command was ended, because its lease was lost or its supervisor failed.
+    /// The command was ended, because its lease or the network was lost, or its supervisor failed.
     Lost,
 }
 
@@ -118,6 +119,7 @@ impl Term {
         sidecar: &Sidecar<'_>,
         lease: &Lease,
         signals: &mut Signals,
+        network: &mut NetworkWatch,
     ) -> Result<Outcome> {
         let mut lease_ends = lease.watch_end();
         let mut renewals = pin!(renew_until_lost(sidecar, lease));
@@ -140,6 +142,7 @@ impl Term {
                     }
                 }
                 () = &mut renewals, if is_running => self.stop("the sidecar has ended the lease"),
+                () = network.lost(), if is_running => self.stop("the network is lost"),
                 _ = lease_ends.changed() => self.extend(&lease_ends, lease.ttl),
             }
         }

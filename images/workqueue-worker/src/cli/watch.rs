@@ -172,9 +172,9 @@ fn complete_files(found: &[FoundFile], files: &mut BTreeMap<PathBuf, Seen>) -> V
 /// All files that processes of this user have open for writing. A copy over a slow network can pause for
 /// longer than [`UNCHANGED_MIN`].
 fn files_open_for_writing() -> BTreeSet<PathBuf> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut files = BTreeSet::new();
-    for process in processes.map(|process| process.path()) {
+    for pid in processes::pids() {
+        let process = PathBuf::from(format!("/proc/{pid}"));
         let descriptors = fs::read_dir(process.join("fd"));
         for descriptor in descriptors.into_iter().flatten().flatten() {
             let info = process.join("fdinfo").join(descriptor.file_name());

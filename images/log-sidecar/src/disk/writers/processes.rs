@@ -76,12 +76,10 @@ impl Processes {
         // With the mount option `hidepid`, process 1 and those of other users are missing.
         let first_namespace = fs::read_link("/proc/1/ns/pid");
         self.is_complete = first_namespace.is_ok_and(|link| link == Path::new(HOST_NAMESPACE));
-        for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-            let process_id: Option<u32> = entry.file_name().to_str().and_then(|id| id.parse().ok());
-            if process_id.is_some_and(|id| id != std::process::id()) {
-                let result = self.add_process(&entry.path());
-                self.is_complete &= result.err().is_none_or(|error| has_vanished(&error));
-            }
+        let own = rustix::process::getpid();
+        for pid in processes::pids().filter(|pid| *pid != own) {
+            let result = self.add_process(Path::new(&format!("/proc/{pid}")));
+            self.is_complete &= result.err().is_none_or(|error| has_vanished(&error));
         }
 
         let lifetime = LIFETIME_MIN.max(cpu_time().saturating_sub(started) * LIFETIME_FACTOR);

@@ -4,7 +4,6 @@
 //! For each command, it gets a pipe for its [`Notice`]s. This pipe closes when the command or the supervisor has
 //! ended, so no optional call of the kernel is needed to wait.
 
-use std::fs;
 use std::io::{self, PipeReader, Read};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -14,10 +13,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use management::lock;
+use processes::{descendants, oom_kills, own_program};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
-use supervision::{descendants, own_program};
 
 use super::memory::{self, MeasuredItem};
 use super::supervisor::{self, Notice};
@@ -61,7 +60,7 @@ impl Local {
         let (notices, notice_writer) = io::pipe().map_err(start_error)?;
         let [stdin, stdout, stderr] = stdio.each_ref().map(AsFd::as_fd);
         let files = [stdin, stdout, stderr, notice_writer.as_fd()];
-        let oom_kills = oom_kills();
+        let oom_kills = oom_kills().unwrap_or(0);
         let supervisor = SupervisorProcess::give(spawn, &files).map_err(start_error)?;
 
         let item = MeasuredItem::of(spawn);
@@ -137,7 +136,7 @@ impl Local {
 
     fn ended_with(&self, code: u8) -> Ended {
         match code {
-            supervisor::KILLED if oom_kills() > self.oom_kills => Ended::OutOfMemory,
+            supervisor::KILLED if oom_kills().unwrap_or(0) > self.oom_kills => Ended::OutOfMemory,
             code => Ended::Exit(code),
         }
     }
@@ -223,20 +222,4 @@ pub(crate) fn end_idle_supervisors() {
 fn start_error(error: io::Error) -> io::Error {
     let reason = format!("the worker's supervisor process cannot be started: {error}");
     NotStarted(reason).into()
-}
-
-/// Number of processes in this container that the kernel has killed because the memory was full.
-fn oom_kills() -> u64 {
-    const FILES: [&str; 2] = [
-        "/sys/fs/cgroup/memory.events",
-        "/sys/fs/cgroup/memory/memory.oom_control",
-    ];
-    let text = FILES
-        .iter()
-        .find_map(|path| fs::read_to_string(path).ok())
-        .unwrap_or_default();
-    let count = text.lines().find_map(|line| line.strip_prefix("oom_kill "));
-    count
-        .and_then(|count| count.parse().ok())
-        .unwrap_or_default()
 }

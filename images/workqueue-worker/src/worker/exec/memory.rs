@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use management::lock;
+use processes::Stat;
+use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
 
 use super::Spawn;
@@ -111,17 +113,7 @@ fn wait_for_commands() -> BTreeMap<u32, MeasuredItem> {
 
 /// Reads the memory of all processes that this one can see.
 fn read_processes() -> Vec<ProcessMemory> {
-    let mut processes = Vec::new();
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        let Some(id) = name.to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        // The process may have ended just now.
-        let stat = fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
-        processes.extend(ProcessMemory::read(id, &stat));
-    }
-    processes
+    processes::pids().filter_map(ProcessMemory::read).collect()
 }
 
 // === impl MeasuredItem ===
@@ -208,15 +200,13 @@ impl MemoryNote {
 // === impl ProcessMemory ===
 
 impl ProcessMemory {
-    /// Reads a line of `/proc/ID/stat`.
-    fn read(id: u32, stat: &str) -> Option<Self> {
-        // The name of the program stands in parentheses, and may have any characters.
-        let (_, after_name) = stat.rsplit_once(')')?;
-        let fields: Vec<&str> = after_name.split_whitespace().collect();
+    /// Returns `None` if the process has ended just now.
+    fn read(pid: Pid) -> Option<Self> {
+        let stat = Stat::of(pid)?;
         Some(Self {
-            id,
-            parent: fields.get(1)?.parse().ok()?,
-            pages: fields.get(21)?.parse().ok()?,
+            id: pid.as_raw_pid().cast_unsigned(),
+            parent: Pid::as_raw(stat.parent).cast_unsigned(),
+            pages: stat.resident_pages,
         })
     }
 }
@@ -253,12 +243,5 @@ mod tests {
         assert!(MemoryNote::read(folder.path()).is_suspect("small"));
         note.write(folder.path()).unwrap();
         assert_eq!(MemoryNote::read(folder.path()), note);
-    }
-
-    #[test]
-    fn a_program_name_with_parentheses_does_not_shift_the_fields_of_stat() {
-        let stat = "7 (a) R 5 (b) S 3 7 7 0 -1 4194304 102 0 0 0 0 0 0 0 20 0 1 0 34 31 356 18";
-        let process = ProcessMemory::read(7, stat).unwrap();
-        assert_eq!((process.parent, process.pages), (3, 356));
     }
 }

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
+use processes::descendants::{PEEK, has_children, kill_and_reap};
 use queue::Usage;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
@@ -32,7 +33,6 @@ use rustix::process::{
 };
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::SIGCHLD;
-use supervision::descendants::{PEEK, has_children, kill_and_reap};
 use wait4::{ResUse, Wait4};
 
 use super::record::{Exit, ExitReport};

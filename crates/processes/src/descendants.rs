@@ -10,6 +10,8 @@ use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, waitid, waitpid,
 };
 
+use crate::{Stat, pids};
+
 /// Options of `waitid` that look for an ended child, but neither wait for it nor reap it.
 pub const PEEK: WaitIdOptions = WaitIdOptions::EXITED
     .union(WaitIdOptions::NOHANG)
@@ -64,36 +66,10 @@ pub fn children() -> Vec<Pid> {
 
 fn children_by_parent() -> HashMap<Pid, Vec<Pid>> {
     let mut children_by_parent: HashMap<Pid, Vec<Pid>> = HashMap::new();
-    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-        if let Some(pid) = entry.file_name().to_str().and_then(parse_pid)
-            && let Ok(stat) = std::fs::read(entry.path().join("stat"))
-            && let Some(parent) = parent_in(&stat)
-        {
+    for pid in pids() {
+        if let Some(parent) = Stat::of(pid).and_then(|stat| stat.parent) {
             children_by_parent.entry(parent).or_default().push(pid);
         }
     }
     children_by_parent
-}
-
-/// Reads the parent from the content of `/proc/PID/stat`.
-fn parent_in(stat: &[u8]) -> Option<Pid> {
-    // The name of the program stands in parentheses, and may have any bytes.
-    let stat = String::from_utf8_lossy(stat);
-    let (_, fields) = stat.rsplit_once(')')?;
-    parse_pid(fields.split_whitespace().nth(1)?)
-}
-
-fn parse_pid(text: &str) -> Option<Pid> {
-    Pid::from_raw(text.parse().ok()?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_parent_is_found_whatever_the_name_of_the_program_is() {
-        assert_eq!(parent_in(b"7 (a) S 1 \xff) S 42 7 7"), Pid::from_raw(42));
-        assert_eq!(parent_in(b"1 (init) S 0 1 1"), None);
-    }
 }

@@ -25,12 +25,13 @@ pub fn command(image: &str) -> Command {
 /// # Errors
 /// The program cannot be copied or started.
 pub fn install(image: &str, folder: &Path) -> Result<PathBuf> {
-    fs::create_dir_all(folder)
-        .with_context(|| format!("creating the folder {} failed", folder.display()))?;
     let target = folder.join(image);
-    let part = folder.join(format!(".{image}.{}", std::process::id()));
-    replace(&path(image), &part, &target)
-        .with_context(|| format!("copying this program to {} failed", target.display()))?;
+    replace(&path(image), folder, &target).with_context(|| {
+        format!(
+            "writing {} failed; the folder must be writable for this user",
+            target.display()
+        )
+    })?;
 
     let trial = Command::new(&target).arg("--version").output();
     let trial = trial.with_context(|| {
@@ -49,10 +50,18 @@ pub fn install(image: &str, folder: &Path) -> Result<PathBuf> {
     Ok(target)
 }
 
-/// Copies a program to `part`, and renames the complete copy to `target`.
-fn replace(program: &Path, part: &Path, target: &Path) -> std::io::Result<()> {
-    fs::copy(program, part)?;
-    fs::set_permissions(part, fs::Permissions::from_mode(0o555))?;
+/// Copies a program into a folder, and renames the complete copy to `target`.
+fn replace(program: &Path, folder: &Path, target: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(folder)?;
+    // Several containers may install into one volume at the same time, and all may be PID 1.
+    let lock = fs::File::open(folder)?;
+    let _ = lock.lock();
+
+    // An interrupted run may have left a copy that is not writable.
+    let part = target.with_extension("part");
+    let _ = fs::remove_file(&part);
+    fs::copy(program, &part)?;
+    fs::set_permissions(&part, fs::Permissions::from_mode(0o755))?;
     fs::rename(part, target)
 }
 
@@ -68,4 +77,26 @@ fn path(image: &str) -> PathBuf {
 fn name(image: &str) -> PathBuf {
     let name = std::env::args_os().next();
     name.unwrap_or_else(|| image.into()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn several_installs_with_the_same_pid_can_share_a_folder() {
+        let root = tempfile::tempdir().unwrap();
+        let program = root.path().join("program");
+        fs::write(&program, vec![7; 1 << 20]).unwrap();
+        let folder = root.path().join("tools");
+        let target = folder.join("image");
+
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| replace(&program, &folder, &target).unwrap());
+            }
+        });
+        assert!(fs::read(&target).unwrap() == fs::read(&program).unwrap());
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+    }
 }

@@ -1,0 +1,20 @@
+//! Reads what Linux reports about processes and their cgroups, and helps an image to supervise commands.
+//!
+//! - [`pids`] lists the processes in `/proc`, and [`Stat`] describes one process or thread.
+//! - [`Cgroup`] reads the limits and counters of this process's cgroup, and [`memory_bytes`] its memory limit.
+//! - [`own_program`] copies the image's binary into another container, and starts it again as a supervisor.
+//! - [`descendants`] finds and ends all processes that a command has started.
+
+#![forbid(unsafe_code)]
+
+mod cgroup;
+pub mod descendants;
+mod list;
+mod memory;
+pub mod own_program;
+mod stat;
+
+pub use cgroup::Cgroup;
+pub use list::{is_own_namespace, pids};
+pub use memory::{machine_memory_bytes, memory_bytes, oom_kills};
+pub use stat::Stat;
