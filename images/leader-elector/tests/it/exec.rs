@@ -1,6 +1,7 @@
 //! `leader-elector exec` and `install` with one real sidecar.
 
 mod faults;
+mod network;
 
 use std::net::SocketAddr;
 use std::path::Path;
