@@ -3,6 +3,7 @@
 //! Each recipe has a module. All numbers that a demo prints are read from the running containers.
 
 mod container_init;
+mod document_search;
 mod leader_election;
 mod log_saver;
 mod metrics;
@@ -22,52 +23,65 @@ use crate::{dist, images, setup, stand_ins};
 /// The demo of a recipe.
 struct Demo {
     recipe: &'static str,
-    /// The image that the recipe shows.
-    image: &'static str,
+    /// The images that the recipe shows.
+    images: &'static [&'static str],
     run: fn(&Args) -> Result<()>,
 }
 
 /// All demos, in the order in which they run.
-const DEMOS: [Demo; 8] = [
+const DEMOS: [Demo; 9] = [
     Demo {
         recipe: "sharded-cache",
-        image: "ambassador-proxy",
+        images: &["ambassador-proxy"],
         run: sharded_cache::run,
     },
     Demo {
         recipe: "leader-election",
-        image: "leader-elector",
+        images: &["leader-elector"],
         run: leader_election::run,
     },
     Demo {
         recipe: "metrics",
-        image: "metrics-adapter",
+        images: &["metrics-adapter"],
         run: metrics::run,
     },
     Demo {
         recipe: "log-saver",
-        image: "log-sidecar",
+        images: &["log-sidecar"],
         run: log_saver::run,
     },
     Demo {
         recipe: "workqueue",
-        image: "workqueue-worker",
+        images: &["workqueue-worker"],
         run: workqueue::run,
     },
     Demo {
         recipe: "workqueue-redis",
-        image: "workqueue-worker",
+        images: &["workqueue-worker"],
         run: workqueue_redis::run,
     },
     Demo {
         recipe: "scatter-gather",
-        image: "scatter-gather",
+        images: &["scatter-gather"],
         run: scatter_gather::run,
     },
     Demo {
         recipe: "container-init",
-        image: "container-init",
+        images: &["container-init"],
         run: container_init::run,
+    },
+    Demo {
+        recipe: "document-search",
+        images: &[
+            "ambassador-proxy",
+            "container-init",
+            "leader-elector",
+            "log-sidecar",
+            "metrics-adapter",
+            "scatter-gather",
+            "workqueue-worker",
+        ],
+        run: document_search::run,
     },
 ];
 
@@ -86,7 +100,8 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<()> {
     let demos = chosen(args.recipe.as_deref())?;
     // The images are built together, because they share most of their dependencies.
-    let mut images: Vec<String> = demos.iter().map(|demo| demo.image.to_owned()).collect();
+    let shown = demos.iter().flat_map(|demo| demo.images);
+    let mut images: Vec<String> = shown.map(ToString::to_string).collect();
     // The service `pod` of the recipes is container-init.
     images.push("container-init".to_owned());
     images.sort();

@@ -7,6 +7,7 @@ mod answer;
 pub mod compose;
 pub mod container_init;
 pub mod docker;
+pub mod document_search;
 pub mod first_example;
 pub mod fleet;
 pub mod guide;

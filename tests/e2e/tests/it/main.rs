@@ -7,6 +7,7 @@
 mod applications;
 mod container_init;
 mod copies;
+mod document_search;
 mod empty_engine;
 mod guide;
 mod images;

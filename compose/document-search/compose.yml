@@ -1,0 +1,135 @@
+# A document search that uses all seven images. README.md explains it.
+
+x-program: &program
+  image: ${PYTHON_IMAGE:-python:3.12-slim}
+  entrypoint: [/tools/container-init, "--ready=tcp://127.0.0.1:8000", --]
+  healthcheck: {test: [CMD, /tools/container-init, healthcheck, ready], interval: 10s, start_period: 2m}
+  depends_on: {install-init: &installed {condition: service_completed_successfully}}
+  restart: unless-stopped
+  stop_grace_period: 30s
+  user: "65532:65532"
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  mem_limit: 128m
+  cpus: 1.0
+  pids_limit: 128
+
+x-queue: &queue
+  extends: {file: ../sidecars/workqueue-worker.yml, service: workqueue-worker}
+  network_mode: !reset null
+  environment: &queue-settings
+    WORKQUEUE_WORKER_URL: http://queue:8650
+    WORKQUEUE_WORKER_TOKEN_FILE: /etc/workqueue-worker/tokens
+
+x-elector: &elector
+  extends: {file: ../sidecars/leader-elector.yml, service: leader-elector}
+  environment:
+    LEADER_ELECTOR_PEERS: report-0=pod-0:4041,report-1=pod-1:4041,witness=witness:4041
+    LEADER_ELECTOR_PEER_SECRET_FILE: /config/peer-secret
+    LEADER_ELECTOR_TTL: 10s
+
+services:
+  # These three copy their binaries into the volume `tools`, and exit.
+  install-init:
+    extends: {file: ../sidecars/container-init.yml, service: container-init}
+    volumes: ["tools:/opt/container-init"]
+  install-worker:
+    extends: {file: ../sidecars/workqueue-install.yml, service: workqueue-install}
+    volumes: ["tools:/tools"]
+  install-elector:
+    extends: {file: ../sidecars/leader-elector-install.yml, service: leader-elector-install}
+    volumes: ["tools:/tools"]
+
+  # The web server finds its sidecars on localhost.
+  pod:
+    extends: &pod {file: ../sidecars/pod.yml, service: pod}
+    ports: ["127.0.0.1::8000", "127.0.0.1::9102"]
+  web:
+    <<: *program
+    command: [python3, /app/web.py]
+    network_mode: service:pod
+    environment: {CONTAINER_INIT_EXIT_ON_NETWORK_LOSS: "true"}
+    volumes: ["tools:/tools:ro", "./app:/app:ro", "data:/data", "logs:/logs"]
+    depends_on: {install-init: *installed, search: &started {condition: service_started}, proxy: *started, metrics: *started, logs: *started}
+  search:
+    extends: {file: ../sidecars/scatter-gather.yml, service: scatter-gather}
+    volumes: ["./config:/etc/scatter-gather:ro"]
+  proxy:
+    extends: {file: ../sidecars/ambassador-proxy.yml, service: ambassador-proxy}
+    volumes: ["./config:/etc/ambassador-proxy:ro"]
+  metrics:
+    extends: {file: ../sidecars/metrics-adapter.yml, service: metrics-adapter}
+  logs:
+    extends: {file: ../sidecars/log-sidecar.yml, service: log-sidecar}
+    volumes: ["./config:/etc/log-sidecar:ro", "logs:/logs:ro", "archive:/var/lib/log-sidecar"]
+
+  # Every user can write to a new volume at /var/tmp.
+  shard-0: &shard
+    <<: *program
+    command: [python3, /app/shard.py, /var/tmp/index.db]
+    volumes: ["tools:/tools:ro", "./app:/app:ro", "shard-0:/var/tmp"]
+  shard-1:
+    <<: *shard
+    volumes: ["tools:/tools:ro", "./app:/app:ro", "shard-1:/var/tmp"]
+  cache-0: &cache
+    <<: *program
+    image: ${MEMCACHED_IMAGE:-memcached:1.6}
+    command: [memcached, --port=8000, --memory-limit=32]
+    volumes: ["tools:/tools:ro"]
+  cache-1: *cache
+
+  # `uploads` submits each new file to the queue, and the worker indexes it. These services need no pod.
+  queue:
+    <<: *queue
+    command: [serve, --listen=0.0.0.0:8650]
+    volumes: ["./config:/etc/workqueue-worker:ro", "queue:/workqueue"]
+  uploads:
+    <<: *queue
+    command: [submit, --watch, --include=*.json, /workqueue/uploads]
+    healthcheck: {disable: true}
+    # The new volume `data` gets its owner from this directory of the image.
+    volumes: ["./config:/etc/workqueue-worker:ro", "data:/workqueue:ro"]
+    depends_on: {queue: *started, web: {condition: service_healthy}}
+  worker:
+    <<: *program
+    entrypoint: [/tools/workqueue-worker, work, --state=/tmp/worker, --jobs=2]
+    healthcheck: {test: [CMD, /tools/workqueue-worker, healthcheck], interval: 10s, start_period: 2m}
+    environment: *queue-settings
+    tmpfs: [/tmp]
+    volumes: ["tools:/tools:ro", "./app:/app:ro", "./config:/etc/workqueue-worker:ro"]
+    depends_on: {install-worker: *installed, queue: *started}
+
+  # One of two replicas runs the periodic job. The witness has the third vote.
+  pod-0: {extends: *pod}
+  elector-0:
+    <<: *elector
+    command: [--id=report-0]
+    network_mode: service:pod-0
+    volumes: ["./config:/config:ro", "elector-0:/var/lib/leader-elector"]
+  report-0: &report
+    <<: *program
+    entrypoint: [/tools/leader-elector, exec, --]
+    command: [python3, /app/report.py]
+    healthcheck: {disable: true}
+    environment: {LEADER_ELECTOR_EXIT_ON_NETWORK_LOSS: "true"}
+    volumes: ["tools:/tools:ro", "./app:/app:ro", "data:/data", "logs:/logs"]
+    network_mode: service:pod-0
+    depends_on: {install-elector: *installed, elector-0: *started}
+  pod-1: {extends: *pod}
+  elector-1:
+    <<: *elector
+    command: [--id=report-1]
+    network_mode: service:pod-1
+    volumes: ["./config:/config:ro", "elector-1:/var/lib/leader-elector"]
+  report-1:
+    <<: *report
+    network_mode: service:pod-1
+    depends_on: {install-elector: *installed, elector-1: *started}
+  witness:
+    <<: *elector
+    command: [--id=witness, --witness]
+    network_mode: !reset null
+    volumes: ["./config:/config:ro", "witness:/var/lib/leader-elector"]
+
+volumes: {tools: {}, data: {}, logs: {}, archive: {}, queue: {}, shard-0: {}, shard-1: {}, elector-0: {}, elector-1: {}, witness: {}}
