@@ -30,6 +30,8 @@ x-worker: &worker
   cpus: 0.5
   depends_on:
     install: {condition: service_completed_successfully}
+    # A worker stops before the queue, so it can deliver its last results.
+    workqueue-worker: {condition: service_started}
   healthcheck:
     test: ["CMD", "/tools/workqueue-worker", "healthcheck"]
     interval: 5s

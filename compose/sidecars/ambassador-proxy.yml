@@ -1,10 +1,5 @@
-# ambassador-proxy in the network of the service `pod`. docs/compose.md says more.
-#
-#   cache:
-#     extends: {file: patterns/compose/sidecars/ambassador-proxy.yml, service: ambassador-proxy}
-#     volumes: ["./proxy:/etc/ambassador-proxy:ro"]
-#
-# The folder has the file nutcracker.yml.
+# ambassador-proxy in the network of the service `pod`. Mount the folder with nutcracker.yml at /etc/ambassador-proxy.
+# images/ambassador-proxy/README.md has the lines to copy, and docs/compose.md says more.
 services:
   ambassador-proxy:
     image: ${AMBASSADOR_PROXY_IMAGE:-ambassador-proxy:0.1.0}

@@ -1,12 +1,5 @@
-# Copies container-init into a volume and ends, so that any image can start its program with it. docs/compose.md says more.
-#
-#   init:
-#     extends: {file: patterns/compose/sidecars/container-init.yml, service: container-init}
-#     volumes: ["init:/opt/container-init"]
-#   app:
-#     entrypoint: ["/init/container-init", "--ready", "tcp://127.0.0.1:8000", "--"]
-#     volumes: ["init:/init:ro"]
-#     depends_on: {init: {condition: service_completed_successfully}}
+# Copies container-init into a volume and ends, so that any image can start its program with it.
+# images/container-init/README.md has the lines to copy, and docs/compose.md says more.
 services:
   container-init:
     image: ${CONTAINER_INIT_IMAGE:-container-init:0.1.0}

@@ -1,11 +1,5 @@
-# leader-elector in the network of the service `pod`, where the application asks localhost:4040. docs/compose.md says more.
-#
-#   elector:
-#     extends: {file: patterns/compose/sidecars/leader-elector.yml, service: leader-elector}
-#     command: ["--id", "a", "--backend", "etcd", "--etcd-endpoints", "http://etcd:2379"]
-#
-# Each instance needs an --id of its own.
-# leader-elector-install.yml shows how a program such as cron runs only in the instance that leads.
+# leader-elector in the network of the service `pod`, at localhost:4040. Each instance needs an --id of its own.
+# images/leader-elector/README.md has the lines to copy, and docs/compose.md says more.
 services:
   leader-elector:
     image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}

@@ -1,10 +1,5 @@
-# log-sidecar in the network of the service `pod`. docs/compose.md says more.
-#
-#   logs:
-#     extends: {file: patterns/compose/sidecars/log-sidecar.yml, service: log-sidecar}
-#     volumes: ["logs:/logs:ro", "./log-sidecar:/etc/log-sidecar:ro"]
-#
-# The folder has the file log-sidecar.yml. For logs that only a group may read, name that group in `group_add`.
+# log-sidecar in the network of the service `pod`. Mount the folder with log-sidecar.yml at /etc/log-sidecar.
+# images/log-sidecar/README.md has the lines to copy, and docs/compose.md says more.
 services:
   log-sidecar:
     image: ${LOG_SIDECAR_IMAGE:-log-sidecar:0.1.0}

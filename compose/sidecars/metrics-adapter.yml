@@ -1,9 +1,6 @@
-# metrics-adapter in the network of the service `pod`. docs/compose.md says more.
-#
-#   metrics:
-#     extends: {file: patterns/compose/sidecars/metrics-adapter.yml, service: metrics-adapter}
-#
-# The adapter receives statsd at localhost:8125 and localhost:9125, and Prometheus reads port 9102 of the pod.
+# metrics-adapter in the network of the service `pod`. It receives statsd at localhost:8125 and localhost:9125, and
+# Prometheus reads port 9102 of the pod.
+# images/metrics-adapter/README.md has the lines to copy, and docs/compose.md says more.
 services:
   metrics-adapter:
     image: ${METRICS_ADAPTER_IMAGE:-metrics-adapter:0.1.0}

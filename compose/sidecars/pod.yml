@@ -1,10 +1,5 @@
-# Holds the network that an application and its sidecars share, as a pod does in Kubernetes. docs/compose.md says more.
-#
-#   pod:
-#     extends: {file: patterns/compose/sidecars/pod.yml, service: pod}
-#     ports: ["8000:8000"]
-#
-# Publish the ports of all containers here. Other services reach them under the name of this service.
+# Holds the network that an application and its sidecars share, as a pod does in Kubernetes. Publish the ports of all
+# containers here. Other services reach them under the name of this service. docs/compose.md has the lines to copy.
 services:
   pod:
     image: ${CONTAINER_INIT_IMAGE:-container-init:0.1.0}

@@ -1,10 +1,6 @@
-# scatter-gather in the network of the service `pod`, where it answers on port 8080. docs/compose.md says more.
-#
-#   search:
-#     extends: {file: patterns/compose/sidecars/scatter-gather.yml, service: scatter-gather}
-#     volumes: ["./search:/etc/scatter-gather:ro"]
-#
-# The folder has the file routes.yml.
+# scatter-gather in the network of the service `pod`, on port 8080. Mount the folder with routes.yml at
+# /etc/scatter-gather.
+# images/scatter-gather/README.md has the lines to copy, and docs/compose.md says more.
 services:
   scatter-gather:
     image: ${SCATTER_GATHER_IMAGE:-scatter-gather:0.1.0}

@@ -1,10 +1,6 @@
-# The queue of workqueue-worker in the network of the service `pod`, at localhost:8650. docs/compose.md says more.
-#
-#   queue:
-#     extends: {file: patterns/compose/sidecars/workqueue-worker.yml, service: workqueue-worker}
-#     volumes: ["queue:/workqueue", "./queue:/etc/workqueue-worker:ro"]
-#
-# The folder has the file pipeline.yml. workqueue-install.yml brings the workers into the image with your commands.
+# The queue of workqueue-worker in the network of the service `pod`, at localhost:8650. Mount the folder with
+# pipeline.yml at /etc/workqueue-worker.
+# images/workqueue-worker/README.md has the lines to copy, and docs/compose.md says more.
 services:
   workqueue-worker:
     image: ${WORKQUEUE_WORKER_IMAGE:-workqueue-worker:0.1.0}

@@ -1,5 +1,6 @@
 //! Rules for all recipes: hardening, limits, health checks and versions.
 
+mod blocks;
 mod components;
 mod kustomize;
 mod manifests;
@@ -15,6 +16,13 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The default of `--grace`.
 const GRACE_S: u64 = 25;
 
+/// The recipes, and the application that uses all images.
+fn examples() -> Vec<String> {
+    let mut names = recipes();
+    names.push("document-search/compose".to_owned());
+    names
+}
+
 /// The services of a recipe, each with the settings of the fragment that it extends.
 fn services(recipe: &str) -> BTreeMap<String, Value> {
     let mut services = services_in(&format!("compose/{recipe}.yml"));
@@ -23,6 +31,7 @@ fn services(recipe: &str) -> BTreeMap<String, Value> {
             continue;
         };
         let name = service["extends"]["service"].as_str().expect("a service");
+        let file = file.trim_start_matches("../");
         let fragment = services_in(&format!("compose/{file}"))[name].clone();
         let settings = service.as_object_mut().expect("a map");
         for (key, value) in fragment.as_object().expect("a map") {
@@ -61,7 +70,7 @@ fn assert_tag(image: &str) {
 
 #[test]
 fn compose_services_are_hardened_limited_and_watched() {
-    for recipe in recipes() {
+    for recipe in examples() {
         for (name, service) in services(&recipe) {
             for (key, expected) in [
                 ("read_only", json!(true)),
@@ -101,13 +110,12 @@ fn every_image_has_a_fragment_that_a_recipe_uses() {
 /// An editor replaces a file, and a container that has mounted the single file keeps the old one.
 #[test]
 fn recipes_mount_folders() {
-    for recipe in recipes() {
+    for recipe in examples() {
         for (name, service) in services(&recipe) {
             for volume in service["volumes"].as_array().into_iter().flatten() {
                 let source = volume.as_str().and_then(|it| it.split(':').next());
-                let source = root()
-                    .join("compose")
-                    .join(source.expect("a volume as text"));
+                let file = root().join("compose").join(&recipe);
+                let source = file.with_file_name(source.expect("a volume as text"));
                 assert!(!source.is_file(), "{recipe}: {name} mounts {volume}");
             }
         }
@@ -116,7 +124,7 @@ fn recipes_mount_folders() {
 
 #[test]
 fn recipes_use_no_fixed_port() {
-    for recipe in recipes() {
+    for recipe in examples() {
         for (name, service) in services(&recipe) {
             for port in service["ports"].as_array().into_iter().flatten() {
                 let port = port.as_str().expect("a port as text");
@@ -137,7 +145,7 @@ fn images_are_given_more_time_to_end_than_they_take() {
             .iter()
             .any(|own| image.starts_with(&format!("{own}:")))
     };
-    for recipe in recipes() {
+    for recipe in examples() {
         for (name, service) in services(&recipe) {
             let ends_at_once =
                 ["--idle", "install"].contains(&service["command"][0].as_str().unwrap_or_default());
@@ -148,6 +156,55 @@ fn images_are_given_more_time_to_end_than_they_take() {
                 let given: u64 = given.and_then(|it| it.parse().ok()).unwrap_or(10);
                 assert!(given > GRACE_S, "{recipe}: {name}");
             }
+        }
+    }
+}
+
+#[test]
+fn the_document_search_uses_every_image() {
+    let services = services("document-search/compose");
+    let used: Vec<String> = services.values().map(image).collect();
+    for name in images() {
+        assert!(used.contains(&format!("{name}:{VERSION}")), "{name}");
+    }
+}
+
+#[test]
+fn services_of_recipes_stop_in_order_and_recover_from_a_lost_network() {
+    for recipe in examples() {
+        assert_lifecycle(&recipe, &services(&recipe));
+    }
+}
+
+/// Checks the services that run one of our binaries in another image.
+fn assert_lifecycle(file: &str, services: &BTreeMap<String, Value>) {
+    let is_queue = |name: &str| {
+        let service = services.get(name);
+        service.is_some_and(|it| it["extends"]["service"] == "workqueue-worker")
+    };
+    for (name, service) in services {
+        let program = service["entrypoint"][0].as_str().unwrap_or_default();
+        let Some(binary) = images().into_iter().find(|it| program.ends_with(it)) else {
+            continue;
+        };
+
+        // Compose stops a service before its dependencies. Without the queue, a worker's last results are lost.
+        if service["entrypoint"][1] == "work" {
+            let dependencies = service["depends_on"].as_object().expect("dependencies");
+            assert!(
+                dependencies.keys().any(|it| is_queue(it)),
+                "{file}: {name} does not depend on its queue"
+            );
+        }
+
+        if service["network_mode"].is_string() {
+            let prefix = binary.to_uppercase().replace('-', "_");
+            let variable = &service["environment"][format!("{prefix}_EXIT_ON_NETWORK_LOSS")];
+            let has_flag = service.to_string().contains("--exit-on-network-loss");
+            assert!(
+                (variable == "true" || has_flag) && service["restart"].is_string(),
+                "{file}: {name} stays cut off after a restart of its pod"
+            );
         }
     }
 }

@@ -6,39 +6,17 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::Value;
-
 use super::kustomize::{build, containers, find, has_kubectl};
-use super::services_in;
 use crate::{read, root};
 
 /// The YAML blocks of a page.
-fn blocks(page: &str) -> Vec<String> {
+pub(super) fn blocks(page: &str) -> Vec<String> {
     let mut blocks = Vec::new();
     for rest in read(page).split("```yaml\n").skip(1) {
         let (block, _) = rest.split_once("```").expect("the end of the block");
         blocks.push(block.to_owned());
     }
     blocks
-}
-
-#[test]
-fn the_page_on_compose_extends_services_that_exist() {
-    let mut extended = BTreeSet::new();
-    for block in blocks("docs/compose.md") {
-        let file: Value = serde_saphyr::from_str(&block).expect("YAML");
-        let Some(services) = file["services"].as_object() else {
-            continue;
-        };
-        for extends in services.values().filter_map(|it| it.get("extends")) {
-            let path = extends["file"].as_str().expect("a file");
-            let path = path.strip_prefix("patterns/").expect("the folder patterns");
-            let name = extends["service"].as_str().expect("a service");
-            assert!(services_in(path).contains_key(name), "{extends}");
-            extended.insert(name.to_owned());
-        }
-    }
-    assert!(extended.contains("pod"), "{extended:?}");
 }
 
 #[test]
