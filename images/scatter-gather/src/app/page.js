@@ -137,8 +137,10 @@ function healthOf(shard, slowMs) {
   if (shard.replicas.length === 0) return { level: 'trouble', state: 'has no known address' };
   if (shard.recent_miss) return { level: 'trouble', state: `${shard.recent_miss} in the last minute` };
   if (shard.replicas.some((replica) => replica.rests)) return { level: 'warning', state: 'a replica fails' };
+  if (shard.answers === 0) return { level: 'warning', state: 'no answer yet' };
+  if (!shard.confirmed) return { level: 'warning', state: 'no answer since a failure' };
   if (shard.ms > slowMs) return { level: 'warning', state: 'slow' };
-  return { level: 'ok', state: shard.answers > 0 ? 'answers' : 'no answer yet' };
+  return { level: 'ok', state: 'answers' };
 }
 
 function mostUrgent(rows) {

@@ -23,9 +23,12 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
     );
     for served in root.served_routes().iter() {
         let failing_before = shards.count(Level::Trouble);
+        let doubtful_before = shards.count(Level::Warning);
         add_shards(served, root.now_us(), &mut shards);
         let (level, state) = if shards.count(Level::Trouble) > failing_before {
             (Level::Trouble, "has failing shards")
+        } else if shards.count(Level::Warning) > doubtful_before {
+            (Level::Warning, "has shards with warnings")
         } else {
             (Level::Ok, "has no failing shard")
         };
@@ -46,7 +49,13 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
     }
 
     let all = shards.rows.len();
+    let doubtful = shards.count(Level::Warning);
     match shards.count(Level::Trouble) {
+        0 if doubtful > 0 => facts.add(
+            Level::Warning,
+            "shards",
+            &format!("{doubtful} of {all} with warnings"),
+        ),
         0 => facts.add(Level::Ok, "shards", &all.to_string()),
         failing => facts.add(
             Level::Trouble,
@@ -89,7 +98,9 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
                 format!("{resting} of {} replicas failing", places.len()),
             )
         } else if answers == 0 {
-            (Level::Ok, "no answer yet".to_owned())
+            (Level::Warning, "no answer yet".to_owned())
+        } else if !counters.is_confirmed.load(Relaxed) {
+            (Level::Warning, "no answer since a failure".to_owned())
         } else {
             (Level::Ok, "answers".to_owned())
         };

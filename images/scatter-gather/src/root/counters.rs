@@ -1,7 +1,7 @@
 //! Counts the requests of a route and the answers of its shards, for the metrics and for `/mgmt/v1/shards`.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use gathering::policy::Status;
@@ -47,6 +47,9 @@ pub(crate) struct ShardCounters {
     pub(crate) timeouts: AtomicU64,
     /// Requests for which no replica of this shard gave an answer that can be used.
     pub(crate) failures: AtomicU64,
+    /// Whether the shard has answered the last request that lacked any shard, or a later one. A request ends as soon
+    /// as it is hopeless, so the lack of a recorded failure does not show that a shard works.
+    pub(crate) is_confirmed: AtomicBool,
     last_miss: Mutex<Option<Miss>>,
 }
 
@@ -140,13 +143,20 @@ impl Counters {
     /// Counts the results of the shards of a request.
     pub(super) fn count_shards(&self, records: &[Record]) {
         let mut latencies = Vec::with_capacity(records.len());
+        let has_miss = records.iter().any(|record| MissKind::of(record).is_some());
         for record in records {
+            let has_answered = record.status == Status::Ok;
+            if has_answered || has_miss {
+                self.shards[record.shard]
+                    .is_confirmed
+                    .store(has_answered, Relaxed);
+            }
             self.statuses[record.status as usize].fetch_add(1, Relaxed);
             if record.attempts > 0 && record.status != Status::Skipped {
                 self.leaf_latency
                     .observe(Duration::from_micros(record.took_us));
             }
-            if record.status == Status::Ok {
+            if has_answered {
                 let shard = &self.shards[record.shard];
                 shard.answers.fetch_add(1, Relaxed);
                 shard.took_us.fetch_add(record.took_us, Relaxed);

@@ -173,6 +173,7 @@ impl ServedRoute {
                 "timeouts": counters.timeouts.load(Relaxed),
                 "failures": counters.failures.load(Relaxed),
                 "recent_miss": counters.recent_miss().map(|miss| miss.kind.as_str()),
+                "confirmed": counters.is_confirmed.load(Relaxed),
                 "last": counters.last.load(Relaxed),
                 "excess_ms": counters.excess_us.load(Relaxed) as f64 / 1e3,
                 "replicas": replicas.collect::<Vec<_>>(),
