@@ -4,6 +4,7 @@
 //! 12345678901234567890123 another number. Here a number stays the text that a leaf has written.
 
 use std::cmp::Ordering;
+use std::iter;
 
 use serde_json::value::RawValue;
 
@@ -205,28 +206,45 @@ impl PartialEq for Decimal<'_> {
 
 impl Eq for Decimal<'_> {}
 
+/// The value of a text such as `NaN`, `+Inf` or `-Infinity`, as Prometheus and PostgreSQL send them.
+pub(crate) fn non_finite(text: &str) -> Option<f64> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let is_infinite =
+        unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity");
+    if is_infinite || text.eq_ignore_ascii_case("nan") {
+        return text.parse().ok();
+    }
+    None
+}
+
 /// The exact sum. That of one number is its text.
 ///
 /// # Errors
 /// A number cannot be added, or other programs would take the sum for infinite.
-pub fn sum(numbers: &[Decimal<'_>]) -> Result<String, String> {
-    if let [number] = numbers {
-        return Ok(number.text.to_owned());
-    }
-    if !numbers.iter().all(Decimal::can_be_added) {
-        return Err("a number is too large or too long to be added up".to_owned());
+pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String, String> {
+    let mut numbers = numbers.into_iter().peekable();
+    let Some(first) = numbers.next() else {
+        return Ok("0".to_owned());
+    };
+    if numbers.peek().is_none() {
+        return Ok(first.text.to_owned());
     }
 
-    // A column for each power of ten, as on paper.
-    let lowest = numbers.iter().map(Decimal::lowest).min().unwrap_or(0);
-    let highest = numbers
-        .iter()
-        .map(|number| number.highest)
-        .max()
-        .unwrap_or(0);
-    let width = (highest - lowest).max(0) as usize;
-    let mut columns = vec![0_i64; width + CARRY_DIGITS];
-    for number in numbers {
+    // A column for each power of ten from `lowest` upwards, as on paper.
+    let mut lowest = first.lowest();
+    let mut columns = Vec::<i64>::new();
+    for number in iter::once(first).chain(numbers) {
+        if !number.can_be_added() {
+            return Err("a number is too large or too long to be added up".to_owned());
+        }
+        if number.lowest() < lowest {
+            let further_columns = (lowest - number.lowest()) as usize;
+            columns.splice(..0, iter::repeat_n(0, further_columns));
+            lowest = number.lowest();
+        }
+        let width = (number.highest - lowest).max(0) as usize + CARRY_DIGITS;
+        columns.resize(width.max(columns.len()), 0);
+
         let from = (number.lowest() - lowest) as usize;
         for (column, digit) in columns.iter_mut().skip(from).zip(number.digits().rev()) {
             *column += number.sign * i64::from(digit);
@@ -341,9 +359,7 @@ mod tests {
     use super::*;
 
     fn sum_of(numbers: &[&str]) -> Result<String, String> {
-        let numbers: Vec<Decimal<'_>> =
-            numbers.iter().filter_map(|it| Decimal::parse(it)).collect();
-        sum(&numbers)
+        sum(numbers.iter().filter_map(|it| Decimal::parse(it)))
     }
 
     #[test]
@@ -406,7 +422,7 @@ mod tests {
             let pair = [&text, &point].map(|text| Decimal::parse(text).unwrap());
             assert_eq!(pair[0].cmp(&pair[1]), one.cmp(&other), "{text} {point}");
 
-            let total = sum(&pair).unwrap();
+            let total = sum(pair).unwrap();
             let expected = format!("{}e-3", one + other);
             assert_eq!(
                 Decimal::parse(&total),

@@ -1,6 +1,8 @@
 //! JSON that is taken apart only as far as needed. All else stays the text that a client or leaf has written:
 //! no number loses a digit, and no document is copied into memory as a tree.
 
+mod parts;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,6 +11,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+pub(crate) use self::parts::{entries, member, members, unquoted};
 use crate::decimal::Decimal;
 
 /// The byte-order mark that some programs write before a text in UTF-8.
@@ -59,8 +62,8 @@ impl Pointer {
     pub fn of<'v>(&self, value: &'v RawValue) -> Option<&'v RawValue> {
         self.parts()
             .try_fold(value, |value, part| match value.get().as_bytes().first() {
-                Some(b'{') => object(value)?.get(part.as_ref()).copied(),
-                _ => list(value)?.get(part.parse::<usize>().ok()?).copied(),
+                Some(b'{') => member(value, &part),
+                _ => entries(value).nth(part.parse().ok()?),
             })
     }
 
@@ -101,11 +104,31 @@ impl Pointer {
     }
 
     /// A document in which only this stands.
-    pub fn document(&self, value: String) -> String {
-        let name = |part| Value::from(part).to_string();
-        self.parts()
-            .rev()
-            .fold(value, |value, part| format!("{{{}:{value}}}", name(part)))
+    pub fn document(&self, value: &str) -> String {
+        let (before, after) = self.surroundings();
+        [&before, value, &after].concat()
+    }
+
+    /// A document in which only a list of these entries stands.
+    pub(crate) fn list_document(&self, entries: &[&RawValue]) -> String {
+        let (before, after) = self.surroundings();
+        let entry_bytes: usize = entries.iter().map(|entry| entry.get().len() + 1).sum();
+        let mut text = String::with_capacity(before.len() + entry_bytes + 2 + after.len());
+        text.push_str(&before);
+        write_list(&mut text, entries.iter().copied());
+        text.push_str(&after);
+        text
+    }
+
+    /// The texts before and after the only value of a document.
+    fn surroundings(&self) -> (String, String) {
+        let mut before = String::new();
+        let mut after = String::new();
+        for part in self.parts() {
+            before.push_str(&format!("{{{}:", Value::from(part)));
+            after.push('}');
+        }
+        (before, after)
     }
 }
 
@@ -158,8 +181,8 @@ pub fn describe(value: Option<&RawValue>) -> String {
 pub fn is_truthy(value: &RawValue) -> bool {
     match value.get() {
         "false" | "null" | "\"\"" => false,
-        text if text.starts_with('{') => object(value).is_some_and(|members| !members.is_empty()),
-        text if text.starts_with('[') => list(value).is_some_and(|entries| !entries.is_empty()),
+        text if text.starts_with('{') => members(value).next().is_some(),
+        text if text.starts_with('[') => entries(value).next().is_some(),
         _ => Decimal::of(value).is_none_or(|number| !number.is_zero()),
     }
 }
@@ -202,18 +225,17 @@ pub fn without_bom(text: &Bytes) -> Bytes {
 
 /// A list of these entries.
 pub fn joined(entries: &[&RawValue]) -> String {
-    let length = entries
-        .iter()
-        .map(|entry| entry.get().len() + 1)
-        .sum::<usize>();
-    let mut text = String::with_capacity(length + 2);
+    Pointer::default().list_document(entries)
+}
+
+/// Appends a list of these entries to a text.
+pub(crate) fn write_list<'v>(text: &mut String, entries: impl Iterator<Item = &'v RawValue>) {
     text.push('[');
-    for (nth, entry) in entries.iter().enumerate() {
+    for (nth, entry) in entries.enumerate() {
         text.push_str(if nth == 0 { "" } else { "," });
         text.push_str(entry.get());
     }
     text.push(']');
-    text
 }
 
 #[cfg(test)]

@@ -6,10 +6,12 @@ pub mod differing;
 pub mod finding;
 pub mod group;
 mod instant;
+mod memory;
 #[cfg(test)]
 mod model;
 mod nested;
 pub mod page;
+mod partition;
 pub mod ranking;
 pub mod topk;
 pub mod total;

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, Method};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use crate::media;
@@ -15,6 +15,8 @@ use crate::policy::{Coverage, Status};
 
 /// JSON may be nested this deep. Many JSON parsers refuse deeper documents.
 const DEPTH_MAX: usize = 128;
+/// Usual length of a record as JSON, without the body.
+const METADATA_BYTES: usize = 256;
 
 /// The result of one shard: the answer of its leaf, or the reason why the answer is missing.
 #[derive(Clone, Debug, Default)]
@@ -131,8 +133,29 @@ impl Record {
 
     /// Writes the record as a JSON object, with the body of the answer or without it.
     pub fn to_json(&self, with_body: bool) -> String {
+        // Writing texts and numbers as JSON cannot fail.
+        serde_json::to_string(&self.as_json(with_body)).unwrap_or_default()
+    }
+
+    /// An upper bound for the length of the body within a JSON document.
+    fn json_body_bytes(&self) -> usize {
+        if self.json {
+            return self.body.len();
+        }
+        if std::str::from_utf8(&self.body).is_err() {
+            return self.body.len().div_ceil(3) * 4;
+        }
+        let escaped_bytes = |byte: &u8| match byte {
+            b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+            ..b' ' => 6,
+            _ => 1,
+        };
+        self.body.iter().map(escaped_bytes).sum()
+    }
+
+    fn as_json(&self, with_body: bool) -> RecordJson<'_> {
         let has_body = with_body && self.status == Status::Ok;
-        let record = RecordJson {
+        RecordJson {
             shard: self.shard,
             status: self.status,
             http: self.http,
@@ -144,9 +167,7 @@ impl Record {
             hedged: self.hedged,
             endpoint: self.endpoint,
             error: self.error.as_deref(),
-        };
-        // Writing texts and numbers as JSON cannot fail.
-        serde_json::to_string(&record).unwrap_or_default()
+        }
     }
 }
 
@@ -240,16 +261,29 @@ pub fn envelope(
     records: &[Record],
     with_bodies: bool,
 ) -> String {
-    let results: Vec<String> = records
-        .iter()
-        .map(|record| record.to_json(with_bodies))
-        .collect();
-    format!(
-        "{{\"v\":1,\"request\":{},\"coverage\":{},\"results\":[{}]}}",
+    let head = format!(
+        "{{\"v\":1,\"request\":{},\"coverage\":{},\"results\":",
         request.to_json(),
         coverage.to_json(),
-        results.join(",")
-    )
+    );
+    let mut document = head.into_bytes();
+    if with_bodies {
+        document.reserve_exact(envelope_bytes(records));
+    }
+
+    let results = records.iter().map(|record| record.as_json(with_bodies));
+    // Writing texts and numbers to memory cannot fail.
+    let _ = serde_json::Serializer::new(&mut document).collect_seq(results);
+    document.push(b'}');
+    String::from_utf8(document).unwrap_or_default()
+}
+
+/// Estimates the bytes that these records take in an [`envelope`] with bodies.
+pub fn envelope_bytes(records: &[Record]) -> usize {
+    let records = records.iter();
+    records
+        .map(|record| METADATA_BYTES + record.json_body_bytes())
+        .sum()
 }
 
 #[cfg(test)]

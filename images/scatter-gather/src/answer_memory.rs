@@ -1,10 +1,12 @@
-//! Limits the memory for the answers of leaves, for all requests together.
+//! Limits the memory for reading, decompressing and merging the answers of leaves, for all requests together.
 //!
 //! Earlier requests do not tell how long the answers to a new one are. So a request reserves nothing, and its bytes
 //! are counted as they arrive. While memory is short, reading waits, and TCP makes the leaves wait too.
 //!
 //! If all requests filled the memory at the same pace, none of them could finish. So some memory is kept free for the
 //! request that has the most. That amount is an estimate, which can delay a request but never refuses one.
+
+mod reservation;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -13,6 +15,7 @@ use management::lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+pub(crate) use self::reservation::Reservation;
 use crate::load_budget::{WAITING_MAX, WAITING_SHARE};
 
 /// The memory is divided by this number. A request with at most one part is small, and waits only if the memory is full.
@@ -36,14 +39,14 @@ struct Ledger {
     complete_bytes: u64,
     /// The bytes and the number of each request that still reads answers and is not small.
     large_readers: BTreeSet<(u64, u64)>,
-    /// Estimated size of the answers to a request that is not small. It rises at once and falls slowly.
+    /// Estimated peak memory of a request that is not small. It rises at once and falls slowly.
     usual_bytes: u64,
     /// Number of requests that still read answers, and had to wait for memory.
     delayed: usize,
     last_number: u64,
 }
 
-/// The memory that the answers to one request take, until the client has got the merged answer.
+/// The memory of one request, which is the sum of its [`Reservation`]s.
 pub(crate) struct AnswerMemory {
     pool: Arc<MemoryPool>,
     number: u64,
@@ -55,6 +58,7 @@ pub(crate) struct AnswerMemory {
 #[derive(Default)]
 struct Account {
     bytes: u64,
+    peak_bytes: u64,
     is_complete: bool,
     /// Set when the request first waits for memory.
     waits_until: Option<Instant>,
@@ -77,6 +81,10 @@ impl MemoryPool {
         self.bytes_max
     }
 
+    fn is_small(&self, bytes: u64) -> bool {
+        bytes <= self.bytes_max / SMALL_PARTS
+    }
+
     /// Begins to count for a request whose timeout is over at `end`. `None` if too many requests wait for memory.
     pub(crate) fn admit(self: &Arc<Self>, end: Instant) -> Option<AnswerMemory> {
         let mut ledger = lock(&self.ledger);
@@ -96,11 +104,11 @@ impl MemoryPool {
 // === impl AnswerMemory ===
 
 impl AnswerMemory {
-    /// Counts bytes of an answer. Waits while other requests need the memory.
+    /// Counts further bytes. Waits while other requests need the memory.
     ///
     /// # Errors
-    /// The answers to all requests together would have more than is allowed.
-    pub(crate) async fn add(&self, bytes: u64) -> Result<(), String> {
+    /// All requests together would have more than is allowed.
+    async fn add(&self, bytes: u64) -> Result<(), String> {
         loop {
             let changed = self.pool.changed.notified();
             let Some(waits_until) = self.try_add(bytes)? else {
@@ -119,14 +127,15 @@ impl AnswerMemory {
         let own_bytes = account.bytes + bytes;
         let all_bytes = ledger.used_bytes + bytes;
         let fits = all_bytes <= bytes_max;
-        let is_small = own_bytes <= bytes_max / SMALL_PARTS;
+        let is_small = self.pool.is_small(own_bytes);
 
         let should_wait = if is_small {
             !fits
         } else {
             own_bytes <= bytes_max && ledger.should_wait(account.bytes, bytes, bytes_max)
         };
-        if should_wait {
+        // Other requests may be waiting for a complete one, so it must not wait for them.
+        if should_wait && !account.is_complete {
             let now = Instant::now();
             let waits_until = *account.waits_until.get_or_insert_with(|| {
                 ledger.delayed += 1;
@@ -136,24 +145,56 @@ impl AnswerMemory {
                 return Ok(Some(waits_until));
             }
         }
-        if !fits {
-            account.was_crowded_out = own_bytes <= bytes_max;
+        if own_bytes > bytes_max {
             return Err(format!(
-                "the answers to all requests together have {all_bytes} bytes, and --answers-max \
-                 allows {bytes_max}"
+                "this request alone needs {own_bytes} bytes or more, and --answers-max allows \
+                 {bytes_max}; let the leaves send less, or raise --answers-max and the memory limit of \
+                 the container"
             ));
         }
-
-        if !is_small {
-            ledger.large_readers.remove(&(account.bytes, self.number));
-            ledger.large_readers.insert((own_bytes, self.number));
+        if !fits {
+            account.was_crowded_out = true;
+            account.peak_bytes = account.peak_bytes.max(own_bytes);
+            return Err(format!(
+                "all requests together need {all_bytes} bytes, and --answers-max allows {bytes_max}; \
+                 try again later"
+            ));
         }
-        account.bytes = own_bytes;
-        ledger.used_bytes = all_bytes;
+        self.set_bytes(&mut ledger, &mut account, own_bytes);
         Ok(None)
     }
 
-    /// Reports that the request reads no further answers, so that no memory is kept free for it.
+    /// Changes the size of one reservation, whatever the limit is.
+    fn replace(&self, previous_bytes: u64, bytes: u64) {
+        let mut ledger = lock(&self.pool.ledger);
+        let mut account = lock(&self.account);
+        let own_bytes = account.bytes - previous_bytes + bytes;
+        self.set_bytes(&mut ledger, &mut account, own_bytes);
+        if bytes < previous_bytes && ledger.delayed > 0 {
+            self.pool.changed.notify_waiters();
+        }
+    }
+
+    fn set_bytes(&self, ledger: &mut Ledger, account: &mut Account, bytes: u64) {
+        ledger.used_bytes = ledger.used_bytes - account.bytes + bytes;
+        if account.is_complete {
+            ledger.complete_bytes = ledger.complete_bytes - account.bytes + bytes;
+        } else {
+            ledger.large_readers.remove(&(account.bytes, self.number));
+            if !self.pool.is_small(bytes) {
+                ledger.large_readers.insert((bytes, self.number));
+            }
+        }
+        account.bytes = bytes;
+        account.peak_bytes = account.peak_bytes.max(bytes);
+    }
+
+    /// The limit for all requests together.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.pool.bytes_max
+    }
+
+    /// Reports that the request has all the memory that it needs, so that no memory is kept free for it.
     pub(crate) fn complete(&self) {
         let mut ledger = lock(&self.pool.ledger);
         let mut account = lock(&self.account);
@@ -162,9 +203,10 @@ impl AnswerMemory {
         }
         ledger.complete_bytes += account.bytes;
         ledger.delayed -= usize::from(account.waits_until.is_some());
-        if ledger.large_readers.remove(&(account.bytes, self.number)) {
+        ledger.large_readers.remove(&(account.bytes, self.number));
+        if !self.pool.is_small(account.peak_bytes) {
             let reduced_bytes = ledger.usual_bytes - ledger.usual_bytes / 8;
-            ledger.usual_bytes = account.bytes.max(reduced_bytes);
+            ledger.usual_bytes = account.peak_bytes.max(reduced_bytes);
             self.pool.changed.notify_waiters();
         }
     }
@@ -208,84 +250,4 @@ impl Ledger {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use futures_util::future::join_all;
-    use tokio::time::sleep;
-
-    use super::*;
-
-    const MIB: u64 = 1 << 20;
-    const TIMEOUT: Duration = Duration::from_secs(60);
-
-    fn admit(pool: &Arc<MemoryPool>) -> Option<AnswerMemory> {
-        pool.admit(Instant::now() + TIMEOUT)
-    }
-
-    /// Runs `count` requests at once, whose answers arrive in 16 pieces. Returns how many of them got their memory.
-    async fn served(pool: &Arc<MemoryPool>, count: usize, bytes: u64) -> usize {
-        let request = || async {
-            let memory = admit(pool)?;
-            for _ in 0..16 {
-                memory.add(bytes / 16).await.ok()?;
-                assert!(lock(&pool.ledger).used_bytes <= pool.bytes_max);
-                sleep(Duration::from_millis(1)).await;
-            }
-            memory.complete();
-            sleep(Duration::from_millis(10)).await;
-            Some(())
-        };
-        let results = join_all((0..count).map(|_| request())).await;
-        results.into_iter().flatten().count()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn requests_that_fit_are_served_whatever_came_before() {
-        for earlier_bytes in [0, 28 * MIB, 64 * MIB] {
-            for (count, bytes) in [(200, 1024), (100, MIB / 4), (64, MIB), (2, 32 * MIB)] {
-                let pool = Arc::new(MemoryPool::new(64 * MIB));
-                assert_eq!(served(&pool, 1, earlier_bytes).await, 1);
-                assert_eq!(served(&pool, count, bytes).await, count);
-            }
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn requests_that_do_not_fit_together_take_turns() {
-        for bytes in [4 * MIB, 28 * MIB, 60 * MIB] {
-            let pool = Arc::new(MemoryPool::new(64 * MIB));
-            assert!(served(&pool, 40, bytes).await > 0, "the size is unknown");
-            assert_eq!(served(&pool, 40, bytes).await, 40, "{bytes}");
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_request_that_hangs_cannot_keep_free_memory_from_others() {
-        let pool = Arc::new(MemoryPool::new(64 * MIB));
-        served(&pool, 1, 64 * MIB).await;
-        let hanging = admit(&pool).unwrap();
-        hanging.add(20 * MIB).await.unwrap();
-        assert_eq!(served(&pool, 4, 10 * MIB).await, 4);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn requests_are_refused_while_the_memory_stays_full() {
-        let pool = Arc::new(MemoryPool::new(MIB));
-        let unsent = admit(&pool).unwrap();
-        unsent.add(MIB).await.unwrap();
-        unsent.complete();
-
-        let begun = Instant::now();
-        let waiting: Vec<_> = (0..WAITING_MAX).map(|_| admit(&pool).unwrap()).collect();
-        for result in join_all(waiting.iter().map(|memory| memory.add(1))).await {
-            assert!(result.unwrap_err().contains("--answers-max"));
-        }
-        assert_eq!(begun.elapsed(), TIMEOUT / 2);
-        assert!(waiting[0].was_crowded_out());
-        assert!(admit(&pool).is_none());
-
-        drop((unsent, waiting));
-        assert_eq!(served(&pool, 1, MIB).await, 1);
-    }
-}
+mod tests;

@@ -34,8 +34,10 @@ use crate::{IMAGE, advise, leaves, metrics, missing_shards};
 const CONNECTIONS_MAX: usize = 10_000;
 /// Default for `--calls-max`: calls to leaves that are in progress at the same time.
 const CALLS_MAX: u32 = 1536;
-/// Default for `--answers-max`: memory for the answers of leaves.
+/// The default for `--answers-max` has room for answers of this size, even if no route allows so much.
 const ANSWERS_BYTES: u64 = 64 * 1024 * 1024;
+/// The default for `--answers-max` is this multiple of the answers, so that they can be merged too.
+const MERGING_FACTOR: u64 = 4;
 /// The memory is divided by this number. Calls, answers and client connections get one part each, and one part
 /// stays free for everything else.
 const MEMORY_PARTS: u64 = 4;
@@ -164,7 +166,9 @@ fn load_budget(args: &Args, routes: &[Route]) -> LoadBudget {
     // The largest answer that a route allows must fit, unless the container has too little memory for it.
     let largest_answer = routes.iter().map(|route| route.gather_bytes_max).max();
     let wanted_bytes = largest_answer.unwrap_or_default().max(ANSWERS_BYTES);
-    let default_bytes = wanted_bytes.min(memory / MEMORY_PARTS);
+    let default_bytes = wanted_bytes
+        .saturating_mul(MERGING_FACTOR)
+        .min(memory / MEMORY_PARTS);
 
     LoadBudget::new(
         args.calls_max.unwrap_or(default_calls),

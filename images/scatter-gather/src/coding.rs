@@ -1,17 +1,35 @@
 //! Decompresses answers. A leaf may compress its answer although the request did not ask for that (RFC 9110, 12.5.3).
 
-use std::io::{self, Read};
+use std::io::{Cursor, Read};
+use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, header};
-use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
+use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
+
+use crate::answer_memory::{AnswerMemory, Reservation};
+
+/// Bytes that are decompressed before other requests get their turn.
+const STEP_BYTES: usize = 32 * 1024;
+/// Memory for the window and the tables of a decoder.
+const DECODER_BYTES: usize = 48 * 1024;
 
 /// Why an answer cannot be read.
 pub(crate) enum DecodeError {
     /// Decompressed, it is longer than allowed.
     TooLong,
+    /// `--answers-max` leaves no memory for it.
+    NoMemory(String),
     /// The reason, for people.
     Other(String),
+}
+
+/// Undoes one coding, in steps.
+struct Decoder<'c> {
+    coding: &'c str,
+    reader: Box<dyn Read + Send>,
+    output: Vec<u8>,
+    bytes_max: u64,
 }
 
 /// The codings that were applied to an answer, in lower case, the last one first.
@@ -36,13 +54,48 @@ pub(crate) fn decoded(
     bytes_max: u64,
 ) -> Result<Bytes, DecodeError> {
     for coding in codings {
+        let mut decoder = Decoder::new(body, coding, bytes_max)?;
+        while decoder.step()? {}
+        body = decoder.output.into();
+    }
+    Ok(body)
+}
+
+/// Like [`decoded`], but reserves memory before each step, and lets other requests go on between the steps.
+///
+/// # Errors
+/// As for [`decoded`], or there is no memory.
+pub(crate) async fn decoded_within(
+    memory: &Arc<AnswerMemory>,
+    mut body: Bytes,
+    codings: &[String],
+    bytes_max: u64,
+) -> Result<Bytes, DecodeError> {
+    for coding in codings {
+        let mut reservation = Reservation::new(memory);
+        let first_step = reservation.grow(DECODER_BYTES + STEP_BYTES);
+        first_step.await.map_err(DecodeError::NoMemory)?;
+
+        let mut decoder = Decoder::new(body, coding, bytes_max)?;
+        while decoder.step()? {
+            tokio::task::yield_now().await;
+            let next_step = reservation.grow(STEP_BYTES);
+            next_step.await.map_err(DecodeError::NoMemory)?;
+        }
+        body = reservation.attach(decoder.output.into());
+    }
+    Ok(body)
+}
+
+impl<'c> Decoder<'c> {
+    fn new(body: Bytes, coding: &'c str, bytes_max: u64) -> Result<Self, DecodeError> {
         let is_zlib = body.first().is_some_and(|byte| byte & 0x0f == 8);
-        let packed = &body[..];
-        let unpacked = match coding.as_str() {
-            "gzip" | "x-gzip" => read(MultiGzDecoder::new(packed), bytes_max),
+        let compressed = Cursor::new(body);
+        let reader: Box<dyn Read + Send> = match coding {
+            "gzip" | "x-gzip" => Box::new(MultiGzDecoder::new(compressed)),
             // Some servers leave out the header of zlib.
-            "deflate" if is_zlib => read(ZlibDecoder::new(packed), bytes_max),
-            "deflate" => read(DeflateDecoder::new(packed), bytes_max),
+            "deflate" if is_zlib => Box::new(ZlibDecoder::new(compressed)),
+            "deflate" => Box::new(DeflateDecoder::new(compressed)),
             _ => {
                 return Err(DecodeError::Other(format!(
                     "the leaf's answer is compressed with `{coding}`, which is not supported; let the \
@@ -50,23 +103,28 @@ pub(crate) fn decoded(
                 )));
             }
         };
-        let unpacked = unpacked.map_err(|error| {
+        Ok(Self {
+            coding,
+            reader,
+            output: Vec::new(),
+            bytes_max,
+        })
+    }
+
+    /// Decompresses up to [`STEP_BYTES`]. Returns whether more may follow.
+    fn step(&mut self) -> Result<bool, DecodeError> {
+        let mut step = self.reader.by_ref().take(STEP_BYTES as u64);
+        let length = step.read_to_end(&mut self.output).map_err(|error| {
+            let coding = self.coding;
             DecodeError::Other(format!(
                 "decompressing the leaf's answer ({coding}) failed: {error}"
             ))
         })?;
-        body = unpacked.ok_or(DecodeError::TooLong)?;
+        if self.output.len() as u64 > self.bytes_max {
+            return Err(DecodeError::TooLong);
+        }
+        Ok(length == STEP_BYTES)
     }
-    Ok(body)
-}
-
-/// Reads to the end; `None` if that is more than `bytes_max` bytes.
-fn read(packed: impl Read, bytes_max: u64) -> io::Result<Option<Bytes>> {
-    let mut unpacked = Vec::new();
-    packed
-        .take(bytes_max.saturating_add(1))
-        .read_to_end(&mut unpacked)?;
-    Ok((unpacked.len() as u64 <= bytes_max).then(|| unpacked.into()))
 }
 
 #[cfg(test)]
@@ -83,7 +141,7 @@ mod tests {
         match decoded(body.into(), &codings, bytes_max) {
             Ok(text) => Ok(String::from_utf8(text.to_vec()).unwrap()),
             Err(DecodeError::TooLong) => Err("too long".to_owned()),
-            Err(DecodeError::Other(error)) => Err(error),
+            Err(DecodeError::NoMemory(error) | DecodeError::Other(error)) => Err(error),
         }
     }
 

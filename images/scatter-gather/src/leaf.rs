@@ -1,5 +1,6 @@
 //! One call to a leaf, and what its answer means.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use axum::body::{Body, Bytes};
@@ -14,14 +15,12 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::sync::Semaphore;
 
-use crate::answer_memory::AnswerMemory;
+use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::client::{ConnectLimits, Error, Peer, describe, may_be_cut};
-use crate::coding::{DecodeError, codings, decoded};
+use crate::coding::{DecodeError, codings, decoded_within};
 
 /// Bytes of an answer that one turn to read allows.
 pub(crate) const TURN_BYTES: u64 = 64 * 1024;
-/// Longer answers are decompressed by another thread, so that other requests go on.
-const DECODED_HERE_BYTES: usize = 64 * 1024;
 /// Shorter pieces of an answer are copied, so that they do not keep the connection's whole buffer in memory.
 const COPIED_BYTES_MAX: usize = 1024;
 
@@ -46,8 +45,7 @@ pub(crate) struct Reply {
 pub(crate) struct Limits<'a> {
     pub(crate) leaf_bytes_max: u64,
     pub(crate) gather_bytes_max: u64,
-    /// The answers that this request holds in memory. `None` if each is handed on at once.
-    pub(crate) answer_memory: Option<&'a AnswerMemory>,
+    pub(crate) answer_memory: &'a Arc<AnswerMemory>,
     /// Bytes of all answers to this request.
     pub(crate) gathered: &'a AtomicU64,
     /// Bodies that are read at the same time take so many of these as they have times [`TURN_BYTES`].
@@ -173,7 +171,7 @@ pub(crate) async fn ask(
     };
     peer.counters.bytes_in.fetch_add(body.len() as u64, Relaxed);
 
-    match unpacked(body, codings, limits.leaf_bytes_max).await {
+    match unpacked(body, codings, limits).await {
         Ok(body) => reply.body = body,
         Err((answer, error)) => {
             reply.answer = answer;
@@ -238,28 +236,30 @@ fn is_json(kind: &str, body: &Bytes) -> bool {
 async fn unpacked(
     body: Bytes,
     codings: Vec<String>,
-    bytes_max: u64,
+    limits: &Limits<'_>,
 ) -> Result<Bytes, (Answer, String)> {
     if codings.is_empty() || body.is_empty() {
         return Ok(body);
     }
-    let is_short = body.len() <= DECODED_HERE_BYTES;
-    let decode = move || decoded(body, &codings, bytes_max);
-    let decoded = match is_short {
-        true => Ok(decode()),
-        false => tokio::task::spawn_blocking(decode).await,
-    };
-    match decoded {
-        Ok(Ok(body)) => Ok(body),
-        Ok(Err(DecodeError::TooLong)) => {
+    let bytes_max = limits.leaf_bytes_max;
+    // Boxed, because it is large and seldom needed.
+    let decoding = Box::pin(decoded_within(
+        limits.answer_memory,
+        body,
+        &codings,
+        bytes_max,
+    ));
+    match decoding.await {
+        Ok(body) => Ok(body),
+        Err(DecodeError::TooLong) => {
             let error = format!(
                 "the leaf's answer has more than {bytes_max} bytes when it is decompressed, and \
                  `leaf-max` does not allow that"
             );
             Err((Answer::TooLarge, error))
         }
-        Ok(Err(DecodeError::Other(error))) => Err((Answer::Failed, error)),
-        Err(error) => Err((Answer::Failed, error.to_string())),
+        Err(DecodeError::NoMemory(error)) => Err((Answer::Overloaded, error)),
+        Err(DecodeError::Other(error)) => Err((Answer::Failed, error)),
     }
 }
 
@@ -298,6 +298,7 @@ async fn read(
         ));
     }
 
+    let mut reservation = Reservation::new(limits.answer_memory);
     let mut first = Bytes::new();
     let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -327,12 +328,10 @@ async fn read(
                 limits.gather_bytes_max,
             ));
         }
-        if let Some(answer_memory) = limits.answer_memory {
-            answer_memory
-                .add(length)
-                .await
-                .map_err(|error| (Answer::Overloaded, error))?;
-        }
+        let reserving = reservation.grow(data.len());
+        reserving
+            .await
+            .map_err(|error| (Answer::Overloaded, error))?;
         // Most answers come in one piece, which need not be copied.
         if first.is_empty() && whole.is_empty() {
             first = data;
@@ -344,9 +343,10 @@ async fn read(
         }
         whole.extend_from_slice(&data);
     }
-    Ok(match whole.is_empty() {
+    let body = match whole.is_empty() {
         true if first.len() <= COPIED_BYTES_MAX => Bytes::copy_from_slice(&first),
         true => first,
         false => whole.into(),
-    })
+    };
+    Ok(reservation.attach(body))
 }

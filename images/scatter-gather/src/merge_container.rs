@@ -11,17 +11,19 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, 
 use futures_util::stream;
 use gathering::balance::Ending;
 use gathering::policy::{Coverage, Status};
-use gathering::record::{ClientRequest, Record, check_json, envelope};
+use gathering::record::{ClientRequest, Record, check_json, envelope, envelope_bytes};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use management::lock;
 use tokio::sync::mpsc;
 
+use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::client::{CONNECTED_WITHIN, ConnectLimits, Error, Lease, Peer, may_be_cut};
 use crate::leaves::{Leaves, short_timeout};
 
-/// While more bytes wait until the merge container reads them, no further answers of leaves are read.
-const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// While more bytes wait until the merge container reads them, no further answers of leaves are read. A quarter of
+/// `--answers-max` applies if that is less.
+const WAITING_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Longest answer of the merge container without a length. Such an answer is read completely before the client gets
 /// it.
@@ -42,6 +44,7 @@ pub(crate) struct Feed {
     /// Whether the merge container has closed the stream before it had read everything.
     is_closed: bool,
     lines: mpsc::Sender<io::Result<Bytes>>,
+    memory: Arc<AnswerMemory>,
 }
 
 /// The answers of all leaves in one request body.
@@ -83,7 +86,11 @@ impl<Clock: Fn() -> u64> Drop for OpenCall<'_, Clock> {
 impl Feed {
     /// Begins a stream with a line about the client's request. Returns it with the request body in which the lines
     /// arrive.
-    pub(crate) fn new(request: &ClientRequest, shards: usize) -> (Self, Body) {
+    pub(crate) fn new(
+        request: &ClientRequest,
+        shards: usize,
+        memory: &Arc<AnswerMemory>,
+    ) -> (Self, Body) {
         let (lines, mut receiver) = mpsc::channel(1);
         let body = Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)));
         let mut feed = Self {
@@ -91,6 +98,7 @@ impl Feed {
             waiting_bytes: 0,
             is_closed: false,
             lines,
+            memory: Arc::clone(memory),
         };
         let request = request.to_json();
         feed.push(format!("{{\"request\":{request},\"shards\":{shards}}}"));
@@ -113,12 +121,14 @@ impl Feed {
         }
         line.push(b'\n');
         self.waiting_bytes += line.len();
-        self.waiting.push_back(line.into());
+        // The line takes the place of an answer, so it need not wait for memory.
+        let line = Reservation::new(&self.memory).attach(line.into());
+        self.waiting.push_back(line);
     }
 
     /// Whether further answers of leaves may be read. False while the merge container reads too slowly.
     pub(crate) fn has_room(&self) -> bool {
-        self.waiting_bytes < WAITING_BYTES_MAX
+        (self.waiting_bytes as u64) < WAITING_BYTES_MAX.min(self.memory.bytes_max() / 4)
     }
 
     /// Sends the next line as soon as the merge container can take it. Never returns if no line waits.
@@ -180,9 +190,9 @@ impl Document {
     fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         // The boundary is random, because a leaf that knew it could add parts to the form with its answer.
         let boundary = format!("scatter-{:016x}", getrandom::u64().unwrap_or_default());
-        let mut body = Vec::new();
-
         let meta = envelope(request, coverage, records, false);
+        let mut body = Vec::with_capacity(meta.len() + envelope_bytes(records));
+
         let disposition = "name=\"meta\"";
         add_part(
             &mut body,
@@ -233,6 +243,7 @@ pub(crate) async fn merge(
     body: impl Fn() -> Option<Body>,
     now_us: impl Fn() -> u64,
     end: Instant,
+    memory: &Arc<AnswerMemory>,
 ) -> Result<Response<Body>, String> {
     let time_left = || end.saturating_duration_since(Instant::now());
     container.first_lookups(&[0], time_left()).await;
@@ -297,7 +308,7 @@ pub(crate) async fn merge(
         drop(call);
 
         match result {
-            Ok((answer, lease)) => return forward(answer, peer, lease, end).await,
+            Ok((answer, lease)) => return forward(answer, peer, lease, end, memory).await,
             Err(error) => last_error = Some(error),
         }
         let mut next_body = lock(&unsent_body);
@@ -318,6 +329,7 @@ async fn forward(
     peer: Arc<Peer>,
     lease: Lease,
     end: Instant,
+    memory: &Arc<AnswerMemory>,
 ) -> Result<Response<Body>, String> {
     let may_be_cut = may_be_cut(&answer);
     let (mut head, body) = answer.into_parts();
@@ -325,7 +337,7 @@ async fn forward(
         head.headers.remove(name);
     }
     if may_be_cut {
-        let body = read_whole(&head, body).await?;
+        let body = read_whole(&head, body, Reservation::new(memory)).await?;
         return Ok(Response::from_parts(head, body.into()));
     }
 
@@ -340,11 +352,21 @@ async fn forward(
 
 /// Reads an answer that has no length and ends with its connection. If the connection breaks, such an answer looks
 /// complete. So JSON is checked before the client gets it.
-async fn read_whole(head: &Parts, body: Incoming) -> Result<Bytes, String> {
-    let whole = Limited::new(body, UNSIZED_BYTES_MAX).collect().await;
-    let whole =
-        whole.map_err(|error| format!("reading the merge container's answer failed: {error}"))?;
-    let body = whole.to_bytes();
+async fn read_whole(
+    head: &Parts,
+    body: Incoming,
+    mut reservation: Reservation,
+) -> Result<Bytes, String> {
+    let mut limited = Limited::new(body, UNSIZED_BYTES_MAX);
+    let mut whole = Vec::new();
+    while let Some(frame) = limited.frame().await {
+        let frame = frame
+            .map_err(|error| format!("reading the merge container's answer failed: {error}"))?;
+        let data = frame.into_data().unwrap_or_default();
+        reservation.grow(data.len()).await?;
+        whole.extend_from_slice(&data);
+    }
+    let body = reservation.attach(whole.into());
 
     let kind = head.headers.get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));

@@ -3,6 +3,7 @@
 //! This module finds the route of a request and limits how many requests are in progress. Then `request`
 //! checks the request, `fan_out` calls the leaves, and `merging` makes one answer from the answers of the leaves.
 
+mod builtin_merge;
 pub(crate) mod cors;
 mod counters;
 mod fan_out;
@@ -16,8 +17,8 @@ mod served_route;
 mod tls;
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 use std::task::{self, Poll};
 use std::time::Instant;
 
@@ -27,7 +28,6 @@ use axum::response::IntoResponse;
 use hyper::body::{Frame, SizeHint};
 use management::NamedMutex;
 
-use crate::answer_memory::AnswerMemory;
 use crate::config::Route;
 use crate::load_budget::LoadBudget;
 use crate::trace::{Context, Exporter, Ids, Span};
@@ -60,9 +60,6 @@ pub(crate) struct Root {
 /// Counts a request as in progress until its answer was sent.
 struct Admitted {
     in_flight: Arc<AtomicU64>,
-    /// Memory for the answers of the leaves. The body for the client may share that memory, so it stays reserved
-    /// until the body was sent.
-    answer_memory: OnceLock<AnswerMemory>,
 }
 
 impl Drop for Admitted {
@@ -75,7 +72,7 @@ impl Drop for Admitted {
 struct AdmittedBody {
     body: Body,
     bytes_out: Arc<AtomicU64>,
-    _admitted: Arc<Admitted>,
+    _admitted: Admitted,
 }
 
 impl HttpBody for AdmittedBody {
@@ -200,16 +197,15 @@ impl Root {
             );
             return self.refuse(detail).into_response();
         }
-        let admitted = Arc::new(Admitted {
+        let admitted = Admitted {
             in_flight: Arc::clone(&self.in_flight),
-            answer_memory: OnceLock::new(),
-        });
+        };
 
         let _timer = served.counters.request_latency.start_timer();
         let begun = Instant::now();
         let trace = Context::of(request.headers(), &self.ids, self.exporter.is_some());
         // In a box, because otherwise each calling function would reserve memory for this large future.
-        let answering = Box::pin(self.answer_for_route(served, request, begun, &trace, &admitted));
+        let answering = Box::pin(self.answer_for_route(served, request, begun, &trace));
         let answer = answering.await.unwrap_or_else(IntoResponse::into_response);
         if trace.is_sampled() {
             self.export(|| {
@@ -255,7 +251,6 @@ impl Root {
         request: Request<Body>,
         begun: Instant,
         trace: &Context,
-        admitted: &Admitted,
     ) -> Result<Response<Body>, Refusal> {
         let checked = request::check(served, request, trace).await?;
         self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
@@ -268,7 +263,7 @@ impl Root {
             .load_budget
             .take(checked.shards.len(), time.end().into());
         let (calls, answer_memory) = reserving.await.map_err(|detail| self.refuse(detail))?;
-        let answer_memory = admitted.answer_memory.get_or_init(|| answer_memory);
+        let answer_memory = Arc::new(answer_memory);
 
         let has_own_scope =
             checked.shards.len() < served.route.shards || checked.policy != served.route.policy;
@@ -287,10 +282,12 @@ impl Root {
             bodies: checked.bodies,
             path: checked.path,
             trace,
-            answer_memory,
+            answer_memory: &answer_memory,
         };
         let merging = self.gather_and_merge(plan, checked.page_merger, time);
-        let mut answer = match Box::pin(merging).await {
+        let result = Box::pin(merging).await;
+        answer_memory.complete();
+        let mut answer = match result {
             Err(refusal) if refusal.kind == LEAVES_BUSY && answer_memory.was_crowded_out() => {
                 return Err(self.refuse(refusal.detail));
             }

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -14,9 +13,11 @@ use super::concat;
 use super::finding::Finding;
 use super::group::Group;
 use super::nested::nest;
+use super::partition::{Members, Partition};
 use super::topk::TopK;
+use super::total::Total;
 use crate::decimal::{Decimal, average, sum};
-use crate::json::{Pointer, canonical, describe, is_null, joined, list, object};
+use crate::json::{Pointer, canonical, describe, entries, is_null, members, object, write_list};
 use crate::policy::Status;
 use crate::record::Record;
 
@@ -125,13 +126,10 @@ impl Builtin {
     fn check_document(&self, document: &RawValue) -> Result<(), String> {
         match self {
             Self::First | Self::Concat => Ok(()),
-            Self::Object(_) => match object(document) {
-                Some(_) => Ok(()),
-                None if is_null(document) => Ok(()),
-                None => Err("the leaf's answer is not a JSON object".to_owned()),
-            },
+            Self::Object(_) if document.get().starts_with('{') || is_null(document) => Ok(()),
+            Self::Object(_) => Err("the leaf's answer is not a JSON object".to_owned()),
             Self::TopK(TopK { at, .. }) | Self::Count(at) | Self::Union(at) => {
-                entries_at(document, at).map(drop)
+                list_at(document, at).map(drop)
             }
             Self::Min(at) | Self::Max(at) => {
                 number_at("the leaf's answer", document, at, Decimal::of).map(drop)
@@ -141,8 +139,8 @@ impl Builtin {
                 check_average("the leaf's answer", document, sum, count, Decimal::of)
             }
             Self::Group(group) => {
-                let entries = entries_at(document, &group.at)?;
-                entries.into_iter().try_for_each(|entry| group.check(entry))
+                let list = list_at(document, &group.at)?;
+                entries(list).try_for_each(|entry| group.check(entry))
             }
             Self::Histogram(at) => check_histogram(document, at),
             Self::Vote(at) => match at.of(document) {
@@ -186,23 +184,11 @@ impl Builtin {
             });
         }
 
-        // A leaf may have nothing to contribute.
-        let answers = records.iter().filter(is_ok);
-        let answers: Vec<&Record> = answers.filter(|record| !record.body.is_empty()).collect();
-        if *self == Self::Concat && !answers.iter().all(|record| record.json) {
+        if *self == Self::Concat && !answers(records).all(|record| record.json) {
+            let answers: Vec<&Record> = answers(records).collect();
             return Ok(concat::joined_bodies(&answers));
         }
-        let mut documents = Vec::with_capacity(answers.len());
-        for record in answers {
-            let value = serde_json::from_slice(&record.body);
-            let value = value.map_err(|error| {
-                format!(
-                    "the answer of shard {} is not valid JSON: {error}",
-                    record.shard
-                )
-            })?;
-            documents.push((record.shard, value));
-        }
+        let documents = documents(records)?;
         let mut findings = Vec::new();
         Ok(Merged {
             kind: "application/json".to_owned(),
@@ -219,32 +205,55 @@ impl Builtin {
         Ok(match self {
             // This merger takes no document apart.
             Self::First => String::new(),
-            Self::Concat => joined(&all_entries(documents, &Pointer::default())),
+            Self::Concat => {
+                let bytes = documents.iter().map(|(_, document)| document.get().len());
+                let mut text = String::with_capacity(bytes.sum());
+                write_list(&mut text, all_entries(documents, &Pointer::default()));
+                text
+            }
             Self::Object(equal_lists) => nest(documents, *equal_lists, findings)?,
             Self::TopK(topk) => topk.merge(documents, findings)?,
-            Self::Sum(at) => at.document(sum(&numbers(documents, at))?),
+            Self::Sum(at) => at.document(&sum(numbers(documents, at))?),
             Self::Min(at) => at.document(extreme(&numbers(documents, at), Ordering::Less)),
             Self::Max(at) => at.document(extreme(&numbers(documents, at), Ordering::Greater)),
-            Self::Count(at) => at.document(all_entries(documents, at).len().to_string()),
+            Self::Count(at) => {
+                findings.extend(truncated_list(documents, at));
+                at.document(&all_entries(documents, at).count().to_string())
+            }
             Self::Average { sum: at, count } => {
-                let total = sum(&numbers(documents, at))?;
-                let count = sum(&numbers(documents, count))?;
+                let total = sum(numbers(documents, at))?;
+                let count = sum(numbers(documents, count))?;
                 let average = average(&total, &count);
                 let average = average.as_deref().unwrap_or("null");
                 format!("{{\"avg\":{average},\"count\":{count},\"sum\":{total}}}")
             }
             Self::Group(group) => group.merge(documents, findings)?,
-            Self::Histogram(at) => at.document(histogram(documents, at)?),
+            Self::Histogram(at) => at.document(&histogram(documents, at)?),
             Self::Union(at) => {
-                let mut entries = all_entries(documents, at);
-                let mut seen = HashSet::new();
-                entries.retain(|entry| seen.insert(canonical(entry)));
-                at.document(joined(&entries))
+                findings.extend(truncated_list(documents, at));
+                union(documents, at)?
             }
             Self::Vote(at) => vote(documents, at),
             Self::Several(mergers) => several(mergers, documents, findings)?,
         })
     }
+}
+
+/// The successful answers that have a body. A leaf may have nothing to contribute.
+fn answers(records: &[Record]) -> impl Iterator<Item = &Record> {
+    let records = records.iter();
+    records.filter(|record| record.status == Status::Ok && !record.body.is_empty())
+}
+
+/// The JSON of all answers.
+pub(super) fn documents(records: &[Record]) -> Result<Vec<Document<'_>>, String> {
+    let mut documents = Vec::with_capacity(records.len());
+    for Record { shard, body, .. } in answers(records) {
+        let document = serde_json::from_slice(body)
+            .map_err(|error| format!("the answer of shard {shard} is not valid JSON: {error}"))?;
+        documents.push((*shard, document));
+    }
+    Ok(documents)
 }
 
 /// Lists and texts can be put one after the other; other JSON values cannot.
@@ -256,10 +265,11 @@ fn check_concat(body: &[u8], is_json: bool) -> Result<(), String> {
     Err("the leaf's answer is JSON and not a list, as `concat` needs".to_owned())
 }
 
-/// The entries of the list at a place.
-fn entries_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<Vec<&'v RawValue>, String> {
+/// The list at a place. `null` is an empty list, as programs written in Go send it.
+fn list_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<&'v RawValue, String> {
     let found = at.of(document);
-    found.and_then(list).ok_or_else(|| {
+    let list = found.filter(|value| value.get().starts_with('[') || is_null(value));
+    list.ok_or_else(|| {
         format!(
             "the leaf's answer has no list at {at}: found {}",
             describe(found)
@@ -324,13 +334,14 @@ pub(super) fn check_average<'v>(
 
 fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     let found = at.of(document);
-    let counts = found.and_then(counts).ok_or_else(|| {
+    let counts = found.filter(|value| value.get().starts_with('{') || is_null(value));
+    let counts = counts.ok_or_else(|| {
         format!(
             "the leaf's answer has no object of numbers at {at}: found {}",
             describe(found)
         )
     })?;
-    for (name, count) in counts {
+    for (name, count) in members(counts) {
         if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
             return Err(format!(
                 "{name:?} in the object at {at} of the leaf's answer is not a number, or is too \
@@ -342,32 +353,51 @@ fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     Ok(())
 }
 
-/// The members of an object of numbers. `null` is an empty one.
-fn counts(value: &RawValue) -> Option<crate::json::Object<'_>> {
-    match is_null(value) {
-        true => Some(BTreeMap::new()),
-        false => object(value),
-    }
-}
-
 /// The entries of the lists of all shards at a place, and the length of each shard's list.
 pub(super) fn entries_and_lengths<'v>(
     documents: &[Document<'v>],
     at: &Pointer,
 ) -> (Vec<&'v RawValue>, Vec<usize>) {
-    let mut entries = Vec::new();
-    let mut lengths = Vec::with_capacity(documents.len());
-    for (_, document) in documents {
-        let shard_entries = at.of(document).and_then(list).unwrap_or_default();
-        lengths.push(shard_entries.len());
-        entries.extend(shard_entries);
-    }
-    (entries, lengths)
+    let lists: Vec<&RawValue> = lists(documents, at).collect();
+    let lengths: Vec<usize> = lists.iter().map(|list| entries(list).count()).collect();
+    // A vector that grows would need up to three times the memory.
+    let mut all = Vec::with_capacity(lengths.iter().sum());
+    all.extend(lists.into_iter().flat_map(entries));
+    (all, lengths)
+}
+
+/// The list of each shard at a place.
+pub(super) fn lists<'v>(
+    documents: &[Document<'v>],
+    at: &Pointer,
+) -> impl Iterator<Item = &'v RawValue> {
+    let documents = documents.iter();
+    documents.map(|(_, document)| at.of(document).unwrap_or(RawValue::NULL))
 }
 
 /// The entries of the lists of all shards at a place.
-fn all_entries<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<&'v RawValue> {
-    entries_and_lengths(documents, at).0
+pub(super) fn all_entries<'v>(
+    documents: &[Document<'v>],
+    at: &Pointer,
+) -> impl Iterator<Item = &'v RawValue> {
+    lists(documents, at).flat_map(entries)
+}
+
+/// Finds a shard whose answer says, with a flag or a link, that further entries follow its list.
+fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<Finding> {
+    let has_more = |document| Total::Usual.has_more_without_usual_numbers(document, at, 0);
+    let mut documents = documents.iter();
+    let &(shard, _) = documents.find(|(_, document)| has_more(document) == Some(true))?;
+    let at = at.clone();
+    Some(Finding::TruncatedList { shard, at })
+}
+
+fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
+    let (entries, _) = entries_and_lengths(documents, at);
+    let partition = Partition::new(&entries, canonical)?;
+    let mut distinct = Vec::with_capacity(partition.groups().count());
+    distinct.extend(partition.groups().map(Members::first));
+    Ok(at.list_document(&distinct))
 }
 
 /// The numbers of all shards at a place.
@@ -379,7 +409,7 @@ fn numbers<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<Decimal<'v>> {
 }
 
 /// The first of the numbers that are the least or the greatest, as it was written.
-fn extreme(numbers: &[Decimal<'_>], wanted: Ordering) -> String {
+fn extreme<'v>(numbers: &[Decimal<'v>], wanted: Ordering) -> &'v str {
     let best = numbers.iter().copied().reduce(|best, next| {
         if next.cmp(&best) == wanted {
             next
@@ -387,22 +417,25 @@ fn extreme(numbers: &[Decimal<'_>], wanted: Ordering) -> String {
             best
         }
     });
-    best.map_or("null", |best| best.text()).to_owned()
+    best.map_or("null", |best| best.text())
 }
 
 fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
-    let mut all = BTreeMap::<Cow<'_, str>, Vec<Decimal<'_>>>::new();
+    let mut counts = Vec::new();
     for (_, document) in documents {
-        for (name, count) in at.of(document).and_then(counts).unwrap_or_default() {
-            all.entry(name).or_default().extend(Decimal::of(count));
-        }
+        counts.extend(at.of(document).and_then(object).unwrap_or_default());
     }
-    let mut members = Vec::with_capacity(all.len());
-    for (name, counts) in all {
-        let name = serde_json::Value::from(name);
-        members.push(format!("{name}:{}", sum(&counts)?));
+    counts.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+
+    let mut text = String::from("{");
+    for same_name in counts.chunk_by(|(one, _), (other, _)| one == other) {
+        let comma = if text.len() == 1 { "" } else { "," };
+        let name = serde_json::Value::from(same_name[0].0.as_ref());
+        let total = sum(same_name.iter().filter_map(|(_, count)| Decimal::of(count)))?;
+        text.push_str(&format!("{comma}{name}:{total}"));
     }
-    Ok(format!("{{{}}}", members.join(",")))
+    text.push('}');
+    Ok(text)
 }
 
 fn vote(documents: &[Document<'_>], at: &Pointer) -> String {

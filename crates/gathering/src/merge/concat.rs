@@ -186,7 +186,9 @@ fn joined_texts(answers: &[&Record]) -> Vec<u8> {
     let header = may_have_header(first).then(|| split_first_row(&first_text).0);
 
     // Only the first text keeps its byte-order mark.
-    let mut body = first.body.to_vec();
+    let bytes = answers.iter().map(|record| record.body.len() + 1);
+    let mut body = Vec::with_capacity(bytes.sum());
+    body.extend_from_slice(&first.body);
     end_line(&mut body);
     for record in others {
         let text = without_bom(&record.body);

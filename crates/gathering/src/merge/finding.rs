@@ -27,6 +27,13 @@ pub enum Finding {
         /// Number of groups that the shard has sent.
         sent: usize,
     },
+    /// `count` and `set-union`: a shard says that its list is truncated.
+    TruncatedList {
+        /// Number of the shard.
+        shard: usize,
+        /// Where the answer has its list.
+        at: Pointer,
+    },
     /// `group`: the entries of a group differ in fields that are copied from the first one.
     DifferentValues {
         /// Where an entry has these fields.
@@ -44,7 +51,7 @@ impl Finding {
     pub fn degrades(&self) -> bool {
         matches!(
             self,
-            Self::MissingEntries { .. } | Self::MissingGroups { .. }
+            Self::MissingEntries { .. } | Self::MissingGroups { .. } | Self::TruncatedList { .. }
         )
     }
 }
@@ -69,6 +76,12 @@ impl fmt::Display for Finding {
                 "shard {shard} sent {sent} groups at {at} and may have others, so the answer is marked \
                  as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
                  `group` to the place where a leaf says how many it has, or to `unchecked`"
+            ),
+            Self::TruncatedList { shard, at } => write!(
+                out,
+                "shard {shard} says that further entries follow its list at {at}, so the answer is \
+                 marked as degraded; raise the page size of the leaves, or let them aggregate and \
+                 merge their results with `sum` or `group`"
             ),
             Self::DifferentValues { places } => {
                 let places: Vec<String> = places.iter().map(Pointer::to_string).collect();

@@ -4,7 +4,6 @@
 //! first entry.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::slice;
 
 use serde_json::value::RawValue;
@@ -12,10 +11,11 @@ use serde_json::value::RawValue;
 use super::builtin::{Document, addend_at, check_average, entries_and_lengths};
 use super::differing::DifferingFields;
 use super::finding::Finding;
-use super::ranking::{SortField, check_places, rank_of_each, ranked};
+use super::partition::{Members, Partition};
+use super::ranking::{Ranking, SortField};
 use super::total::{Total, apparent_limit};
-use crate::decimal::{Decimal, average, sum};
-use crate::json::{Pointer, canonical, describe, joined};
+use crate::decimal::{Decimal, average, non_finite, sum};
+use crate::json::{Pointer, canonical, describe, unquoted};
 
 const ENTRY: &str = "an entry of the leaf's answer";
 
@@ -56,11 +56,18 @@ pub struct Average {
 impl Group {
     /// Checks that an entry of a leaf has the values that are merged.
     pub(super) fn check(&self, entry: &RawValue) -> Result<(), String> {
+        let is_finite = |at: &Pointer| at.of(entry).and_then(quoted_non_finite).is_none();
         for at in &self.sums {
-            addend_at(ENTRY, entry, at, Decimal::of_quoted)?;
+            if let Err(error) = addend_at(ENTRY, entry, at, Decimal::of_quoted)
+                && is_finite(at)
+            {
+                return Err(error);
+            }
         }
         for Average { sum, count, .. } in &self.averages {
-            check_average(ENTRY, entry, sum, count, Decimal::of_quoted)?;
+            if is_finite(sum) {
+                check_average(ENTRY, entry, sum, count, Decimal::of_quoted)?;
+            }
         }
         for SortField { at, .. } in &self.extremes {
             let found = at.of(entry);
@@ -84,33 +91,47 @@ impl Group {
         findings: &mut Vec<Finding>,
     ) -> Result<String, String> {
         let (entries, lengths) = entries_and_lengths(documents, &self.at);
-        let groups = self.groups(&entries)?;
-        findings.extend(self.missing_groups(documents, &lengths, groups.len()));
-        findings.extend(self.different_values(&entries, &groups));
+        self.check_keys(&entries)?;
+        let partition = Partition::new(&entries, |entry| self.key(entry))?;
+        findings.extend(self.missing_groups(documents, &lengths, partition.groups().count()));
+        findings.extend(self.different_values(&partition));
 
-        let mut rows = Vec::with_capacity(groups.len());
-        for members in &groups {
-            rows.push(self.row_with_sums(&entries, members)?);
-        }
+        // The entries of all groups show together whether texts stand for numbers.
+        let mut extremes = Vec::with_capacity(self.extremes.len());
         for field in &self.extremes {
-            set_extremes(&mut rows, field, &entries, &groups)?;
-        }
-        for average in &self.averages {
-            for row in &mut rows {
-                average.set(row)?;
+            let mut ranking = Ranking::new(slice::from_ref(field));
+            for entry in &entries {
+                ranking.count(entry);
             }
+            extremes.push(ranking);
         }
 
-        let rows: Vec<&RawValue> = rows.iter().map(AsRef::as_ref).collect();
-        check_places(&rows, &self.by, 0)?;
-        let mut ranking = ranked(&rows, &self.by);
-        ranking.truncate(self.n.unwrap_or(rows.len()));
-        let chosen: Vec<&RawValue> = ranking.into_iter().map(|index| rows[index]).collect();
-        Ok(self.at.document(joined(&chosen)))
+        // Sorted rows are made twice, because storing all of them would need more memory than the answers.
+        let rows = || {
+            partition
+                .groups()
+                .map(|members| self.row(members, &extremes))
+        };
+        let mut ranking = Ranking::new(&self.by);
+        if !self.by.is_empty() {
+            for row in rows() {
+                ranking.count(&row?);
+            }
+            ranking.check_places(0)?;
+        }
+
+        let mut failure = None;
+        let rows = rows().map_while(|row| row.map_err(|error| failure = Some(error)).ok());
+        let best = ranking.best(rows, self.n.unwrap_or(usize::MAX), None);
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        let chosen: Vec<&RawValue> = best.iter().map(|candidate| &*candidate.entry).collect();
+        Ok(self.at.list_document(&chosen))
     }
 
-    /// The indexes of the entries of each group, in the order in which the keys appear.
-    fn groups(&self, entries: &[&RawValue]) -> Result<Vec<Vec<usize>>, String> {
+    /// Fails if no entry has a place of the key, which is then probably misspelt.
+    fn check_keys(&self, entries: &[&RawValue]) -> Result<(), String> {
         for key in &self.keys {
             if !entries.is_empty() && entries.iter().all(|entry| key.of(entry).is_none()) {
                 return Err(format!(
@@ -118,17 +139,7 @@ impl Group {
                 ));
             }
         }
-
-        let mut groups = Vec::<Vec<usize>>::new();
-        let mut numbers = HashMap::new();
-        for (index, entry) in entries.iter().enumerate() {
-            let number = *numbers.entry(self.key(entry)).or_insert(groups.len());
-            match groups.get_mut(number) {
-                Some(members) => members.push(index),
-                None => groups.push(vec![index]),
-            }
-        }
-        Ok(groups)
+        Ok(())
     }
 
     /// The text that all entries of a group have in common: the parts of the key, with commas between them. A missing
@@ -140,34 +151,31 @@ impl Group {
         key.unwrap_or_default()
     }
 
-    /// The first entry of a group, with the sums of the whole group.
-    fn row_with_sums<'v>(
+    /// The first entry of a group, with the merged values of the whole group. `extremes` has the ranking for each of
+    /// the route's extremes.
+    fn row<'v>(
         &self,
-        entries: &[&'v RawValue],
-        members: &[usize],
+        members: Members<'_, 'v>,
+        extremes: &[Ranking<'_>],
     ) -> Result<Cow<'v, RawValue>, String> {
-        let mut row = Cow::Borrowed(entries[members[0]]);
-        if members.len() == 1 {
-            return Ok(row);
+        let mut row = Cow::Borrowed(members.first());
+        if members.iter().len() > 1 {
+            for at in &self.sums {
+                if let Some(total) = total(members.iter().filter_map(|entry| at.of(entry)))? {
+                    set(&mut row, at, &total)?;
+                }
+            }
+            for (field, ranking) in self.extremes.iter().zip(extremes) {
+                let best = members
+                    .iter()
+                    .min_by(|one, other| ranking.compare(one, other));
+                if let Some(value) = best.and_then(|entry| field.at.of(entry)) {
+                    set(&mut row, &field.at, value.get())?;
+                }
+            }
         }
-
-        for at in &self.sums {
-            let mut numbers = Vec::with_capacity(members.len());
-            let mut has_quotes = false;
-            for value in members.iter().filter_map(|&index| at.of(entries[index])) {
-                numbers.extend(Decimal::of_quoted(value));
-                has_quotes |= value.get().starts_with('"');
-            }
-            if numbers.is_empty() {
-                // All entries of this group have `null` here, and so has the result.
-                continue;
-            }
-
-            let mut total = sum(&numbers)?;
-            if has_quotes {
-                total = format!("\"{total}\"");
-            }
-            set(&mut row, at, &total)?;
+        for average in &self.averages {
+            average.set(&mut row)?;
         }
         Ok(row)
     }
@@ -209,15 +217,15 @@ impl Group {
     }
 
     /// Finds the fields that are copied from the first entry of a group, although another entry has another value.
-    fn different_values(&self, entries: &[&RawValue], groups: &[Vec<usize>]) -> Option<Finding> {
+    fn different_values(&self, partition: &Partition<'_, '_>) -> Option<Finding> {
         let mut merged = self.sums.clone();
         merged.extend(self.extremes.iter().map(|field| field.at.clone()));
         merged.extend(self.averages.iter().map(|average| average.at.clone()));
 
         let mut fields = DifferingFields::new(merged);
-        for members in groups {
-            for &other in &members[1..] {
-                fields.compare(entries[members[0]], entries[other]);
+        for members in partition.groups() {
+            for other in members.iter().skip(1) {
+                fields.compare(members.first(), other);
             }
         }
         let places = fields.into_sorted();
@@ -230,7 +238,13 @@ impl Group {
 impl Average {
     /// Writes the average into a row that has the sum and the count of its whole group.
     fn set(&self, row: &mut Cow<'_, RawValue>) -> Result<(), String> {
-        let sum = self.sum.of(row).and_then(Decimal::of_quoted);
+        let sum = self.sum.of(row);
+        if let Some(sum) = sum.filter(|sum| quoted_non_finite(sum).is_some()) {
+            let average = sum.get().to_owned();
+            return set(row, &self.at, &average);
+        }
+
+        let sum = sum.and_then(Decimal::of_quoted);
         let count = self.count.of(row).and_then(Decimal::of_quoted);
         let both = sum.zip(count);
         let average = both.and_then(|(sum, count)| average(sum.text(), count.text()));
@@ -238,22 +252,34 @@ impl Average {
     }
 }
 
-/// Gives each row the value of its group that comes first in the order of `field`.
-fn set_extremes(
-    rows: &mut [Cow<'_, RawValue>],
-    field: &SortField,
-    entries: &[&RawValue],
-    groups: &[Vec<usize>],
-) -> Result<(), String> {
-    // The entries of all groups are ranked together, because they all show whether texts stand for numbers.
-    let ranks = rank_of_each(&ranked(entries, slice::from_ref(field)));
-    for (row, members) in rows.iter_mut().zip(groups) {
-        let best = members.iter().min_by_key(|&&index| ranks[index]);
-        if let Some(value) = best.and_then(|&index| field.at.of(entries[index])) {
-            set(row, &field.at, value.get())?;
+/// The sum of the values of a group, in quotes if any of them has quotes. `None` if all of them are `null`.
+fn total<'v>(values: impl Iterator<Item = &'v RawValue>) -> Result<Option<String>, String> {
+    let mut has_quotes = false;
+    let mut non_finite_sum = 0.0;
+    let mut non_finite_text = None;
+    let numbers = values.filter_map(|value| {
+        has_quotes |= value.get().starts_with('"');
+        if let Some(number) = quoted_non_finite(value) {
+            non_finite_sum += number;
+            non_finite_text = Some(value.get());
         }
-    }
-    Ok(())
+        Decimal::of_quoted(value)
+    });
+    let mut numbers = numbers.peekable();
+    let has_numbers = numbers.peek().is_some();
+    let total = sum(numbers)?;
+
+    Ok(match non_finite_text {
+        Some(_) if f64::is_nan(non_finite_sum) => Some("\"NaN\"".to_owned()),
+        Some(infinity) => Some(infinity.to_owned()),
+        None if has_quotes => Some(format!("\"{total}\"")),
+        None => has_numbers.then_some(total),
+    })
+}
+
+/// The value of a string such as `"NaN"` or `"+Inf"`.
+fn quoted_non_finite(value: &RawValue) -> Option<f64> {
+    non_finite(&unquoted(value)?)
 }
 
 fn set(row: &mut Cow<'_, RawValue>, at: &Pointer, value: &str) -> Result<(), String> {

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::builtin::EqualLists;
 use super::finding::Finding;
-use crate::json::{canonical, is_null, is_truthy, joined, list, object};
+use crate::json::{canonical, entries, is_null, is_truthy, object, write_list};
 
 /// A document that is put together.
 enum Node<'v> {
@@ -46,7 +46,8 @@ pub(super) fn nest(
         findings.extend(dropped_at.map(|place| Finding::DroppedList { place }));
     }
 
-    let mut text = String::new();
+    let bytes = documents.iter().map(|(_, document)| document.get().len());
+    let mut text = String::with_capacity(bytes.sum());
     // Writing to memory does not fail.
     let _ = all.write(&mut text);
     Ok(text)
@@ -100,7 +101,10 @@ impl<'v> Node<'v> {
                 if !value.get().starts_with('[') {
                     return Err(place.to_owned());
                 }
-                let is_known = |known: &&RawValue| canonical(known) == canonical(value);
+                let is_known = |known: &&RawValue| {
+                    let known_entries = entries(known).map(canonical);
+                    known_entries.eq(entries(value).map(canonical))
+                };
                 if equal_lists == EqualLists::Joined || !lists.iter().any(is_known) {
                     lists.push(value);
                 } else if dropped_at.is_none() && is_truthy(value) {
@@ -119,8 +123,8 @@ impl<'v> Node<'v> {
                 // A list that stands alone keeps its text.
                 [only] => out.write_str(only.get()),
                 _ => {
-                    let entries = lists.iter().filter_map(|value| list(value));
-                    out.write_str(&joined(&entries.flatten().collect::<Vec<_>>()))
+                    write_list(out, lists.iter().flat_map(|list| entries(list)));
+                    Ok(())
                 }
             },
             Self::Object(members) => {

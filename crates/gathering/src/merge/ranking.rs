@@ -3,20 +3,24 @@
 //! JSON has no type for timestamps, and some programs send numbers in quotes. The meaning of texts is therefore
 //! decided once for all entries, before any two are compared. That keeps the order total.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::HashSet;
 
 use serde_json::value::RawValue;
 
 use super::builtin::Order;
 use super::instant::Instant;
-use crate::decimal::Decimal;
-use crate::json::{Pointer, list};
+use crate::decimal::{Decimal, non_finite};
+use crate::json::{Pointer, canonical, entries, is_null, unquoted};
 
 /// Texts that stand for a missing value among numbers or timestamps.
 const PLACEHOLDERS: [&str; 7] = ["", "-", "n/a", "na", "none", "null", "unknown"];
 /// Texts are read as numbers if there are at least this many numbers for each other text. A few numbers prove
 /// nothing, because titles and hashes can consist of digits too.
 const NUMBERS_PER_WORD: usize = 3;
+/// Minimum number of further entries that are collected before the candidates for a result are sorted again.
+const BATCH_ENTRIES: usize = 256;
 
 /// A place by which entries are sorted, with the rules for its values.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,10 +55,27 @@ pub enum Texts {
     Plain,
 }
 
+/// The order of the entries of one merge: by the first field, with ties decided by the further fields.
+///
+/// All entries must be [counted](Ranking::count) before any are compared.
+pub(super) struct Ranking<'f> {
+    by: &'f [SortField],
+    /// One for each field.
+    columns: Vec<Column>,
+    entry_count: usize,
+}
+
+/// An entry that may belong to a result.
+pub(super) struct Candidate<'v> {
+    /// The position among all entries, which decides ties.
+    pub(super) index: usize,
+    pub(super) entry: Cow<'v, RawValue>,
+}
+
 /// A value by which entries are sorted.
 enum Key<'v> {
     Number(Decimal<'v>),
-    Text(String),
+    Text(Cow<'v, str>),
     Boolean(bool),
     List(Vec<Option<Key<'v>>>),
 }
@@ -85,6 +106,8 @@ enum Scalar<'k> {
 /// Counts the types of the values that are compared with each other.
 #[derive(Default)]
 struct Column {
+    /// Whether any entry has the place, even if only with `null`.
+    is_present: bool,
     numbers: usize,
     quoted_numbers: usize,
     timestamps: usize,
@@ -106,20 +129,6 @@ impl SortField {
             nulls: Nulls::Last,
             texts,
         }
-    }
-
-    fn keys<'v>(&self, entries: &[&'v RawValue]) -> Vec<Option<Key<'v>>> {
-        let values = entries.iter().map(|entry| self.at.of(entry));
-        values.map(|value| key(value?)).collect()
-    }
-
-    fn ranks<'k>(&self, keys: &'k [Option<Key<'_>>]) -> Vec<Rank<'k>> {
-        let mut column = Column::default();
-        for key in keys.iter().flatten() {
-            column.count(key);
-        }
-        let ranks = keys.iter().map(|key| column.rank(key.as_ref(), self.texts));
-        ranks.collect()
     }
 
     /// Which of two values comes first in the result. Lists are compared element by element.
@@ -152,53 +161,144 @@ impl SortField {
     }
 }
 
-/// Returns the indexes of the entries in the order of the first field. Each further field decides the ties of those
-/// before it. Equal entries keep the order of their shards.
-pub(super) fn ranked(entries: &[&RawValue], by: &[SortField]) -> Vec<usize> {
-    let keys: Vec<_> = by.iter().map(|field| field.keys(entries)).collect();
-    let mut columns = Vec::with_capacity(by.len());
-    for (field, keys) in by.iter().zip(&keys) {
-        columns.push((field, field.ranks(keys)));
+// === impl Ranking ===
+
+impl<'f> Ranking<'f> {
+    pub(super) fn new(by: &'f [SortField]) -> Self {
+        Self {
+            by,
+            columns: by.iter().map(|_| Column::default()).collect(),
+            entry_count: 0,
+        }
     }
 
-    let mut ranking: Vec<usize> = (0..entries.len()).collect();
-    ranking.sort_by(|&one, &other| {
-        for (field, ranks) in &columns {
-            let ordering = field.compare(&ranks[one], &ranks[other]);
+    /// Notes the types of an entry's values.
+    pub(super) fn count(&mut self, entry: &RawValue) {
+        self.entry_count += 1;
+        for (field, column) in self.by.iter().zip(&mut self.columns) {
+            let value = field.at.of(entry);
+            column.is_present |= value.is_some();
+            if let Some(key) = value.and_then(key) {
+                column.count(&key);
+            }
+        }
+    }
+
+    /// Fails if some of the entries must be chosen, and none has a place of `by`, which is then probably misspelt. If
+    /// all entries fit into the result, or have `null` there, they may simply lack an optional value.
+    pub(super) fn check_places(&self, chosen: usize) -> Result<(), String> {
+        for (SortField { at, .. }, column) in self.by.iter().zip(&self.columns) {
+            if self.entry_count > chosen && !column.is_present {
+                return Err(format!(
+                    "no entry has a value to sort by at {at}; compare `by` in `merge` with an answer of a \
+                     leaf"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first `count` entries in this order, and stores at most [`candidates_max`] on the way. Of several
+    /// entries with the same value at `unique`, only the first one counts.
+    pub(super) fn best<'v>(
+        &self,
+        entries: impl Iterator<Item = Cow<'v, RawValue>>,
+        count: usize,
+        unique: Option<&Pointer>,
+    ) -> Vec<Candidate<'v>> {
+        let mut candidates = Vec::new();
+        for (index, entry) in entries.enumerate() {
+            candidates.push(Candidate { index, entry });
+            if candidates.len() == candidates_max(count) {
+                candidates = self.keep_best(candidates, count, unique);
+            }
+        }
+        self.keep_best(candidates, count, unique)
+    }
+
+    /// Compares two entries.
+    pub(super) fn compare(&self, one: &RawValue, other: &RawValue) -> Ordering {
+        let one: Vec<_> = self.keys(one).collect();
+        let other: Vec<_> = self.keys(other).collect();
+        self.compare_ranks(&self.ranks(&one), &self.ranks(&other))
+    }
+
+    /// Whether the entries are in this order already.
+    pub(super) fn is_sorted<'v>(&self, entries: impl Iterator<Item = &'v RawValue>) -> bool {
+        let keys = entries.map(|entry| self.keys(entry).collect::<Vec<_>>());
+        keys.is_sorted_by(|one, next| {
+            self.compare_ranks(&self.ranks(one), &self.ranks(next))
+                .is_le()
+        })
+    }
+
+    fn keep_best<'v>(
+        &self,
+        candidates: Vec<Candidate<'v>>,
+        count: usize,
+        unique: Option<&Pointer>,
+    ) -> Vec<Candidate<'v>> {
+        let mut positions = self.sorted_positions(&candidates);
+        if let Some(unique) = unique {
+            let mut seen = HashSet::new();
+            positions.retain(|&position| {
+                let id = unique.of(&candidates[position].entry);
+                // `null` identifies no entry, just as a missing value does not.
+                id.is_none_or(|id| is_null(id) || seen.insert(canonical(id)))
+            });
+        }
+        positions.truncate(count);
+
+        let mut candidates: Vec<_> = candidates.into_iter().map(Some).collect();
+        let best = positions.into_iter();
+        best.filter_map(|position| candidates[position].take())
+            .collect()
+    }
+
+    /// The positions of the candidates in this order. Equal ones keep their order.
+    fn sorted_positions(&self, candidates: &[Candidate<'_>]) -> Vec<usize> {
+        let width = self.by.len();
+        let mut keys = Vec::with_capacity(candidates.len() * width);
+        for candidate in candidates {
+            keys.extend(self.keys(&candidate.entry));
+        }
+        let ranks = self.ranks(&keys);
+        let ranks_at = |position: usize| &ranks[position * width..][..width];
+
+        let mut positions: Vec<usize> = (0..candidates.len()).collect();
+        positions.sort_by(|&one, &other| self.compare_ranks(ranks_at(one), ranks_at(other)));
+        positions
+    }
+
+    /// The value of an entry for each field.
+    fn keys<'v>(&self, entry: &'v RawValue) -> impl Iterator<Item = Option<Key<'v>>> {
+        self.by.iter().map(move |field| key(field.at.of(entry)?))
+    }
+
+    /// The ranks of the keys of one entry, or of several entries in a row.
+    fn ranks<'k>(&self, keys: &'k [Option<Key<'_>>]) -> Vec<Rank<'k>> {
+        let mut ranks = Vec::with_capacity(keys.len());
+        let fields = self.by.iter().zip(&self.columns).cycle();
+        for (key, (field, column)) in keys.iter().zip(fields) {
+            ranks.push(column.rank(key.as_ref(), field.texts));
+        }
+        ranks
+    }
+
+    fn compare_ranks(&self, one: &[Rank<'_>], other: &[Rank<'_>]) -> Ordering {
+        for (field, (one, other)) in self.by.iter().zip(one.iter().zip(other)) {
+            let ordering = field.compare(one, other);
             if ordering.is_ne() {
                 return ordering;
             }
         }
         Ordering::Equal
-    });
-    ranking
+    }
 }
 
-/// The rank of each entry, from the result of [`ranked`].
-pub(super) fn rank_of_each(ranking: &[usize]) -> Vec<usize> {
-    let mut ranks = vec![0; ranking.len()];
-    for (rank, &entry) in ranking.iter().enumerate() {
-        ranks[entry] = rank;
-    }
-    ranks
-}
-
-/// Fails if some of the entries must be chosen, and none has a place of `by`, which is then probably misspelt. If all
-/// entries fit into the result, or have `null` there, they may simply lack an optional value.
-pub(super) fn check_places(
-    entries: &[&RawValue],
-    by: &[SortField],
-    chosen: usize,
-) -> Result<(), String> {
-    for SortField { at, .. } in by {
-        if entries.len() > chosen && entries.iter().all(|entry| at.of(entry).is_none()) {
-            return Err(format!(
-                "no entry has a value to sort by at {at}; compare `by` in `merge` with an answer of a \
-                 leaf"
-            ));
-        }
-    }
-    Ok(())
+/// Maximum number of entries that [`Ranking::best`] stores to find the first `count`.
+pub(super) fn candidates_max(count: usize) -> usize {
+    count.saturating_add(count.max(BATCH_ENTRIES))
 }
 
 /// Reads a value. `None` for `null` and for objects, which have no order.
@@ -209,11 +309,8 @@ fn key(value: &RawValue) -> Option<Key<'_>> {
     match value.get() {
         "true" => Some(Key::Boolean(true)),
         "false" => Some(Key::Boolean(false)),
-        text if text.starts_with('[') => {
-            let elements = list(value)?.into_iter().map(key);
-            Some(Key::List(elements.collect()))
-        }
-        text => serde_json::from_str(text).ok().map(Key::Text),
+        text if text.starts_with('[') => Some(Key::List(entries(value).map(key).collect())),
+        _ => unquoted(value).map(Key::Text),
     }
 }
 
@@ -301,144 +398,18 @@ fn is_placeholder(text: &str) -> bool {
 }
 
 fn is_number(text: &str) -> bool {
-    number(text).is_some() || text.eq_ignore_ascii_case("nan")
+    Decimal::of_text(text).is_some() || non_finite(text).is_some()
 }
 
 /// The rank of a number that was sent as text; none for `NaN`, which is neither more nor less than others.
 fn number(text: &str) -> Option<Scalar<'_>> {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    if !unsigned.eq_ignore_ascii_case("inf") && !unsigned.eq_ignore_ascii_case("infinity") {
-        return Decimal::of_text(text).map(Scalar::Number);
-    }
-    match text.starts_with('-') {
-        true => Some(Scalar::NegativeInfinity),
-        false => Some(Scalar::Infinity),
+    match non_finite(text) {
+        None => Decimal::of_text(text).map(Scalar::Number),
+        Some(number) if number.is_nan() => None,
+        Some(number) if number < 0.0 => Some(Scalar::NegativeInfinity),
+        Some(_) => Some(Scalar::Infinity),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn sorted<'v>(entries: &[&'v RawValue], by: &Pointer, order: Order) -> Vec<&'v RawValue> {
-        let ranking = ranked(
-            entries,
-            &[SortField::new(by.clone(), order, Texts::ByMajority)],
-        );
-        ranking.into_iter().map(|index| entries[index]).collect()
-    }
-
-    #[test]
-    fn values_are_sorted_by_meaning_and_not_by_spelling() {
-        for (values, expected) in [
-            (r#"["543","1806502","2"]"#, r#"["1806502","543","2"]"#),
-            (
-                r#"["NaN","-Inf","1e+06","+Inf","0.5"]"#,
-                r#"["+Inf","1e+06","0.5","-Inf","NaN"]"#,
-            ),
-            (r#"["9",10,"11"]"#, r#"["11",10,"9"]"#),
-            // With this many other texts, the digits may be names.
-            (r#"["9","10","b"]"#, r#"["b","9","10"]"#),
-            (
-                r#"["2026-01-09","2026-01-10"]"#,
-                r#"["2026-01-10","2026-01-09"]"#,
-            ),
-            (r#"[null,1,{},3,true]"#, r#"[3,1,null,{},true]"#),
-        ] {
-            let list: &RawValue = serde_json::from_str(values).unwrap();
-            let entries = crate::json::list(list).unwrap();
-            let top = Pointer::default();
-            let falling = sorted(&entries, &top, Order::Descending);
-            assert_eq!(crate::json::joined(&falling), expected);
-
-            let rising = sorted(&entries, &top, Order::Ascending);
-            let last = rising.last().map(|value| value.get());
-            let has_others = values.contains("null") || values.contains("NaN");
-            let expected_last = if has_others {
-                falling.last()
-            } else {
-                falling.first()
-            };
-            assert_eq!(last, expected_last.map(|value| value.get()), "{values}");
-        }
-    }
-
-    fn sorted_text(values: &str, order: Order) -> String {
-        let entries = list(serde_json::from_str(values).unwrap()).unwrap();
-        crate::json::joined(&sorted(&entries, &Pointer::default(), order))
-    }
-
-    #[test]
-    fn timestamps_lists_and_booleans_have_their_own_order() {
-        // Each case has values in rising order, and values that come last in both orders.
-        for (rising, last) in [
-            (
-                &[
-                    r#""2026-01-01T12:00:00+05:00""#,
-                    r#""2026-01-01T12:00:00Z""#,
-                    r#""2026-01-01T12:00:00.1Z""#,
-                    r#""2026-01-01T12:00:00.15Z""#,
-                    r#""2026-01-02""#,
-                ][..],
-                &[r#""never""#, r#""""#][..],
-            ),
-            (&[r#""95""#, r#""1000""#], &[r#""""#, r#""N/A""#]),
-            (&[r#""95""#, r#""900""#, r#""1000""#], &[r#""error""#]),
-            (&[r#""1984""#, r#""300""#, r#""Alien""#], &[]),
-            (&["false", "true"], &["null"]),
-            (
-                &["[9]", r#"[9,"a"]"#, r#"[9.0,"b"]"#, r#"[1e2,"a"]"#],
-                &[r#"[null,"a"]"#, "null"],
-            ),
-            (
-                &[
-                    r#"["9","2026-01-01T12:00:00Z"]"#,
-                    r#"["9","2026-01-01T12:00:00.1Z"]"#,
-                    r#"["10","2025-01-01T12:00:00Z"]"#,
-                ],
-                &[],
-            ),
-        ] {
-            let falling: Vec<&str> = rising.iter().rev().copied().collect();
-            let text =
-                |one: &[&str], other: &[&str]| format!("[{}]", [one, other].concat().join(","));
-            assert_eq!(
-                sorted_text(&text(last, &falling), Order::Ascending),
-                text(rising, last)
-            );
-            assert_eq!(
-                sorted_text(&text(last, rising), Order::Descending),
-                text(&falling, last)
-            );
-        }
-    }
-
-    #[test]
-    fn the_order_of_mixed_values_is_total() {
-        let values = r#"[1,"2","10","b","",true,null,{},[],[1],[1,null],[1,"a"],[null],[[2]],["2026-01-01"]]"#;
-        let entries = list(serde_json::from_str(values).unwrap()).unwrap();
-        let keys: Vec<_> = entries.into_iter().map(key).collect();
-
-        for (order, nulls, texts) in [
-            (Order::Ascending, Nulls::Last, Texts::ByMajority),
-            (Order::Descending, Nulls::Last, Texts::ByMajority),
-            (Order::Ascending, Nulls::First, Texts::ByColumn),
-            (Order::Descending, Nulls::First, Texts::Plain),
-        ] {
-            let mut field = SortField::new(Pointer::default(), order, texts);
-            field.nulls = nulls;
-            let ranks = field.ranks(&keys);
-            for one in &ranks {
-                for other in &ranks {
-                    let ordering = field.compare(one, other);
-                    assert_eq!(ordering, field.compare(other, one).reverse());
-                    for third in &ranks {
-                        if field.compare(other, third) == ordering {
-                            assert_eq!(field.compare(one, third), ordering);
-                        }
-                    }
-                }
-            }
-        }
-    }
-}
+mod tests;

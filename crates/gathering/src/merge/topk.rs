@@ -4,16 +4,16 @@
 //! the end of the result. They do if the leaf has left out nothing, or if its list is sorted and reaches the end
 //! of the result.
 
-use std::collections::HashSet;
+use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use super::builtin::{Document, entries_and_lengths};
+use super::builtin::{Document, lists};
 use super::finding::Finding;
 use super::page::Page;
-use super::ranking::{SortField, check_places, rank_of_each, ranked};
+use super::ranking::{Candidate, Ranking, SortField};
 use super::total::{Total, apparent_limit};
-use crate::json::{Pointer, canonical, is_null, joined};
+use crate::json::{Pointer, entries};
 
 /// The options of the merger `topk`.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +34,13 @@ pub struct TopK {
     pub total: Total,
 }
 
+/// The list of one shard.
+struct ShardList<'v> {
+    list: &'v RawValue,
+    length: usize,
+    last: Option<Candidate<'v>>,
+}
+
 impl TopK {
     /// Returns the document with the chosen entries.
     ///
@@ -44,57 +51,66 @@ impl TopK {
         documents: &[Document<'_>],
         findings: &mut Vec<Finding>,
     ) -> Result<String, String> {
-        let (entries, lengths) = entries_and_lengths(documents, &self.at);
-        check_places(&entries, &self.by, self.n)?;
+        let mut ranking = Ranking::new(&self.by);
+        let mut shard_lists = Vec::with_capacity(documents.len());
+        let mut index = 0;
+        for list in lists(documents, &self.at) {
+            let first_index = index;
+            let mut last = None;
+            for entry in entries(list) {
+                ranking.count(entry);
+                last = Some(Candidate {
+                    index,
+                    entry: Cow::Borrowed(entry),
+                });
+                index += 1;
+            }
+            let length = index - first_index;
+            shard_lists.push(ShardList { list, length, last });
+        }
+        ranking.check_places(self.n)?;
 
-        let ranking = ranked(&entries, &self.by);
-        let best = self.best(&entries, &ranking);
+        let all = shard_lists.iter().flat_map(|shard| entries(shard.list));
+        let best = ranking.best(all.map(Cow::Borrowed), self.needed(), self.unique.as_ref());
         if self.n > 0 {
-            let last_rank = best.get(self.needed() - 1).copied();
-            findings.extend(self.missing_entries(documents, &lengths, &ranking, last_rank));
+            let end = best.get(self.needed() - 1);
+            findings.extend(self.missing_entries(documents, &shard_lists, &ranking, end));
         }
 
         let chosen = best.iter().skip(self.offset);
-        let chosen: Vec<&RawValue> = chosen.map(|&rank| entries[ranking[rank]]).collect();
-        Ok(self.at.document(joined(&chosen)))
+        let chosen: Vec<&RawValue> = chosen.map(|candidate| &*candidate.entry).collect();
+        Ok(self.at.list_document(&chosen))
     }
 
     /// Number of entries up to the end of the result.
-    fn needed(&self) -> usize {
+    pub(super) fn needed(&self) -> usize {
         self.offset.saturating_add(self.n)
     }
 
-    /// The ranks of the entries up to the end of the result, without those that `unique` drops.
-    fn best(&self, entries: &[&RawValue], ranking: &[usize]) -> Vec<usize> {
-        let mut seen = HashSet::new();
-        let is_first = |rank: &usize| {
-            let entry = entries[ranking[*rank]];
-            let id = self.unique.as_ref().and_then(|unique| unique.of(entry));
-            // `null` identifies no entry, just as a missing value does not.
-            id.is_none_or(|id| is_null(id) || seen.insert(canonical(id)))
-        };
-        let ranks = (0..ranking.len()).filter(is_first);
-        ranks.take(self.needed()).collect()
-    }
-
-    /// Finds a shard that may have left out entries of the result. `last_rank` is the rank of the result's last
-    /// entry, or `None` if the result is not full.
+    /// Finds a shard that may have left out entries of the result. `end` is the result's last entry, or `None` if the
+    /// result is not full.
     fn missing_entries(
         &self,
         documents: &[Document<'_>],
-        lengths: &[usize],
-        ranking: &[usize],
-        last_rank: Option<usize>,
+        shard_lists: &[ShardList<'_>],
+        ranking: &Ranking<'_>,
+        end: Option<&Candidate<'_>>,
     ) -> Option<Finding> {
-        let all_ranks = rank_of_each(ranking);
-        let limit = apparent_limit(lengths);
+        let lengths: Vec<usize> = shard_lists.iter().map(|list| list.length).collect();
+        let limit = apparent_limit(&lengths);
 
-        let mut remaining_ranks = all_ranks.as_slice();
-        for (&(shard, document), &sent) in documents.iter().zip(lengths) {
-            let (ranks, later_ranks) = remaining_ranks.split_at(sent);
-            remaining_ranks = later_ranks;
-            let reaches_end = last_rank.is_some() && ranks.last().copied() >= last_rank;
-            if reaches_end && ranks.is_sorted() {
+        for (&(shard, document), shard_list) in documents.iter().zip(shard_lists) {
+            let sent = shard_list.length;
+            let reaches_end = shard_list
+                .last
+                .as_ref()
+                .zip(end)
+                .is_some_and(|(last, end)| {
+                    let ordering = ranking.compare(&last.entry, &end.entry);
+                    ordering.then(last.index.cmp(&end.index)).is_ge()
+                });
+            let is_sorted = ranking.is_sorted(entries(shard_list.list));
+            if reaches_end && is_sorted {
                 continue;
             }
 
@@ -103,7 +119,7 @@ impl TopK {
             let looks_cut = sent == self.needed() || Some(sent) == limit;
             let is_short = self.page.is_some() && looks_cut && !reaches_end;
             // A leaf that sorts in another way, such as with `null` first, has chosen other entries than the route.
-            let has_other_order = sent == self.needed() && !ranks.is_sorted();
+            let has_other_order = sent == self.needed() && !is_sorted;
             let has_more = self.total.has_more(document, &self.at, sent);
             if has_more.unwrap_or(is_short || has_other_order) {
                 return Some(Finding::MissingEntries {

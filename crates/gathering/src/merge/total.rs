@@ -4,7 +4,7 @@
 
 use serde_json::value::RawValue;
 
-use crate::json::{Pointer, is_truthy, object};
+use crate::json::{Pointer, is_truthy, member, members};
 
 /// Smallest limit of a leaf's page size that is recognised by the lengths of the lists alone.
 const LIMIT_MIN: usize = 10;
@@ -133,10 +133,7 @@ impl Total {
 impl Claim {
     /// The strongest claim among the members of `outer` that have a usual name.
     fn of_members(outer: &RawValue, sent: usize) -> Option<Self> {
-        let members = object(outer)?;
-        let claims = members
-            .iter()
-            .filter_map(|(name, value)| Self::of_member(name, value, sent));
+        let claims = members(outer).filter_map(|(name, value)| Self::of_member(&name, value, sent));
         claims.max()
     }
 
@@ -165,9 +162,8 @@ impl Claim {
     /// The claim of a total or a flag. `None` if the value proves nothing about a list of `sent` entries.
     fn of(total: &RawValue, sent: usize) -> Option<Self> {
         // Elasticsearch sends `{"value": 474, "relation": "eq"}`, and "gte" if it has stopped counting.
-        let members = object(total).unwrap_or_default();
-        let text = members.get("value").copied().unwrap_or(total).get();
-        let relation = members.get("relation");
+        let text = member(total, "value").unwrap_or(total).get();
+        let relation = member(total, "relation");
         let is_exact = relation.is_none_or(|relation| relation.get() == "\"eq\"");
         if let Some(claim) = Self::of_flag(text) {
             return Some(claim);

@@ -86,7 +86,8 @@ impl Root {
         // them is read at the same time.
         let bytes_max = plan.served.route.gather_bytes_max;
         let gather_bytes_max = if feed.is_some() { u64::MAX } else { bytes_max };
-        let turns_max = (bytes_max / 16 / TURN_BYTES).clamp(1, TURNS_MAX);
+        let memory_bytes = bytes_max.min(plan.answer_memory.bytes_max());
+        let turns_max = (memory_bytes / 16 / TURN_BYTES).clamp(1, TURNS_MAX);
         let gathered_bytes = AtomicU64::new(0);
         let turns = Semaphore::new(turns_max as usize);
         let caller = Caller {
@@ -96,7 +97,7 @@ impl Root {
             limits: Limits {
                 leaf_bytes_max: plan.served.route.leaf_bytes_max,
                 gather_bytes_max,
-                answer_memory: feed.is_none().then_some(plan.answer_memory),
+                answer_memory: plan.answer_memory,
                 gathered: &gathered_bytes,
                 turns: feed.is_some().then_some(&turns),
                 turns_max: turns_max as u32,
@@ -278,7 +279,6 @@ impl<'a> OpenRequest<'a> {
     /// Completes the result: records the shards that have not answered, ends the stream to the merge container, and
     /// updates the statistics of the route.
     async fn finish(mut self, mut enough: bool) -> Gathered {
-        self.plan.answer_memory.complete();
         self.record_missing_shards();
         let served = self.plan.served;
         let mut records = std::mem::take(&mut self.records);

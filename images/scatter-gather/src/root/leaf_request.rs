@@ -1,6 +1,7 @@
 //! Builds the requests to the leaves from the client's request.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -48,7 +49,7 @@ pub(super) struct Plan<'a> {
     pub(super) path: Option<String>,
     pub(super) trace: &'a Context,
     /// Counts the memory that the answers of the leaves take.
-    pub(super) answer_memory: &'a AnswerMemory,
+    pub(super) answer_memory: &'a Arc<AnswerMemory>,
 }
 
 /// One of the calls for a request.

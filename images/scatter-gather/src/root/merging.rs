@@ -1,30 +1,30 @@
 //! Gathers the answers of the leaves for a request, and merges them into one: with a merger of this program, or in
 //! the merge container.
 
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 use gathering::json::Pointer;
-use gathering::merge::builtin::{Builtin, Merged};
+use gathering::merge::builtin::Builtin;
 use gathering::merge::differing;
 use gathering::merge::finding::Finding;
 use gathering::policy::{Coverage, Status};
-use gathering::record::{Record, envelope};
+use gathering::record::{Record, envelope, envelope_bytes};
 use management::lock;
 
+use super::builtin_merge::BuiltinMerge;
 use super::fan_out::Gathered;
 use super::leaf_request::Plan;
 use super::refusal::{Refusal, mark_degraded, tell_coverage, within};
 use super::{Root, ServedRoute, typed};
+use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::config::{Format, MergeConfig};
 use crate::leaves::Leaves;
 use crate::merge_container::{self, Document, Feed};
 
-/// Shorter answers are merged at once. Longer ones are merged by another thread, so that other requests do not wait.
-const INLINE_BYTES_MAX: usize = 256 * 1024;
 /// Share of the timeout that is reserved for the merge container.
 const CONTAINER_SHARE: f64 = 0.2;
 /// Share of the timeout that is reserved for merging in this process, up to [`BUILTIN_TIME_MAX`]. Without it, a leaf
@@ -104,25 +104,40 @@ impl Root {
     ) -> Result<Response<Body>, Refusal> {
         let served = plan.served;
         let request = plan.request;
+        let memory = plan.answer_memory;
         let merge_time = time.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
         let gathered = self.gather(plan, time.end() - merge_time, None).await;
 
         let mut summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
-        let (answer, records) = match &served.route.merge {
-            MergeConfig::Builtin(route_merger) => {
-                let merger = page_merger.as_ref().unwrap_or(route_merger);
-                let merging = merge_builtin(merger, records);
-                let (merged, records) = within(time.end(), summary.coverage, merging).await?;
-                summary.add_findings(&merged.findings);
-                (typed(&merged.kind, merged.body), records)
-            }
-            _ => {
-                let document = envelope(request, &summary.coverage, &records, true);
-                (typed("application/json", document.into()), records)
-            }
+        let MergeConfig::Builtin(route_merger) = &served.route.merge else {
+            let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
+            let document = envelope(request, &summary.coverage, &records, true);
+            let answer = typed("application/json", reservation.attach(document.into()));
+            return Ok(summary.finish(answer, &records));
         };
-        Ok(summary.finish(answer, &records))
+
+        let merger = page_merger.unwrap_or_else(|| route_merger.clone());
+        let merge = BuiltinMerge::new(merger, records);
+        let bytes = within(time.end(), summary.coverage, merge.memory_needed()).await?;
+        let reservation = self.reserve(memory, bytes).await?;
+        let merged = within(time.end(), summary.coverage, merge.merge(reservation)).await?;
+        summary.add_findings(&merged.findings);
+        Ok(summary.finish(typed(&merged.kind, merged.body), &merge.records))
+    }
+
+    /// Reserves the memory for merging, which is the last that a request waits for.
+    async fn reserve(
+        &self,
+        memory: &Arc<AnswerMemory>,
+        bytes: usize,
+    ) -> Result<Reservation, Refusal> {
+        let mut reservation = Reservation::new(memory);
+        if let Err(error) = reservation.grow(bytes).await {
+            return Err(self.refuse(format!("not enough memory to merge the answers: {error}")));
+        }
+        memory.complete();
+        Ok(reservation)
     }
 
     /// Waits for the answers of the leaves, and sends all of them to the merge container in one document.
@@ -134,13 +149,16 @@ impl Root {
     ) -> Result<Response<Body>, Refusal> {
         let served = plan.served;
         let request = plan.request;
+        let memory = plan.answer_memory;
         let mut headers = container_headers(&plan);
         let gathered = self.gather(plan, time.end_for_leaves(), None).await;
 
         let summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
         let is_form = matches!(served.route.merge, MergeConfig::Remote(_, Format::Form));
-        let document = Document::new(is_form, request, &summary.coverage, &records);
+        let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
+        let mut document = Document::new(is_form, request, &summary.coverage, &records);
+        document.body = reservation.attach(document.body);
         insert_timeout(&mut headers, time);
         tell_coverage(&mut headers, &summary.coverage);
 
@@ -153,6 +171,7 @@ impl Root {
             body,
             now_us,
             time.end(),
+            memory,
         );
         let answer = within(time.end(), summary.coverage, merging).await?;
         Ok(summary.finish(answer, &records))
@@ -169,15 +188,23 @@ impl Root {
         let served = plan.served;
         let mut headers = container_headers(&plan);
         insert_timeout(&mut headers, time);
-        let (feed, body) = Feed::new(plan.request, plan.shards.len());
+        let memory = plan.answer_memory;
+        let (feed, body) = Feed::new(plan.request, plan.shards.len(), memory);
 
         // The body can be sent only once, because it is a stream.
         let body = Mutex::new(Some(body));
         let take_body = || lock(&body).take();
         let now_us = || self.now_us();
         let kind = "application/x-ndjson";
-        let merging =
-            merge_container::merge(container, &headers, kind, take_body, now_us, time.end());
+        let merging = merge_container::merge(
+            container,
+            &headers,
+            kind,
+            take_body,
+            now_us,
+            time.end(),
+            memory,
+        );
         let mut merging = std::pin::pin!(merging);
         let gathering = self.gather(plan, time.end_for_leaves(), Some(feed));
         let mut gathering = std::pin::pin!(gathering);
@@ -186,6 +213,7 @@ impl Root {
             early_answer = &mut merging => (gathering.await, Some(early_answer)),
         };
 
+        memory.complete();
         let has_read_all = gathered.has_container_read_all;
         let is_early = early_answer.is_some();
         let summary = Summary::new(served, &gathered, time);
@@ -224,24 +252,6 @@ fn container_headers(plan: &Plan<'_>) -> HeaderMap {
 fn insert_timeout(headers: &mut HeaderMap, time: TimeLimit) {
     let millis = time.left().as_millis() as u64;
     headers.insert("scatter-timeout-ms", HeaderValue::from(millis));
-}
-
-/// Merges answers with a merger of this program, and returns the records together with the merged answer.
-async fn merge_builtin(
-    merger: &Builtin,
-    records: Vec<Record>,
-) -> Result<(Merged, Vec<Record>), String> {
-    let bytes: usize = records.iter().map(|record| record.body.len()).sum();
-    let merger = merger.clone();
-    let merge = move || {
-        let merged = merger.merge(&records)?;
-        Ok((merged, records))
-    };
-    if bytes <= INLINE_BYTES_MAX {
-        return merge();
-    }
-    let merging = tokio::task::spawn_blocking(merge).await;
-    merging.unwrap_or_else(|error| Err(error.to_string()))
 }
 
 // === impl Summary ===

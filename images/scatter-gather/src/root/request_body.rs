@@ -36,6 +36,7 @@ pub(super) fn decompressed(
             );
             Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
         }
+        DecodeError::NoMemory(detail) => Refusal::busy(detail),
         DecodeError::Other(_) => Refusal::bad(format!(
             "this route has to read the body of the request, and decompressing it ({}) failed; send \
              it with gzip, deflate or no compression",

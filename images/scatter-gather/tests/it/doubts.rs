@@ -51,6 +51,33 @@ fn a_page_behind_the_limit_of_a_leaf_is_degraded() {
 }
 
 #[test]
+fn count_and_set_union_of_a_truncated_list_are_degraded() {
+    let bodies = [
+        r#"{"a":{"rows":[1],"truncated":false,"total":70},"b":{"rows":[1]}}"#,
+        r#"{"a":{"rows":[2]},"b":{"rows":[2],"truncated":true}}"#,
+    ];
+    let settings = [
+        "merge: {count: {at: /a/rows}}",
+        "merge: {set-union: {at: /a/rows}}",
+        "merge: {count: {at: /b/rows}}",
+        "merge: {set-union: {at: /b/rows}}",
+    ];
+    let (root, _leaf) = start(bodies, &settings);
+    for (path, expected) in [
+        ("/0", None),
+        ("/1", None),
+        ("/2", Some("?1")),
+        ("/3", Some("?1")),
+    ] {
+        let answer = root.get(path);
+        assert_eq!(answer.status, 200, "{}", answer.text());
+        assert_eq!(answer.header("scatter-degraded"), expected, "{path}");
+    }
+    let warning = root.child.logged(WARNING).to_string();
+    assert!(warning.contains("shard 1 says"), "{warning}");
+}
+
+#[test]
 fn the_route_says_whether_equal_lists_are_joined() {
     let settings = [
         "merge: object, equal-lists: join",

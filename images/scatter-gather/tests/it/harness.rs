@@ -88,6 +88,13 @@ impl Root {
         })
     }
 
+    /// The most memory that the process has had so far.
+    pub(crate) fn peak_kib(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.pid())).unwrap();
+        let (_, rest) = status.split_once("VmHWM:").unwrap();
+        rest.split_whitespace().next().unwrap().parse().unwrap()
+    }
+
     /// Other routes, and a reload.
     pub(crate) fn reload(&self, routes: &[&str]) {
         write(&self.folder.path().join("routes.yml"), routes);

@@ -112,7 +112,7 @@ fn burst(root: &Root, leaf: &Server, requests: usize, path: &str) -> Vec<u16> {
 #[test]
 fn after_a_large_answer_small_requests_pass_and_large_ones_take_turns() {
     let leaf = Server::streaming(|request, stream| {
-        let length = if request.path == "/large" { 300_000 } else { 1 };
+        let length = if request.path == "/large" { 200_000 } else { 1 };
         respond(stream, 200, "", "x".repeat(length))
     });
     let address = leaf.address;

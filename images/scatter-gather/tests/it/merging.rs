@@ -152,19 +152,7 @@ fn a_thousand_shards_pass_through_little_memory() {
         leaf.address, merge.address
     );
     let root = Root::start(&[&route]);
-    let kib = |name: &str| -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", root.child.pid())).unwrap();
-        let line = status
-            .lines()
-            .find_map(|line| line.strip_prefix(name))
-            .unwrap();
-        line.trim_start_matches(':')
-            .trim()
-            .trim_end_matches(" kB")
-            .parse()
-            .unwrap()
-    };
-    let idle = kib("VmHWM");
+    let idle = root.peak_kib();
     let answer = http::connect(root.at, Duration::from_secs(120))
         .and_then(|stream| http::exchange(stream, &http::request("GET", "/", &[], "")))
         .unwrap();
@@ -179,7 +167,7 @@ fn a_thousand_shards_pass_through_little_memory() {
         1024
     );
     // A test's binary is large itself.
-    let more = kib("VmHWM") - idle;
+    let more = root.peak_kib() - idle;
     println!("{more} KiB more than at rest");
     assert!(more < 56 * 1024, "{more} KiB");
 }

@@ -136,7 +136,7 @@ fn values_that_cannot_be_merged_are_errors() {
     )];
     for (members, expected) in [
         (r#""sum":"1,5""#, "no number at /sum"),
-        (r#""sum":"NaN""#, "no number at /sum"),
+        (r#""sum":"N/A""#, "no number at /sum"),
         (r#""sum":"1e999""#, "too large"),
         (r#""sum":null,"count":"2""#, "/count is not 0"),
         (r#""sum":1,"count":1"#, "at /min: found nothing"),
@@ -175,5 +175,29 @@ fn shards_that_may_have_left_out_groups_are_reported() {
         let first = format!(r#"{{"rows":[{{"k":1}},{{"k":2}}],{members}}}"#);
         let (_, finding) = merge(&group, &[&first, r#"{"rows":[{"k":3}],"groups":1}"#]).unwrap();
         assert_eq!(finding.is_some(), expected, "{n:?} {total:?} {members}");
+    }
+}
+
+#[test]
+fn nan_and_infinity_affect_only_the_sum_and_average_of_their_group() {
+    let mut group = group(&["/s", "/c"]);
+    group.averages = vec![Average {
+        at: at("/a"),
+        sum: at("/s"),
+        count: at("/c"),
+    }];
+    for (one, other, expected) in [
+        ("NaN", "1", "NaN"),
+        ("1", "+Inf", "+Inf"),
+        ("-Infinity", "-Infinity", "-Infinity"),
+        ("+Inf", "-Inf", "NaN"),
+        ("NaN", "+Inf", "NaN"),
+    ] {
+        let answer = |sum| format!(r#"[{{"k":1,"s":"{sum}","c":1}},{{"k":2,"s":"2","c":1}}]"#);
+        let expected = format!(
+            r#"[{{"k":1,"s":"{expected}","c":2,"a":"{expected}"}},{{"k":2,"s":"4","c":2,"a":2.0}}]"#
+        );
+        let result = merge(&group, &[&answer(one), &answer(other)]);
+        assert_eq!(result, Ok((expected, None)));
     }
 }

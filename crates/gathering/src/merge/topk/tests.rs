@@ -199,3 +199,23 @@ fn a_list_of_just_the_needed_length_in_another_order_causes_a_finding() {
     assert!(!has_finding(&topk, &[json!({"hits": [null, 9]})]));
     assert!(!has_finding(&topk, &[json!({"hits": [null, 9, 8, 10]})]));
 }
+
+#[test]
+fn long_lists_give_the_result_of_sorting_all_entries() {
+    let mut rng = Rng::from_environment();
+    for _ in 0..20 {
+        let mut topk = page(rng.below(300), 1 + rng.below(20));
+        topk.by[0].at = Pointer::parse("/0").unwrap();
+        topk.unique = Pointer::parse("/1").filter(|_| rng.one_in(2));
+        // An entry has a score, an ID, and its position, which shows the order of ties.
+        let entry = |position| [rng.below(50), rng.below(900), position];
+        let mut all: Vec<[usize; 3]> = (0..2000).map(entry).collect();
+        let answers: Vec<Value> = all.chunks(700).map(|hits| json!({"hits": hits})).collect();
+
+        all.sort_by_key(|&[score, ..]| Reverse(score));
+        let mut seen = std::collections::HashSet::new();
+        all.retain(|&[_, id, _]| topk.unique.is_none() || seen.insert(id));
+        let expected = &all[topk.offset..topk.needed()];
+        assert_eq!(merge(&topk, &answers).0["hits"], json!(expected));
+    }
+}
