@@ -34,8 +34,8 @@ const LOG_FILE: &str = "queue.wal";
 const FORMAT: &[u8] = b"2";
 /// Largest size of the log. The start of the queue and each commit take longer with a longer log.
 const LOG_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Memory for pages of the database.
-const CACHE_BYTES: usize = 16 * 1024 * 1024;
+/// Memory for pages of the database. The page cache of the kernel has the others.
+const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 const RECORDS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");

@@ -61,7 +61,7 @@ pub(crate) struct Each {
     pub(crate) dry_run: bool,
     joblog: Option<Mutex<JobLog>>,
     /// Receiver of a notification when the run has ended.
-    pub(crate) notify: Option<Target>,
+    notify: Option<Target>,
     pub(crate) display: Display,
     /// Hashes of the ids of all inputs that were found, also of those that are left out.
     known: Mutex<BTreeSet<u64>>,

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, bail};
 use management::settings::Source;
 use management::{Builder, Handle, Loaded, lock};
-use queue::{Choice, Item, Pause, State, Submission, ask};
+use queue::{Choice, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 
 use super::run_page::RunPage;
 use super::{STOP_TIMEOUT, Work, machine, observe, watch};
 use crate::config::Args;
-use crate::each::earlier::{forget_others, has_other_items, name_crashing_items, was_killed};
+use crate::each::earlier::{count_others, forget_others, name_crashing_items, was_killed};
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
 use crate::protocol::answer::AskError;
 use crate::protocol::outcome::RunOutcome;
@@ -26,6 +26,7 @@ use crate::storage::blobs::Blobs;
 use crate::worker::Worker;
 use crate::{IMAGE, print};
 
+const UNFINISHED: [State; 4] = [State::Held, State::Delayed, State::Ready, State::Leased];
 /// Items in one request.
 const CHUNK: usize = 1000;
 /// Pause before the next look at files that another program is writing.
@@ -42,13 +43,15 @@ const MISCONFIGURED: u8 = 2;
 const DEAD: u8 = 1;
 const LEFT: u8 = 3;
 
-/// The files of this call.
+/// The numbers of files of this call.
 #[derive(Default)]
 struct Files {
-    /// Ids of the files that the queue has.
-    submitted: Vec<Arc<str>>,
-    /// Number of files that are still to be submitted.
+    /// Files that the queue has.
+    submitted: u64,
+    /// Files that are still to be submitted.
     waiting: u64,
+    /// Cancelled items that belong to other calls.
+    cancelled_earlier: u64,
 }
 
 /// Hands the files of a folder to the queue, and waits until all of them have ended.
@@ -117,7 +120,10 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     // The worker must not begin with files of an earlier call.
     forget_others(&planned, &broker)?;
     let is_restart = was_killed(&each, &broker, opened_ms)?;
-    let is_exclusive = page.is_none() && !has_other_items(&planned, &broker)?;
+    let cancelled_earlier = count_others(&planned, &broker, State::Cancelled)?;
+    let is_exclusive = page.is_none()
+        && cancelled_earlier == 0
+        && count_others(&planned, &broker, State::Done)? == 0;
     // An earlier call may have named a program that cannot be run.
     broker.ask_blocking(ask::Pause(Pause::default()))?;
 
@@ -136,8 +142,9 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     handle.set_ready(true);
 
     let files = Arc::new(Mutex::new(Files {
-        submitted: Vec::new(),
+        submitted: 0,
         waiting: planned.len() as u64,
+        cancelled_earlier,
     }));
     let driver = Driver {
         each: Arc::clone(&each),
@@ -153,14 +160,13 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     thread::Builder::new()
         .name("drive".to_owned())
         .spawn(move || {
-            if let Err(error) = driver.drive(planned) {
+            let result = driver.drive(planned);
+            if let Err(error) = result.and_then(|()| driver.name_crashing_items()) {
                 *lock(&driver_failure) = Some(error);
             }
             // A user who stops the run needs no notification of its end.
             let has_ended_by_itself = !driver.is_stopped();
-            // Counting many items takes time, which a shutdown may not have twice.
-            let is_awaited = driver_page.is_some() || driver.each.notify.is_some();
-            if is_awaited && let Ok(outcome) = tally(&driver.broker, &lock(&driver.files)) {
+            if let Ok(outcome) = tally(&driver.broker, &lock(&driver.files)) {
                 if let Some(page) = driver_page {
                     page.end(outcome.clone());
                 }
@@ -182,7 +188,6 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     each.display.finish();
 
     let outcome = tally(&broker, &lock(&files))?;
-    name_crashing_items(&each, &broker)?;
     each.print_summary();
     print::result(&outcome)?;
     if let Some(error) = lock(&failure).take() {
@@ -240,11 +245,9 @@ impl Driver {
                     "the command cannot be started, so the other files are not processed: {reason}"
                 );
             }
-            let count = |state: State| stage.items.get(&state).copied().unwrap_or_default();
-            let states = [State::Held, State::Delayed, State::Ready, State::Leased];
-            let submitted_left: u64 = states.into_iter().map(count).sum();
+            let submitted_left = count(stage, &UNFINISHED);
             let left = submitted_left + growing.len() as u64;
-            let failed = count(State::Dead);
+            let failed = count(stage, &[State::Dead]);
             self.each.display.update(&Counts {
                 total,
                 left,
@@ -273,6 +276,14 @@ impl Driver {
                 return Ok(());
             }
         }
+    }
+
+    /// Does nothing during a shutdown, which has no time to read many items.
+    fn name_crashing_items(&self) -> Result<()> {
+        if self.is_stopped() {
+            return Ok(());
+        }
+        name_crashing_items(&self.each, &self.broker)
     }
 
     /// Whether the process was asked to stop or to drain. After a pause, the run continues.
@@ -304,10 +315,9 @@ impl Driver {
         }
         let receipt = reply?;
 
-        let ids: Vec<_> = planned.iter().map(|it| Arc::clone(&it.id)).collect();
         let mut files = lock(&self.files);
-        files.submitted.extend_from_slice(&ids);
-        files.waiting -= ids.len() as u64;
+        files.submitted += planned.len() as u64;
+        files.waiting -= planned.len() as u64;
         drop(files);
         if receipt.new == planned.len() as u64 {
             return Ok(());
@@ -318,7 +328,11 @@ impl Driver {
             .map(|planned| (&*planned.id, planned))
             .collect();
         let mut again = Vec::new();
-        for item in list(broker, &ids)? {
+        let known = broker.ask_blocking(ask::List(Choice {
+            ids: by_id.keys().map(ToString::to_string).collect(),
+            ..Choice::default()
+        }))?;
+        for item in known.items {
             if each.has_run(&item) {
                 continue;
             }
@@ -366,28 +380,26 @@ impl Driver {
     }
 }
 
-fn list(broker: &Broker, ids: &[Arc<str>]) -> Result<Vec<Item>> {
-    let page = broker.ask_blocking(ask::List(Choice {
-        ids: ids.iter().map(ToString::to_string).collect(),
-        ..Choice::default()
-    }))?;
-    Ok(page.items)
+/// The result of this call. The items are not read, because that could take longer than a shutdown may.
+fn tally(broker: &Broker, files: &Files) -> Result<RunOutcome> {
+    let status = broker.ask_blocking(ask::Status)?;
+    let stage = status.stages.first().context("the queue has no stage")?;
+    let dead = count(stage, &[State::Dead]);
+    let cancelled = count(stage, &[State::Cancelled]).saturating_sub(files.cancelled_earlier);
+    let others = (files.submitted + files.waiting).saturating_sub(dead + cancelled);
+    // The queue may know a waiting file from an interrupted call.
+    let left = others.min(count(stage, &UNFINISHED) + files.waiting);
+    Ok(RunOutcome {
+        done: others - left,
+        dead,
+        cancelled,
+        left,
+    })
 }
 
-fn tally(broker: &Broker, files: &Files) -> Result<RunOutcome> {
-    let mut tally = RunOutcome {
-        left: files.waiting,
-        ..RunOutcome::default()
-    };
-    for ids in files.submitted.chunks(CHUNK) {
-        for item in list(broker, ids)? {
-            *match item.state {
-                State::Done => &mut tally.done,
-                State::Dead => &mut tally.dead,
-                State::Cancelled => &mut tally.cancelled,
-                _ => &mut tally.left,
-            } += 1;
-        }
-    }
-    Ok(tally)
+fn count(stage: &StageStatus, states: &[State]) -> u64 {
+    states
+        .iter()
+        .filter_map(|state| stage.items.get(state))
+        .sum()
 }

@@ -36,17 +36,17 @@ pub(crate) fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> 
     Ok(())
 }
 
-/// Whether the queue has items of other inputs or versions, whose outputs this call may overwrite.
-pub(crate) fn has_other_items(planned: &[Planned], broker: &Broker) -> Result<bool> {
+/// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.
+pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -> Result<u64> {
     // A file that is still being written gets another id.
     let complete = planned.iter().filter(|it| it.at_rest);
     let wanted: BTreeSet<&str> = complete.map(|it| &*it.id).collect();
-    for items in pages(broker, State::Cancelled).chain(pages(broker, State::Done)) {
-        if items?.iter().any(|item| !wanted.contains(item.id.as_str())) {
-            return Ok(true);
-        }
+    let mut count = 0;
+    for items in pages(broker, state) {
+        let is_other = |item: &&Item| !wanted.contains(item.id.as_str());
+        count += items?.iter().filter(is_other).count() as u64;
     }
-    Ok(false)
+    Ok(count)
 }
 
 /// Whether the previous call was killed: it has left leases, which may have expired since the queue was opened.

@@ -7,7 +7,6 @@ use std::hash::BuildHasher;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -31,7 +30,7 @@ const NAME_IN_ID_BYTES_MAX: usize = 1024 - 17;
 
 /// A file or a row. A run keeps all of them in memory, so items and paths are derived on demand.
 pub(crate) struct Planned {
-    pub(crate) id: Arc<str>,
+    pub(crate) id: Box<str>,
     input: Input,
     /// The file has not changed for a while, so no other program is writing it.
     pub(crate) at_rest: bool,
@@ -116,7 +115,7 @@ impl Each {
     }
 
     /// Notes that this version of an input exists, and returns its id.
-    fn register(&self, name: &str, version: &str) -> Arc<str> {
+    fn register(&self, name: &str, version: &str) -> Box<str> {
         // Another command makes other outputs.
         let id = item_id(name, &format!("{version} {:?}", self.command));
         lock(&self.known).insert(hash(&id));
