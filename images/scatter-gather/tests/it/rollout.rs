@@ -72,7 +72,10 @@ fn a_leaf_that_takes_the_address_of_another_shard_does_not_count_twice() {
         ("leaf-1.test", unused),
     ]);
     let url = format!("http://leaf-{{shard}}.test:{}/", server.address.port());
-    let route = format!("path: /s, shards: 2, timeout: 5s, leaf: {{url: '{url}'}}, merge: first");
+    // With the default policy, the failure of one shard could end a request before the other one has responded.
+    let route = format!(
+        "path: /s, shards: 2, timeout: 5s, policy: best-effort, leaf: {{url: '{url}'}}, merge: raw"
+    );
     let root = Root::start_as(&[&route], &[], |command| names.asked_by(&command));
     let working_shards = || root.get("/s").json()["coverage"]["ok"].as_u64();
     wait::until("shard 0 responds", || working_shards() == Some(1));
@@ -86,5 +89,8 @@ fn a_leaf_that_takes_the_address_of_another_shard_does_not_count_twice() {
         root.get("/s");
         root.child.log().iter().any(|line| line.contains(&moved))
     });
-    assert_eq!(working_shards(), Some(1));
+    let responding = wait::until_some("shard 1 responds", || {
+        working_shards().filter(|&count| count > 0)
+    });
+    assert_eq!(responding, 1);
 }
