@@ -170,12 +170,10 @@ impl AnswerMemory {
         let mut account = lock(&self.account);
         let own_bytes = account.bytes - previous_bytes + bytes;
         self.set_bytes(&mut ledger, &mut account, own_bytes);
-        if bytes < previous_bytes && ledger.delayed > 0 {
-            self.pool.changed.notify_waiters();
-        }
     }
 
     fn set_bytes(&self, ledger: &mut Ledger, account: &mut Account, bytes: u64) {
+        let previous_largest = ledger.largest_reader();
         ledger.used_bytes = ledger.used_bytes - account.bytes + bytes;
         if account.is_complete {
             ledger.complete_bytes = ledger.complete_bytes - account.bytes + bytes;
@@ -184,6 +182,12 @@ impl AnswerMemory {
             if !self.pool.is_small(bytes) {
                 ledger.large_readers.insert((bytes, self.number));
             }
+        }
+
+        // A request can become the largest through one call while its other calls wait. Those must then go on.
+        let may_end_a_wait = bytes < account.bytes || ledger.largest_reader() != previous_largest;
+        if may_end_a_wait && ledger.delayed > 0 {
+            self.pool.changed.notify_waiters();
         }
         account.bytes = bytes;
         account.peak_bytes = account.peak_bytes.max(bytes);
@@ -231,6 +235,11 @@ impl Drop for AnswerMemory {
 // === impl Ledger ===
 
 impl Ledger {
+    /// The number of the request that goes first while memory is short.
+    fn largest_reader(&self) -> Option<u64> {
+        self.large_readers.last().map(|&(_, number)| number)
+    }
+
     /// Whether a request that has `own_bytes` and is not small should wait before it takes `further_bytes`.
     fn should_wait(&self, own_bytes: u64, further_bytes: u64, bytes_max: u64) -> bool {
         let all_bytes = self.used_bytes + further_bytes;

@@ -93,3 +93,17 @@ async fn requests_are_refused_while_the_memory_stays_full() {
     drop((unsent, waiting));
     assert_eq!(served(&pool, 1, MIB).await, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn waiting_calls_go_on_when_their_request_becomes_the_largest() {
+    let pool = Arc::new(MemoryPool::new(64 * MIB));
+    let first = admit(&pool).unwrap();
+    let second = admit(&pool).unwrap();
+    first.add(27 * MIB).await.unwrap();
+    second.add(26 * MIB).await.unwrap();
+
+    let begun = Instant::now();
+    let results = join_all([second.add(4 * MIB), second.add(2 * MIB)]).await;
+    assert_eq!(results, [Ok(()), Ok(())]);
+    assert_eq!(begun.elapsed(), Duration::ZERO);
+}

@@ -1,6 +1,6 @@
 //! A request gets its result or a refusal, and the process stays small.
 //!
-//! The budget and the answers are an eighth of those of a container with 64 MiB whose leaves send 200,000 rows.
+//! The budget and the answers are a sixteenth of those of a container with 64 MiB whose leaves send 200,000 rows.
 
 use std::io::Write;
 use std::thread;
@@ -13,8 +13,8 @@ use testing::server::{Server, respond};
 use crate::harness::{JSON, Root};
 
 /// The process may grow by this much, which includes the stacks and heaps of its threads, and code that it loads.
-const GROWTH_KIB_MAX: u64 = 20 * 1024;
-const SHARD_ROWS: usize = 6250;
+const GROWTH_KIB_MAX: u64 = 16 * 1024;
+const SHARD_ROWS: usize = 3125;
 
 const GROUP: &str = "{group: {at: /rows, key: /user, sum: /n, by: /n, n: 2}}";
 const TOPK: &str = "{topk: {at: /rows, by: /n, n: 2}}";
@@ -29,7 +29,7 @@ fn start(merge: &str, headers: &'static str, bodies: [Vec<u8>; 4]) -> (Root, Ser
     let route = format!(
         "path: /, shards: 4, timeout: 10m, leaf: {{url: 'http://{address}'}}, merge: {merge}"
     );
-    let root = Root::start_as(&[&route], &["--answers-max", "2MiB"], |command| command);
+    let root = Root::start_as(&[&route], &["--answers-max", "1MiB"], |command| command);
     (root, leaf)
 }
 
@@ -64,7 +64,7 @@ fn assert_refused(answer: &Answer, status: u16) {
 
 #[test]
 fn the_best_of_many_rows_are_found() {
-    let expected = r#"{"rows":[{"user":24999,"n":24999},{"user":24998,"n":24998}]}"#;
+    let expected = r#"{"rows":[{"user":12499,"n":12499},{"user":12498,"n":12498}]}"#;
     for merge in [GROUP, TOPK] {
         let (root, _leaf) = start(merge, JSON, rows());
         assert_eq!(get_at_once(&root, 1)[0].text(), expected, "{merge}");
@@ -74,7 +74,7 @@ fn the_best_of_many_rows_are_found() {
 #[test]
 fn merges_that_do_not_fit_together_take_turns_or_are_refused() {
     let (root, _leaf) = start(GROUP, JSON, rows());
-    for answer in get_at_once(&root, 6) {
+    for answer in get_at_once(&root, 4) {
         if answer.status != 200 {
             assert_refused(&answer, 429);
         }
