@@ -97,6 +97,7 @@ groups:
         # has logged no error has only read that number from its journal.
         expr: |
           increase(log_sidecar_lost_bytes_total[15m]) > 0
+          or increase(log_sidecar_missed_files_total[15m]) > 0
           or (
             log_sidecar_lost_bytes_total > 0
             unless last_over_time(log_sidecar_lost_bytes_total[1h] offset 15m)
@@ -104,7 +105,7 @@ groups:
           )
         labels: {severity: warning}
         annotations:
-          summary: log-sidecar in {{ or $labels.pod $labels.instance }} has lost log lines ({{ $labels.cause }}).
+          summary: log-sidecar in {{ or $labels.pod $labels.instance }} has lost log lines ({{ or $labels.cause "missed files" }}).
           runbook_url: docs/alerts.md#logsidecarlineslost
 
       - alert: WorkqueueWorkerGetsNoWork

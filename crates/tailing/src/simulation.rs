@@ -357,6 +357,13 @@ fn seeds_that_found_bugs_pass() {
 }
 
 #[test]
+fn worlds_with_dates_that_found_bugs_pass() {
+    for seed in [374, 575] {
+        play(seed, life_of(seed, Some(Extra::Dates)), None, false);
+    }
+}
+
+#[test]
 fn a_deleted_copy_that_holds_the_only_descriptor_gets_its_original() {
     let seed = 163;
     let life = life_of(seed, Some(Extra::FewDescriptors));

@@ -282,15 +282,14 @@ impl<D: Disk> Tail<D> {
         self.rescan || self.logs.count(List::AwaitsSearch) > 0
     }
 
-    /// Whether the content of any file is still unknown.
+    /// Whether the content of any file is still unknown, although the file does not wait for a descriptor.
     #[must_use]
     pub fn is_unclear(&self) -> bool {
-        let has_unseen = self.logs.values().any(Log::is_unseen);
-        has_unseen
-            || self
-                .unidentified_files
-                .values()
-                .any(UnidentifiedFile::is_unclear)
+        let mut files = self.unidentified_files.values();
+        self.logs
+            .values()
+            .any(|log| log.is_unseen() && log.ticket().is_none())
+            || files.any(|file| file.stat.unclear && file.ticket.is_none())
     }
 
     /// Unsaved bytes that should be saved by now.
@@ -400,10 +399,9 @@ impl<D: Disk> Tail<D> {
             if pinned_bytes <= pinned_max {
                 return;
             }
-            if let Some(log) = self.logs.get_mut(&slot).filter(|log| !log.is_uploading()) {
+            if let Some(log) = self.logs.get(&slot).filter(|log| !log.is_uploading()) {
                 pinned_bytes -= log.pinned();
-                log.generation.seen = log.generation.seen.max(log.end());
-                log.apply(Event::GivenUp, now.ms, self.scans);
+                self.release(slot, Event::GivenUp, now);
             }
         }
     }
@@ -412,7 +410,8 @@ impl<D: Disk> Tail<D> {
     fn look_at(&mut self, slot: usize, now: Now) {
         let log = self.logs.get(&slot);
         // New lines would keep the file open after its upload.
-        if self.lacks_descriptors && log.is_some_and(Log::is_uploading) {
+        let is_read = |log: &Log<_>| log.is_uploading() && log.closing_rank().is_some();
+        if self.lacks_descriptors && log.is_some_and(is_read) {
             return;
         }
         if log.is_some_and(|log| self.is_closed_and_unchanged(log)) {
@@ -457,7 +456,7 @@ impl<D: Disk> Tail<D> {
             }
             Observation::Shorter { since_ms } => followed.trust = Trust::Shorter { since_ms },
             Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_ms, now),
-            Observation::Replaced => self.replace(slot, stat, now),
+            Observation::Replaced => self.replace(slot, file, stat, now),
         }
         if is_newly_deleted {
             self.record_seen(slot);
@@ -548,22 +547,15 @@ impl<D: Disk> Tail<D> {
 
     /// Begins a new log in a file whose content was replaced, unless the new content may be a copy of another log.
     /// The unsaved rest of the old log may be in memory or in a copy.
-    fn replace(&mut self, slot: usize, stat: Stat, now: Now) {
+    fn replace(&mut self, slot: usize, file: Arc<D::File>, stat: Stat, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
-            return;
-        };
-        let Some(followed) = log.state.followed() else {
-            return;
-        };
-
-        let Some(file) = followed.file().cloned() else {
             return;
         };
 
         let generation = &log.generation;
         // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file stays,
         // a search finds it as a new one.
-        let is_wiped = stat.size >= followed.stat.size && is_random(file.as_ref());
+        let is_wiped = stat.size >= log.end() && is_random(file.as_ref());
         let found = Found {
             path: generation.path.clone(),
             stat,
@@ -606,7 +598,7 @@ impl<D: Disk> Tail<D> {
             return;
         }
 
-        if log.state.is_searched() {
+        if !matches!(log.state, State::Followed(_)) {
             self.update_lists(now);
         }
         let Some(log) = self.logs.get(&slot) else {
@@ -617,6 +609,7 @@ impl<D: Disk> Tail<D> {
         match (&log.state, generation.phase) {
             (_, Phase::Ending) | (State::Excluded, _) => {}
             (State::Succeeded, Phase::Open) => self.end(slot),
+            (State::Succeeded, Phase::Sealed) if self.has_predecessor(generation) => {}
             (State::Succeeded, Phase::Sealed) => self.forget(slot),
             (State::Followed(_), Phase::Open) if is_idle => self.end(slot),
             (State::Followed(_), Phase::Open | Phase::Sealed) => {
@@ -661,18 +654,19 @@ impl<D: Disk> Tail<D> {
         let generation = &log.generation;
         // A file that is still unpacked or compared may turn out to be a copy.
         let may_continue = |key| self.unidentified_with(&key).next().is_some();
-        // The log before this one in the same file is found first.
-        let is_predecessor = |other: &Log<_>| {
-            Some(other.generation.id) == generation.follows
-                && other.generation.stream == generation.stream
-        };
         self.scans >= ended.scans + 2
             && self.is_quiet_for_long(log, now)
             && !may_continue(Key::CopyOf(slot))
             && !may_continue(Key::Unsaved(&generation.stream))
-            && !self
-                .logs_with(&Key::first_file(generation))
-                .any(is_predecessor)
+            && !self.has_predecessor(generation)
+    }
+
+    /// Whether the log before this one in the same file is still known. After a restart, only its successor shows that
+    /// it has ended, so that one must not be forgotten first.
+    fn has_predecessor(&self, generation: &Generation) -> bool {
+        let key = Key::first_file(generation);
+        let mut others = self.logs_with(&key);
+        others.any(|other| Some(other.generation.id) == generation.follows)
     }
 
     /// Whether a log has lost its file long ago, and that file has not grown since.
@@ -922,15 +916,9 @@ impl<D: Disk> Tail<D> {
     /// Returns a round number above those of all known logs in the same file and stream.
     fn next_round(&mut self, new: &Generation, now: Now) -> u32 {
         self.update_lists(now);
-        let mut round = 0;
-        for log in self.logs_with(&Key::first_file(new)) {
-            let id = log.generation.id;
-            let has_same_file = (id.file, id.born_ns) == (new.id.file, new.id.born_ns);
-            if has_same_file && log.generation.stream == new.stream {
-                round = round.max(id.round + 1);
-            }
-        }
-        round
+        let key = Key::first_file(new);
+        let rounds = self.logs_with(&key).map(|log| log.generation.id.round + 1);
+        rounds.max().unwrap_or(0)
     }
 
     /// How long a file must stay unchanged before it counts as complete.

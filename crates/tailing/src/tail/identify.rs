@@ -77,7 +77,10 @@ impl<D: Disk> Tail<D> {
     /// Checks the unassigned files that may have changed.
     pub(super) fn check_unidentified(&mut self, now: Now) {
         self.update_lists(now);
-        for inode in self.unidentified_files.up_to(List::Look, now.ms) {
+        let mut inodes = self.unidentified_files.up_to(List::Look, now.ms);
+        // An original must be known before its copies, which were found later.
+        inodes.sort_by_cached_key(|inode| self.unidentified_files.get(inode).map(|it| it.found_ms));
+        for inode in inodes {
             self.decide(inode, now);
         }
     }

@@ -13,10 +13,10 @@ impl<D: Disk> Tail<D> {
         self.update_lists(now);
         let logs = &self.logs;
         let oldest_ms = logs.first(List::Waiting).map_or(now.ms, |(ms, _)| ms);
+        let waiting_new_files = self.unidentified_files.count(List::AwaitsDescriptor);
         Lag {
-            files: self.owners.len(),
-            waiting_files: logs.count(List::AwaitsDescriptor)
-                + self.unidentified_files.count(List::AwaitsDescriptor),
+            files: self.owners.len() + waiting_new_files,
+            waiting_files: logs.count(List::AwaitsDescriptor) + waiting_new_files,
             unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
             unfinished_bytes: logs.sum(List::Unfinished),
             overdue_ms: now.ms.saturating_sub(oldest_ms + self.policy.age_ms),

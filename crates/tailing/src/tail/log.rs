@@ -47,10 +47,8 @@ pub(super) struct Log<F> {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Rotation {
     None,
-    /// The name of the file looks like that of a rotated log, which may be a coincidence.
+    /// The file has a newer one of a similar name, or was deleted and created again. That may be a coincidence.
     Suspected,
-    /// The file was deleted, and a new file at its path has later lines.
-    Replaced,
     /// The file was renamed or copied, and a file with its former name has later lines.
     Superseded,
 }

@@ -1,7 +1,5 @@
 //! Looks at the file of a log, and says what has become of it.
 
-use std::io;
-
 use super::log::{Followed, Log, Trust};
 use super::opening::{Opening, read_opening};
 use crate::disk::chunks::Chunks;
@@ -93,23 +91,20 @@ impl<F: File> Log<F> {
         } else {
             self.opening
         };
+        let mut compared = None;
+        if self.is_doubtful(followed, stat) {
+            match self.compare(followed, file) {
+                Ok(same) => compared = Some(same),
+                Err(observation) => return observation,
+            }
+        }
         let from = self.buffered_end();
         let has_room = (from + 1..=from + budget_bytes).contains(&stat.size);
         let read_added = || Chunks::read(from, stat.size, |buffer, at| file.read_at(buffer, at));
         let added = has_room.then(read_added).flatten();
         // This check comes after the reads, so that their bytes are known to belong to the same content.
-        match self.still_has_known(followed, file) {
-            Ok(true) => {}
-            Ok(false) => return Observation::Replaced,
-            Err(_) => return Observation::Unclear,
-        }
-
-        let mut compared = None;
-        if self.is_doubtful(followed, stat) {
-            match self.compare(file) {
-                Ok(same) => compared = Some(same),
-                Err(observation) => return observation,
-            }
+        if let Err(observation) = self.check_known(followed, file) {
+            return observation;
         }
         if self.is_written_again(followed, stat) {
             return Observation::WrittenAgain;
@@ -145,15 +140,19 @@ impl<F: File> Log<F> {
             .is_some_and(|(log_content, file_content)| log_content.is_same(&file_content))
     }
 
-    /// Whether the file still has the remembered windows and unsaved bytes of the last check.
-    fn still_has_known(&self, followed: &Followed<F>, file: &F) -> io::Result<bool> {
-        if !self.generation.head.is_in(file)? || !followed.edge.is_in(file)? {
-            return Ok(false);
+    /// Fails with the result of this look unless the file still has the windows and unsaved bytes of the last one.
+    fn check_known(&self, followed: &Followed<F>, file: &F) -> Result<(), Observation> {
+        let has_window = |window: &Window| window.is_in(file).or(Err(Observation::Unclear));
+        if !has_window(&self.generation.head)? || !has_window(&followed.edge)? {
+            return Err(Observation::Replaced);
         }
         let unsaved = self.unsaved_bytes();
         let mut file_bytes = vec![0; unsaved.len()];
-        let length = file.read_at(&mut file_bytes, self.generation.saved)?;
-        Ok(length == unsaved.len() && file_bytes == unsaved)
+        match file.read_at(&mut file_bytes, self.generation.saved) {
+            Ok(length) if file_bytes[..length] == unsaved => Ok(()),
+            Ok(_) => Err(Observation::Replaced),
+            Err(_) => Err(Observation::Unclear),
+        }
     }
 
     /// Whether the file may have other content between its ends: it was written to without getting longer,
@@ -198,7 +197,8 @@ impl<F: File> Log<F> {
 
     /// Compares a file with all saved content. Returns its fingerprint and the time of the last write before it was
     /// read, or else the result of this look.
-    fn compare(&self, file: &F) -> Result<(Prefix, u64), Observation> {
+    fn compare(&self, followed: &Followed<F>, file: &F) -> Result<(Prefix, u64), Observation> {
+        self.check_known(followed, file)?;
         let Generation { content, tail, .. } = &self.generation;
         let content = content.as_ref().ok_or(Observation::Replaced)?;
         let beginning = file.beginning(content.end).or(Err(Observation::Unclear))?;

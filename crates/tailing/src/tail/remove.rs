@@ -1,5 +1,7 @@
 //! Deletes rotated logs whose content is in the store.
 
+use std::sync::Arc;
+
 use super::log::{Descriptor, Proof, Rotation, State};
 use super::{Now, Tail};
 use crate::disk::{Disk, File};
@@ -41,7 +43,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Takes the next step for a rotated log that is old enough to be deleted.
-    fn remove_old(&mut self, slot: usize, file: &D::File, now: Now) {
+    fn remove_old(&mut self, slot: usize, file: &Arc<D::File>, now: Now) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -152,9 +154,9 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Saves a whole file again as a new log, because its content may differ from the saved content.
-    fn save_again(&mut self, slot: usize, file: &D::File, now: Now) {
+    fn save_again(&mut self, slot: usize, file: &Arc<D::File>, now: Now) {
         if let Ok(stat) = file.stat() {
-            self.replace(slot, stat, now);
+            self.replace(slot, Arc::clone(file), stat, now);
         }
     }
 }

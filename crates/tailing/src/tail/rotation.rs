@@ -143,13 +143,14 @@ impl<D: Disk> Tail<D> {
             return false;
         };
         let writers = log.writers();
-        let is_superseded = log.rotation == Rotation::Superseded;
-        let is_replaced = log.rotation == Rotation::Replaced;
+        // If `delete-after` has taken a live log for a rotated one, the later lines of that log are still saved.
+        let is_own_deletion = log.proof == Proof::Found;
+        let has_successor = log.rotation == Rotation::Superseded
+            || !is_own_deletion && (log.rotation != Rotation::None || log.is_rotated());
         let has_moved_on = match writers {
             Writers::Gone => true,
-            Writers::Closed => is_superseded || has_copy || is_replaced,
-            // A second program may create a deleted log anew, so only a rotation shows that the first one has moved on.
-            Writers::Unknown => is_superseded || has_copy && is_replaced,
+            Writers::Closed => has_successor || has_copy,
+            Writers::Unknown => has_successor,
             Writers::Likely | Writers::Present => false,
         };
         if has_moved_on {
@@ -157,14 +158,8 @@ impl<D: Disk> Tail<D> {
         }
 
         let since_ms = ended.since_ms.max(log.grown_ms);
-        // If `delete-after` has taken a live log for a rotated one, the later lines of that log are still saved.
-        let is_own_deletion = log.proof == Proof::Found;
         if is_own_deletion && now.ms < since_ms + self.writer_timeout_ms() {
             return true;
-        }
-        let has_successor = log.rotation != Rotation::None || log.is_rotated();
-        if has_successor && matches!(writers, Writers::Unknown | Writers::Closed) {
-            return false;
         }
         self.may_get_lines(writers, &followed.stat, since_ms, now)
     }
@@ -269,7 +264,7 @@ impl<'t> Successors<'t> {
             |(written_ns, other): &(u64, usize)| *other > slot && *written_ns >= stat.modified_ns;
         if same_path.is_some_and(|others| others.iter().any(is_later)) {
             return match log.state {
-                State::Deleted(..) => Rotation::Replaced,
+                State::Deleted(..) => Rotation::Suspected,
                 _ => Rotation::Superseded,
             };
         }

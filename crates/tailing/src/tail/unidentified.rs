@@ -18,6 +18,7 @@ pub(super) struct UnidentifiedFile<F> {
     pub(super) stat: Stat,
     /// Since when the file has had its current size.
     pub(super) since_ms: u64,
+    pub(super) found_ms: u64,
     pub(super) looked_ms: u64,
     /// The slot of the log that contains all of this file, and the file size at which that was verified.
     pub(super) copy_of: Option<(usize, u64)>,
@@ -34,6 +35,7 @@ impl<F> UnidentifiedFile<F> {
             sequence,
             stat: Stat::default(),
             since_ms: now.ms,
+            found_ms: now.ms,
             looked_ms: 0,
             copy_of: None,
             is_proven_copy: false,
@@ -64,10 +66,5 @@ impl<F> UnidentifiedFile<F> {
         F: File,
     {
         self.file.as_deref().map(F::writers).unwrap_or_default()
-    }
-
-    /// Whether the file is still being unpacked, or waits for a descriptor.
-    pub(super) fn is_unclear(&self) -> bool {
-        self.stat.unclear
     }
 }

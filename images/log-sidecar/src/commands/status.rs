@@ -64,6 +64,12 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
 
     let now = now();
     let lag = tail.lag(now);
+    if lag.waiting_files > 0 {
+        say(&format!(
+            "{} files were not read for lack of file descriptors, so the sizes are estimates; raise the limit (`ulimit -n`)",
+            lag.waiting_files
+        ));
+    }
     let lost_bytes: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
     let lag_bytes = tail.overdue_bytes(now);
     let mut out = io::stdout().lock();
