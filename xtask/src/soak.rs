@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use crate::process::{cargo, chosen_images, run as run_command};
+use crate::process::{cargo, chosen_images, command, run as run_command};
 
 /// Tests that take long, and how many times they run.
 struct Run {
@@ -18,7 +18,17 @@ struct Run {
     cargo: &'static str,
 }
 
-const RUNS: [Run; 21] = [
+/// The results of the tests that have run.
+#[derive(Default)]
+struct Report {
+    lines: Vec<String>,
+    has_failure: bool,
+}
+
+/// The script that boots a virtual machine and tests binaries in it.
+const VIRTUAL_MACHINE: &str = "tests/vm/run.sh";
+
+const RUNS: [Run; 24] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
@@ -145,6 +155,25 @@ const RUNS: [Run; 21] = [
         amount: THOROUGH,
         cargo: "test --release -p leader-elector --test it management::",
     },
+    // The document search needs all images. It counts for container-init, which holds its pods.
+    Run {
+        image: "container-init",
+        repetitions: 1,
+        amount: CHAOS,
+        cargo: "xtask images --main-containers",
+    },
+    Run {
+        image: "container-init",
+        repetitions: 1,
+        amount: CHAOS,
+        cargo: "xtask images --profile release",
+    },
+    Run {
+        image: "container-init",
+        repetitions: 1,
+        amount: CHAOS,
+        cargo: "test -p e2e --test it document_search::soak -- --nocapture",
+    },
 ];
 /// Number of seeds for a simulation, beginning with `TEST_SEED`.
 const SEEDS: (&str, &str) = ("TEST_SEEDS", "100000");
@@ -156,6 +185,8 @@ const THOROUGH: (&str, &str) = ("TEST_SEEDS", "1");
 const KILLS: (&str, &str) = ("TEST_SEEDS", "100");
 /// Seconds for which a store does not answer.
 const SECONDS: (&str, &str) = ("TEST_SEEDS", "600");
+/// Seconds for which containers of the document search fail.
+const CHAOS: (&str, &str) = ("CHAOS_SECONDS", "600");
 /// Gigabytes that a command prints.
 const GIGABYTES: (&str, &str) = ("TEST_SEEDS", "10");
 /// Number of random cases for a property test.
@@ -180,27 +211,43 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         images.join(", ")
     );
 
-    let mut report = Vec::new();
-    let mut all_ok = true;
+    let mut report = Report::default();
     for run in runs {
         for _ in 0..run.repetitions {
             // The shift leaves room for the seeds that follow the first one.
             let seed = RandomState::new().build_hasher().finish() >> 16;
-            let start = Instant::now();
-            let is_ok = run.start(seed).is_ok();
-            let minutes = start.elapsed().as_secs_f64() / 60.0;
-
-            let verdict = if is_ok { "ok" } else { "FAILED" };
-            report.push(format!(
-                "{verdict:<8}{minutes:>6.1} min  TEST_SEED={seed} {}",
-                run.cargo
-            ));
-            all_ok &= is_ok;
+            let name = format!("TEST_SEED={seed} {}", run.cargo);
+            report.record(&name, || run.start(seed));
         }
     }
+    if cfg!(target_arch = "x86_64") {
+        report.record(VIRTUAL_MACHINE, || run_in_virtual_machine(&images));
+    }
 
-    println!("\n{}", report.join("\n"));
-    Ok(all_ok)
+    println!("\n{}", report.lines.join("\n"));
+    Ok(!report.has_failure)
+}
+
+/// Tests the images on Debian's kernel with cgroup v2, whatever this machine has.
+fn run_in_virtual_machine(images: &[String]) -> Result<()> {
+    run_command(cargo(&["xtask", "dist", "--profile", "release"]).args(images))?;
+    run_command(command("bash", &[VIRTUAL_MACHINE, "dist"]).args(images))
+}
+
+// === impl Report ===
+
+impl Report {
+    /// Runs a test, and adds a line with its result and its duration.
+    fn record(&mut self, name: &str, test: impl FnOnce() -> Result<()>) {
+        let start = Instant::now();
+        let is_ok = test().is_ok();
+        let minutes = start.elapsed().as_secs_f64() / 60.0;
+
+        let verdict = if is_ok { "ok" } else { "FAILED" };
+        self.lines
+            .push(format!("{verdict:<8}{minutes:>6.1} min  {name}"));
+        self.has_failure |= !is_ok;
+    }
 }
 
 // === impl Run ===
@@ -211,10 +258,8 @@ impl Run {
         let (variable, value) = self.amount;
         println!("\n== TEST_SEED={seed} {variable}={value}");
         let arguments: Vec<&str> = self.cargo.split(' ').collect();
-        let mut command = cargo(&arguments);
-        command
-            .env("TEST_SEED", seed.to_string())
-            .env(variable, value);
-        run_command(&mut command)
+        let mut test = cargo(&arguments);
+        test.env("TEST_SEED", seed.to_string()).env(variable, value);
+        run_command(&mut test)
     }
 }
