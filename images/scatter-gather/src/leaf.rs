@@ -337,10 +337,13 @@ async fn read(
             first = data;
             continue;
         }
-        if whole.is_empty() {
-            whole.reserve((declared as usize).max(2 * first.len()));
-            whole.extend_from_slice(&std::mem::take(&mut first));
+        // The buffer grows with the bytes that are counted. If all waiting calls had buffers of their declared
+        // lengths, none would reuse the pages that finished requests have freed.
+        if whole.capacity() < size as usize {
+            let capacity = (2 * size).min(if declared < size { u64::MAX } else { declared });
+            whole.reserve_exact(capacity as usize - whole.len());
         }
+        whole.extend_from_slice(&std::mem::take(&mut first));
         whole.extend_from_slice(&data);
     }
     let body = match whole.is_empty() {
