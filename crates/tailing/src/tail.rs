@@ -770,7 +770,11 @@ impl<D: Disk> Tail<D> {
             recent.saved_ms = now.ms;
         }
 
-        // Saved bytes are kept only while there is room for those that are not saved.
+        // Saved bytes are kept only while there is room for those that are not saved. Beside other logs, the last object
+        // is enough.
+        if other_bytes > BUFFER_BYTES / 16 {
+            log.forget_saved(log.generation.saved.saturating_sub(previous_end));
+        }
         log.forget_saved(SAVED_BYTES_MAX);
         if other_bytes + log.memory_bytes() > BUFFER_BYTES / 2 {
             log.forget_saved(0);
