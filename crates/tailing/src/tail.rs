@@ -575,8 +575,7 @@ impl<D: Disk> Tail<D> {
         if was_rotated || self.has_name_of_copy(&found, now) {
             self.add_overwritten(found, file, now);
         } else {
-            let slot = self.begin(found, file, None, now);
-            self.look_at(slot, now);
+            self.begin(found, file, None, now);
         }
     }
 

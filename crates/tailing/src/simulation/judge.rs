@@ -17,7 +17,7 @@ use crate::seal;
 /// The text of each log: its scope, its first generation, and its content.
 type Logs = BTreeMap<(String, GenerationId), Vec<u8>>;
 
-/// What has happened to the lines of a world, and what its process has reported.
+/// The fate of the lines of a world, and the reports of its process.
 #[derive(Clone, Default)]
 pub(super) struct Record {
     /// All lines of applications.

@@ -248,7 +248,7 @@ impl World {
         state.now_ms += state.rng.draw() % 2_000;
         state.actions_left = 3;
         for file in &mut state.files {
-            file.checked = file.read_to;
+            file.checked = file.read.clone();
         }
         if state.is_like_logrotate && state.rng.one_in(30) {
             state.quiet_until_ms = state.now_ms + state.rng.draw() % 60_000;
@@ -319,8 +319,8 @@ impl World {
         for file in &mut state.files {
             // The process may have crashed before it wrote down what it saw.
             file.was_seen = false;
-            file.read_to = 0;
-            file.checked = 0;
+            file.read = 0..0;
+            file.checked = 0..0;
         }
         // A crash destroys the lines in memory together with the knowledge of them.
         let record = &mut state.record;
@@ -415,10 +415,16 @@ impl State {
     /// Records that the lines of a file from this offset on are about to be destroyed.
     fn erase(&mut self, index: usize, from: usize) {
         let file = &self.files[index];
-        let (checked, unchecked) = file.text[from..].split_at(file.checked.saturating_sub(from));
-        let lines = |text| str::from_utf8(text).unwrap().lines().map(str::to_owned);
-        self.record.endangered.extend(lines(checked));
-        self.record.erased_unchecked.extend(lines(unchecked));
+        let mut offset = from;
+        for line in str::from_utf8(&file.text[from..]).unwrap().lines() {
+            let lines = if file.checked.contains(&offset) {
+                &mut self.record.endangered
+            } else {
+                &mut self.record.erased_unchecked
+            };
+            lines.insert(line.to_owned());
+            offset += line.len() + 1;
+        }
     }
 
     /// Whether the first bytes of a file have been compared. For a long file, that takes a while.

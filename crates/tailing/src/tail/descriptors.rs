@@ -182,8 +182,11 @@ impl<D: Disk> Tail<D> {
                     self.is_current = was_current;
                 }
                 (Some((_, slot)), _) if has_room || self.logs.count(List::Open) == 0 => {
+                    let first_new_slot = self.next_slot;
                     self.look_at(slot, now);
                     self.settle(slot, now);
+                    // A new log in an overwritten file keeps the descriptor until its first look.
+                    (first_new_slot..self.next_slot).for_each(|slot| self.look_at(slot, now));
                 }
                 _ => return,
             }

@@ -140,7 +140,11 @@ impl File for SimFile {
         // A file that is only compared or uploaded does not count as seen.
         if !is_saving && has_read_end && !file.text.is_empty() {
             file.was_seen = true;
-            file.read_to = file.text.len();
+            let mut start = usize::try_from(offset).unwrap();
+            if !file.read.is_empty() {
+                start = start.min(file.read.start);
+            }
+            file.read = start..file.text.len();
         }
         Ok(length)
     }

@@ -1,6 +1,7 @@
 //! A simulated file, under whatever names it has.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::disk::{Inode, Stat, WINDOW_BYTES, Window};
 
@@ -23,9 +24,9 @@ pub(super) struct SimInode {
     pub(super) open: u32,
     /// Whether the process has looked at this content.
     pub(super) was_seen: bool,
-    /// How much of the text the process has read in its checks, and how much of that before the current turn.
-    pub(super) read_to: usize,
-    pub(super) checked: usize,
+    /// The part of the text that the process has read in its checks, and that part before the current turn.
+    pub(super) read: Range<usize>,
+    pub(super) checked: Range<usize>,
     /// For a copy, the time of the last write to its original.
     pub(super) original_modified_ms: Option<u64>,
     /// Hashes of windows that were asked for. Computing them again would take most of the time.
@@ -49,8 +50,8 @@ impl SimInode {
             is_touched: false,
             open: 0,
             was_seen: false,
-            read_to: 0,
-            checked: 0,
+            read: 0..0,
+            checked: 0..0,
             original_modified_ms: None,
             windows: BTreeMap::new(),
         }
@@ -68,8 +69,8 @@ impl SimInode {
         self.synced = 0;
         self.modified_ms = modified_ms;
         self.was_seen = false;
-        self.read_to = 0;
-        self.checked = 0;
+        self.read = 0..0;
+        self.checked = 0..0;
         self.windows.clear();
     }
 
