@@ -64,7 +64,7 @@ pub(crate) fn decoded(
 /// Like [`decoded`], but reserves memory before each step, and lets other requests go on between the steps.
 ///
 /// # Errors
-/// As for [`decoded`], or there is no memory.
+/// The body cannot be [`decoded`], or does not fit into the memory budget.
 pub(crate) async fn decoded_within(
     memory: &Arc<AnswerMemory>,
     mut body: Bytes,

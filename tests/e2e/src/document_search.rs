@@ -44,7 +44,7 @@ pub struct Results {
 pub struct Hit {
     /// The id that its upload has returned.
     pub id: String,
-    /// Its title.
+    /// The title of the document.
     pub title: String,
 }
 
