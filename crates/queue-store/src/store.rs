@@ -27,7 +27,7 @@ impl QueueStore {
     /// Opens the files in the folder `state`.
     ///
     /// # Errors
-    /// See [`Disk::open`].
+    /// Another process uses the folder, the disk has failed, or a later version has written the files.
     pub fn files(state: &Path) -> Result<Self> {
         Ok(Self {
             disk: Some(Disk::open(state)?),
