@@ -357,9 +357,13 @@ fn seeds_that_found_bugs_pass() {
 }
 
 #[test]
-fn worlds_with_dates_that_found_bugs_pass() {
-    for seed in [374, 575] {
-        play(seed, life_of(seed, Some(Extra::Dates)), None, false);
+fn seeds_that_found_duplicates_pass() {
+    for (seed, extra) in [
+        (120, None),
+        (374, Some(Extra::Dates)),
+        (575, Some(Extra::Dates)),
+    ] {
+        play(seed, life_of(seed, extra), None, false);
     }
 }
 

@@ -23,7 +23,10 @@ impl<D: Disk> Tail<D> {
         log: &Log<D::File>,
         now: Now,
     ) -> bool {
+        let is_archive = log.state.followed().is_some_and(|it| it.stat.is_packed);
         match log.state {
+            // The file was compressed and deleted, and its archive was identified first.
+            _ if is_archive && unidentified.stat.links == 0 => true,
             State::Followed(_) => {
                 self.awaits_rotation(unidentified, now) || is_snapshot(unidentified, log)
             }
