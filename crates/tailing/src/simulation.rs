@@ -360,6 +360,7 @@ fn seeds_that_found_bugs_pass() {
 fn seeds_that_found_duplicates_pass() {
     for (seed, extra) in [
         (120, None),
+        (220, Some(Extra::Logrotate)),
         (374, Some(Extra::Dates)),
         (575, Some(Extra::Dates)),
     ] {

@@ -23,10 +23,8 @@ impl<D: Disk> Tail<D> {
         log: &Log<D::File>,
         now: Now,
     ) -> bool {
-        let is_archive = log.state.followed().is_some_and(|it| it.stat.is_packed);
         match log.state {
-            // The file was compressed and deleted, and its archive was identified first.
-            _ if is_archive && unidentified.stat.links == 0 => true,
+            _ if is_archived(&unidentified.stat, log) => true,
             State::Followed(_) => {
                 self.awaits_rotation(unidentified, now) || is_snapshot(unidentified, log)
             }
@@ -42,6 +40,12 @@ impl<D: Disk> Tail<D> {
         };
         now.ms < unidentified.since_ms + wait_ms
     }
+}
+
+/// Whether a file may have been compressed and deleted, and its archive was identified first and became this log.
+pub(super) fn is_archived<F>(file: &Stat, log: &Log<F>) -> bool {
+    let archive = log.state.followed().filter(|it| it.stat.is_packed);
+    file.links == 0 && archive.is_some_and(|it| it.stat.size == file.size)
 }
 
 /// Whether a file with bytes of this log is a copy, although the log stays as it is.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tracing::debug;
 
-use super::copies::is_snapshot;
+use super::copies::{is_archived, is_snapshot};
 use super::identity::Answer;
 use super::incidents::Incident;
 use super::indexed::List;
@@ -14,7 +14,7 @@ use super::names::file_name;
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail, is_random};
-use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window};
+use crate::disk::{Disk, File, Found, Inode, Stat, Window};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::period::Period;
 use crate::prefix::Prefix;
@@ -192,8 +192,11 @@ impl<D: Disk> Tail<D> {
         let mut is_comparing = false;
         let mut slot_with_same_head = None;
         let Found { path, stream, .. } = &unidentified.found;
+        // Like an archive, a deleted file may be related to a log of any name.
+        let mut sought = stat;
+        sought.is_packed |= stat.links == 0;
         let related_slots =
-            self.related_logs(stream, path, &stat, || read_opening(file, stat.size));
+            self.related_logs(stream, path, &sought, || read_opening(file, stat.size));
         for slot in &related_slots {
             let Some(log) = self.logs.get(slot) else {
                 continue;
@@ -292,25 +295,19 @@ impl<D: Disk> Tail<D> {
             return Identity::Unknown;
         };
 
-        let head = file.window(stat.size.min(WINDOW_BYTES));
-        let head = head.ok().flatten().unwrap_or_default();
         let mut is_comparing = false;
         for slot in related_slots {
             let Some(log) = self.logs.get(slot) else {
                 continue;
             };
             let generation = &log.generation;
-            if generation.head.end == head.end && generation.head != head {
-                continue;
-            }
             let Some(followed) = log.state.followed() else {
                 continue;
             };
             // Names are compared first, because windows are read from the disk.
-            if generation.stream != found.stream || !log.may_be_copied_to(&found.path, stat) {
-                continue;
-            }
-            if !self.may_be_left_out(unidentified, log, now) {
+            let is_related = generation.stream == found.stream
+                && (log.may_be_copied_to(&found.path, stat) || is_archived(stat, log));
+            if !is_related || !self.may_be_left_out(unidentified, log, now) {
                 continue;
             }
             // The log may have grown since it was copied.
