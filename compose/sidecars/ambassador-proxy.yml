@@ -1,4 +1,4 @@
-# ambassador-proxy in the network of the service `pod`. Mount the folder with nutcracker.yml at /etc/ambassador-proxy.
+# ambassador-proxy in the network of the service `pod`. Mount the directory with nutcracker.yml at /etc/ambassador-proxy.
 # images/ambassador-proxy/README.md has the lines to copy, and docs/compose.md says more.
 services:
   ambassador-proxy:

@@ -1,4 +1,4 @@
-# log-sidecar in the network of the service `pod`. Mount the folder with log-sidecar.yml at /etc/log-sidecar.
+# log-sidecar in the network of the service `pod`. Mount the directory with log-sidecar.yml at /etc/log-sidecar.
 # images/log-sidecar/README.md has the lines to copy, and docs/compose.md says more.
 services:
   log-sidecar:

@@ -1,4 +1,4 @@
-# scatter-gather in the network of the service `pod`, on port 8080. Mount the folder with routes.yml at
+# scatter-gather in the network of the service `pod`, on port 8080. Mount the directory with routes.yml at
 # /etc/scatter-gather.
 # images/scatter-gather/README.md has the lines to copy, and docs/compose.md says more.
 services:

@@ -1,4 +1,4 @@
-# The queue of workqueue-worker in the network of the service `pod`, at localhost:8650. Mount the folder with
+# The queue of workqueue-worker in the network of the service `pod`, at localhost:8650. Mount the directory with
 # pipeline.yml at /etc/workqueue-worker.
 # images/workqueue-worker/README.md has the lines to copy, and docs/compose.md says more.
 services:

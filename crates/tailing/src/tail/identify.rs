@@ -179,10 +179,7 @@ impl<D: Disk> Tail<D> {
         now: Now,
     ) -> Identity {
         let stat = unidentified.stat;
-        if stat.unclear || stat.size == 0 {
-            return Identity::Unknown;
-        }
-        if is_being_wiped(file, &stat, now) {
+        if stat.unclear || stat.size == 0 || is_being_wiped(file, &stat, now) {
             return Identity::Unknown;
         }
         if let Some(identity) = self.identify_copy(unidentified, now) {

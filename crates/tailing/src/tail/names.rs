@@ -10,7 +10,7 @@ pub(super) fn folder_of(path: &Path) -> PathBuf {
     path.parent().unwrap_or(Path::new(".")).to_owned()
 }
 
-/// The name of a file. Its path was found in a folder, so it does not end with `/` or `..`.
+/// The name of a file. Its path was found in a directory, so it does not end with `/` or `..`.
 pub(super) fn file_name(path: &Path) -> &[u8] {
     let path = path.as_os_str().as_encoded_bytes();
     let name_start = memrchr(b'/', path).map_or(0, |slash| slash + 1);
