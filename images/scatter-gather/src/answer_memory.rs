@@ -1,7 +1,8 @@
-//! Limits the memory for reading, decompressing and merging the answers of leaves, for all requests together.
+//! Limits the memory for the bodies of clients' requests, and for reading, decompressing and merging the answers of
+//! leaves, for all requests together.
 //!
-//! Earlier requests do not tell how long the answers to a new one are. So a request reserves nothing, and its bytes
-//! are counted as they arrive. While memory is short, reading waits, and TCP makes the leaves wait too.
+//! Earlier requests do not tell how long the answers to a new one are. So a request reserves nothing for them, and
+//! their bytes are counted as they arrive. While memory is short, reading waits, and TCP makes the senders wait too.
 //!
 //! If all requests filled the memory at the same pace, none of them could finish. So some memory is kept free for the
 //! request that has the most. That amount is an estimate, which can delay a request but never refuses one.
@@ -33,7 +34,7 @@ pub(crate) struct MemoryPool {
 
 #[derive(Default)]
 struct Ledger {
-    /// Bytes of all answers in memory.
+    /// Bytes of all request bodies and answers in memory.
     used_bytes: u64,
     /// The part of `used_bytes` whose requests need no further memory, because they are being merged or sent.
     complete_bytes: u64,
@@ -148,8 +149,8 @@ impl AnswerMemory {
         if own_bytes > bytes_max {
             return Err(format!(
                 "this request alone needs {own_bytes} bytes or more, and --answers-max allows \
-                 {bytes_max}; let the leaves send less, or raise --answers-max and the memory limit of \
-                 the container"
+                 {bytes_max}; send a smaller request, let the leaves send less, or raise \
+                 --answers-max and the memory limit of the container"
             ));
         }
         if !fits {

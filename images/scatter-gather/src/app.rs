@@ -163,9 +163,12 @@ fn load_budget(args: &Args, routes: &[Route]) -> LoadBudget {
     let calls_that_fit = u32::try_from(memory / MEMORY_PARTS / CALL_BYTES).unwrap_or(u32::MAX);
     let default_calls = calls_that_fit.clamp(1, CALLS_MAX);
 
-    // The largest answer that a route allows must fit, unless the container has too little memory for it.
-    let largest_answer = routes.iter().map(|route| route.gather_bytes_max).max();
-    let wanted_bytes = largest_answer.unwrap_or_default().max(ANSWERS_BYTES);
+    // The largest request or answer that a route allows must fit, unless the container has too little memory for it.
+    let largest_body = |route: &Route| route.gather_bytes_max.max(route.request_bytes_max);
+    let wanted_bytes = routes
+        .iter()
+        .map(largest_body)
+        .fold(ANSWERS_BYTES, u64::max);
     let default_bytes = wanted_bytes
         .saturating_mul(MERGING_FACTOR)
         .min(memory / MEMORY_PARTS);

@@ -44,27 +44,11 @@ pub(crate) fn codings(headers: &HeaderMap) -> Vec<String> {
     codings
 }
 
-/// Undoes these codings. The result has at most `bytes_max` bytes.
+/// Undoes these codings. The result has at most `bytes_max` bytes. Reserves memory before each step, and lets other
+/// requests go on between the steps.
 ///
 /// # Errors
-/// The answer is longer, damaged, or has a coding that is not known.
-pub(crate) fn decoded(
-    mut body: Bytes,
-    codings: &[String],
-    bytes_max: u64,
-) -> Result<Bytes, DecodeError> {
-    for coding in codings {
-        let mut decoder = Decoder::new(body, coding, bytes_max)?;
-        while decoder.step()? {}
-        body = decoder.output.into();
-    }
-    Ok(body)
-}
-
-/// Like [`decoded`], but reserves memory before each step, and lets other requests go on between the steps.
-///
-/// # Errors
-/// The body cannot be [`decoded`], or does not fit into the memory budget.
+/// The body is longer, is damaged, has an unknown coding, or does not fit into the memory budget.
 pub(crate) async fn decoded_within(
     memory: &Arc<AnswerMemory>,
     mut body: Bytes,
@@ -135,18 +119,21 @@ mod tests {
     use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
 
     use super::*;
+    use crate::answer_memory::MemoryPool;
 
-    fn text(codings: &[&str], body: Vec<u8>, bytes_max: u64) -> Result<String, String> {
+    async fn text(codings: &[&str], body: Vec<u8>, bytes_max: u64) -> Result<String, String> {
         let codings: Vec<String> = codings.iter().map(|it| (*it).to_owned()).collect();
-        match decoded(body.into(), &codings, bytes_max) {
+        let pool = Arc::new(MemoryPool::new(1 << 20));
+        let memory = Arc::new(pool.admit(tokio::time::Instant::now()).unwrap());
+        match decoded_within(&memory, body.into(), &codings, bytes_max).await {
             Ok(text) => Ok(String::from_utf8(text.to_vec()).unwrap()),
             Err(DecodeError::TooLong) => Err("too long".to_owned()),
             Err(DecodeError::NoMemory(error) | DecodeError::Other(error)) => Err(error),
         }
     }
 
-    #[test]
-    fn answers_are_read_with_each_usual_coding() {
+    #[tokio::test]
+    async fn answers_are_read_with_each_usual_coding() {
         let original = "a,b\n".repeat(100);
         let level = Compression::fast();
         let mut gzip = GzEncoder::new(Vec::new(), level);
@@ -164,21 +151,23 @@ mod tests {
             ("deflate", raw.finish().unwrap()),
         ] {
             assert_eq!(
-                text(&[coding], body, 400).as_ref(),
+                text(&[coding], body, 400).await.as_ref(),
                 Ok(&original),
                 "{coding}"
             );
         }
         assert_eq!(
-            text(&["gzip"], gzip.clone(), 399),
+            text(&["gzip"], gzip.clone(), 399).await,
             Err("too long".to_owned())
         );
         assert!(
             text(&["br"], gzip.clone(), 400)
+                .await
                 .unwrap_err()
                 .contains("`br`")
         );
         let half = gzip[..gzip.len() / 2].to_vec();
-        assert!(text(&["gzip"], half, 400).unwrap_err().contains("gzip"));
+        let error = text(&["gzip"], half, 400).await.unwrap_err();
+        assert!(error.contains("gzip"));
     }
 }

@@ -1,4 +1,4 @@
-//! Limits the calls to leaves and the memory for their answers, for all requests together.
+//! Limits the calls to leaves and the memory for request bodies and answers, for all requests together.
 //!
 //! The number of requests says little about the load: one request can need a thousand calls. So each request reserves
 //! its calls. When they are used up, some requests wait, and the others are refused at once.
@@ -45,21 +45,24 @@ impl LoadBudget {
         }
     }
 
+    /// Begins to count the memory of a request whose timeout is over at `end`.
+    ///
+    /// # Errors
+    /// Too many requests wait for memory already.
+    pub(crate) fn admit(&self, end: Instant) -> Result<Arc<AnswerMemory>, String> {
+        let memory = self.memory.admit(end).ok_or_else(|| self.refusal())?;
+        Ok(Arc::new(memory))
+    }
+
     /// Reserves the calls for a request whose timeout is over at `end`. A request that needs more calls than are
     /// allowed gets all of them.
     ///
     /// # Errors
     /// The budget is used up, and too many requests wait already, or this one has waited for too long.
-    pub(crate) async fn take(
-        &self,
-        calls: usize,
-        end: Instant,
-    ) -> Result<(CallPermits, AnswerMemory), String> {
+    pub(crate) async fn take(&self, calls: usize, end: Instant) -> Result<CallPermits, String> {
         let calls = u32::try_from(calls).unwrap_or(u32::MAX).min(self.calls_max);
         let permits = self.take_calls(calls, end).await;
-        let permits = permits.ok_or_else(|| self.refusal())?;
-        let memory = self.memory.admit(end).ok_or_else(|| self.refusal())?;
-        Ok((CallPermits(permits), memory))
+        permits.map(CallPermits).ok_or_else(|| self.refusal())
     }
 
     async fn take_calls(&self, calls: u32, end: Instant) -> Option<OwnedSemaphorePermit> {
@@ -74,8 +77,8 @@ impl LoadBudget {
 
     fn refusal(&self) -> String {
         format!(
-            "too many calls to leaves are in progress (--calls-max {}), or their answers take too much \
-             memory (--answers-max {}); try again later",
+            "too many calls to leaves are in progress (--calls-max {}), or requests and answers take too \
+             much memory (--answers-max {}); try again later",
             self.calls_max,
             self.memory.bytes_max()
         )
@@ -110,7 +113,7 @@ mod tests {
         let budget = Arc::new(LoadBudget::new(10, 1_000_000));
         let wait_max = Duration::from_secs(1);
         let end = move || Instant::now() + 2 * wait_max;
-        let (calls, answer_memory) = budget.take(1000, end()).await.unwrap();
+        let calls = budget.take(1000, end()).await.unwrap();
         let begun = Instant::now();
         assert!(budget.take(1, end()).await.is_err());
         assert_eq!(begun.elapsed(), wait_max);
@@ -128,7 +131,7 @@ mod tests {
         assert!(budget.take(1, end()).await.is_err());
         assert_eq!(begun.elapsed(), Duration::ZERO, "too many wait");
 
-        drop((calls, answer_memory));
+        drop(calls);
         for request in waiting {
             assert!(request.await.unwrap());
         }

@@ -14,7 +14,9 @@ mod refusal;
 mod request;
 mod request_body;
 mod served_route;
+mod split;
 mod tls;
+mod upload;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ pub(crate) use counters::ShardCounters;
 use leaf_request::Plan;
 use merging::TimeLimit;
 pub(crate) use refusal::reply_without_room;
-use refusal::{LEAVES_BUSY, Refusal};
+use refusal::{BUSY, LEAVES_BUSY, Refusal};
 pub(crate) use served_route::ServedRoute;
 
 /// All routes, and the limits that they share.
@@ -252,7 +254,10 @@ impl Root {
         begun: Instant,
         trace: &Context,
     ) -> Result<Response<Body>, Refusal> {
-        let checked = request::check(served, request, trace).await?;
+        let checked = match request::check(served, request, trace, &self.load_budget, begun).await {
+            Err(refusal) if refusal.kind == BUSY => return Err(self.refuse(refusal.detail)),
+            checked => checked?,
+        };
         self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
         let time = TimeLimit {
             begun,
@@ -262,8 +267,8 @@ impl Root {
         let reserving = self
             .load_budget
             .take(checked.shards.len(), time.end().into());
-        let (calls, answer_memory) = reserving.await.map_err(|detail| self.refuse(detail))?;
-        let answer_memory = Arc::new(answer_memory);
+        let calls = reserving.await.map_err(|detail| self.refuse(detail))?;
+        let answer_memory = checked.memory;
 
         let has_own_scope =
             checked.shards.len() < served.route.shards || checked.policy != served.route.policy;

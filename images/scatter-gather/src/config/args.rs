@@ -26,9 +26,9 @@ pub(crate) struct Args {
     /// while, and are then refused with status 429 [default: 1536, or less if the container has little memory]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1 << 24))]
     pub(crate) calls_max: Option<u32>,
-    /// Memory for reading, decompressing and merging the answers of leaves, for all requests together. Further
-    /// requests wait for a while, and are then refused with status 429 [default: 256MiB, or less if the container
-    /// has little memory]
+    /// Memory for the bodies of requests, and for reading, decompressing and merging the answers of leaves, for all
+    /// requests together. Further requests wait for a while, and are then refused with status 429 [default: 256MiB,
+    /// or less if the container has little memory]
     #[arg(long, value_name = "SIZE", value_parser = management::bytes::within(1 << 20..=u64::MAX))]
     pub(crate) answers_max: Option<u64>,
     /// URL of an OpenTelemetry collector that accepts OTLP over HTTP, such as http://127.0.0.1:4318. It gets a

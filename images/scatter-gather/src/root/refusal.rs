@@ -14,6 +14,8 @@ use super::typed;
 
 /// Highest number of shards whose errors are named in `detail`.
 const EXAMPLES_MAX: usize = 5;
+/// The error that this process has too much to do.
+pub(super) const BUSY: &str = "busy";
 /// The error that shards are missing because their leaves, or this process, had too much to do.
 pub(super) const LEAVES_BUSY: &str = "leaves_busy";
 
@@ -48,7 +50,14 @@ impl Refusal {
 
     /// There is too much to do, and the client may try again.
     pub(super) fn busy(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", detail)
+        Self::new(StatusCode::TOO_MANY_REQUESTS, BUSY, detail)
+    }
+
+    /// The body of the request, or a copy of it, does not fit into the memory budget.
+    pub(super) fn no_memory_for_body(error: &str) -> Self {
+        Self::busy(format!(
+            "not enough memory for the body of the request: {error}"
+        ))
     }
 
     /// An operator has paused the process, and the client may try again.

@@ -1,19 +1,21 @@
 //! Checks a client's request: its headers, its path, its body, and whether its route allows what it asks for.
 
-use std::error::Error;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, Request, StatusCode, header};
 use gathering::fields;
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Needs, Policy};
 use gathering::record::ClientRequest;
-use http_body_util::LengthLimitError;
 
-use super::refusal::Refusal;
-use super::{ServedRoute, request_body};
+use super::refusal::{BUSY, Refusal};
+use super::upload::{Upload, reserve};
+use super::{ServedRoute, request_body, split};
+use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::config::{MergeConfig, Route};
+use crate::load_budget::LoadBudget;
 use crate::trace::Context;
 
 /// Request headers that leaves always get. The merge container gets those that do not describe the body.
@@ -51,16 +53,23 @@ pub(super) struct CheckedRequest {
     pub(super) query: String,
     /// Names of the parameters with which clients choose a page.
     pub(super) page_names: Vec<String>,
+    /// Counts the memory of this request.
+    pub(super) memory: Arc<AnswerMemory>,
+    /// The memory of those `bodies` that differ from the client's body.
+    _copies: Reservation,
 }
 
 /// Checks a request and reads its body.
 ///
 /// # Errors
-/// The request is not valid, or its route does not allow what it asks for.
+/// The request is not valid, its route does not allow what it asks for, or its body does not fit into the memory
+/// budget.
 pub(super) async fn check(
     served: &ServedRoute,
     request: Request<Body>,
     trace: &Context,
+    budget: &LoadBudget,
+    begun: Instant,
 ) -> Result<CheckedRequest, Refusal> {
     let route = &served.route;
     let (head, body) = request.into_parts();
@@ -80,24 +89,31 @@ pub(super) async fn check(
     fields::path(path, 0, 1)
         .map_err(|detail| Refusal::new(StatusCode::LOOP_DETECTED, "loop", detail))?;
 
+    let (memory, body) = read_body(Upload::new(route, body), budget, begun, timeout).await?;
     let mut request = ClientRequest {
         id: header("x-request-id").map_or_else(|| trace.id(), str::to_owned),
         method: head.method.clone(),
         path: head.uri.path().to_owned(),
         query: head.uri.query().unwrap_or_default().to_owned(),
         headers: passed_headers(route, &head.headers),
-        body: read_body(route, body, timeout).await?,
+        body,
     };
     let body_bytes = request.body.len() as u64;
     let builtin = match &route.merge {
         MergeConfig::Builtin(builtin) => Some(builtin),
         _ => None,
     };
-    let changes_body = route.split.is_some() || builtin.is_some_and(Builtin::has_page_in_body);
+    let has_page_in_body = builtin.is_some_and(Builtin::has_page_in_body);
+    let changes_body = route.split.is_some() || has_page_in_body;
     if changes_body && request.headers.contains_key(header::CONTENT_ENCODING) {
         // Only plain JSON can be changed, and the leaves get it like that.
-        request.body = request_body::decompressed(served, &request)?;
+        request.body = request_body::decompressed(served, &request, &memory).await?;
         request.headers.remove(header::CONTENT_ENCODING);
+    }
+
+    let mut copies = Reservation::new(&memory);
+    if has_page_in_body {
+        reserve(&mut copies, request.body.len()).await?;
     }
     let page = match builtin {
         Some(builtin) => builtin
@@ -107,12 +123,16 @@ pub(super) async fn check(
     };
     let paged_body = page.as_ref().and_then(|page| page.body.as_ref());
     let leaf_body = paged_body.unwrap_or(&request.body);
-    let bodies = served.split(leaf_body, &shards).map_err(Refusal::bad)?;
+    let bodies = match &route.split {
+        Some(pointer) => split::bodies(pointer, leaf_body, shards.len(), &mut copies).await?,
+        None => vec![leaf_body.clone()],
+    };
+
     let (page_merger, query, page_names) = match page {
         Some(page) => (Some(page.merger), page.query, page.names),
         None => (None, request.query.clone(), Vec::new()),
     };
-    request_body::check_parameters(served, &request, &page_names)?;
+    request_body::check_parameters(served, &request, &memory, &page_names).await?;
     Ok(CheckedRequest {
         timeout,
         shards,
@@ -124,6 +144,8 @@ pub(super) async fn check(
         query,
         page_names,
         request,
+        memory,
+        _copies: copies,
     })
 }
 
@@ -181,36 +203,24 @@ fn passed_headers(route: &Route, client_headers: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Reads the body of a request.
-async fn read_body(route: &Route, body: Body, timeout: Duration) -> Result<Bytes, Refusal> {
-    let reading = to_bytes(body, route.request_bytes_max as usize);
-    match tokio::time::timeout(timeout, reading).await {
-        Ok(Ok(body)) => Ok(body),
-        Ok(Err(error)) if is_too_long(&error) => {
-            let detail = format!(
-                "the body of the request is longer than {} bytes, the `request-max` of this route",
-                route.request_bytes_max
-            );
-            Err(Refusal::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "too_large",
-                detail,
-            ))
-        }
-        Ok(Err(error)) => Err(Refusal::bad(format!(
-            "reading the body of the request failed: {error}"
-        ))),
-        Err(_) => {
-            let detail = format!(
-                "the body of the request did not arrive within {} ms",
-                timeout.as_millis()
-            );
-            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "late", detail))
-        }
+/// Admits a request to the memory budget, and reads its body.
+async fn read_body(
+    mut upload: Upload,
+    budget: &LoadBudget,
+    begun: Instant,
+    timeout: Duration,
+) -> Result<(Arc<AnswerMemory>, Bytes), Refusal> {
+    let refusal = match budget.admit((begun + timeout).into()) {
+        Ok(memory) => match upload.read(&memory, timeout).await {
+            Ok(body) => return Ok((memory, body)),
+            Err(refusal) => refusal,
+        },
+        Err(detail) => Refusal::busy(detail),
+    };
+    if refusal.kind == BUSY {
+        upload
+            .discard(timeout.saturating_sub(begun.elapsed()))
+            .await;
     }
-}
-
-fn is_too_long(error: &axum::Error) -> bool {
-    let cause = error.source();
-    cause.is_some_and(|cause| cause.is::<LengthLimitError>())
+    Err(refusal)
 }

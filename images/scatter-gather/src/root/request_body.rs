@@ -3,6 +3,8 @@
 //! Many servers read parameters from the body as well as from the URL. A body must therefore not contain the
 //! parameters that the root sets in the URL of a leaf.
 
+use std::sync::Arc;
+
 use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use gathering::decimal::Decimal;
@@ -13,7 +15,8 @@ use serde_json::value::RawValue;
 
 use super::ServedRoute;
 use super::refusal::Refusal;
-use crate::coding::{DecodeError, codings, decoded};
+use crate::answer_memory::AnswerMemory;
+use crate::coding::{DecodeError, codings, decoded_within};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const MULTIPART_FORM: &str = "multipart/form-data";
@@ -21,14 +24,16 @@ const MULTIPART_FORM: &str = "multipart/form-data";
 /// The body of a request without its `Content-Encoding`.
 ///
 /// # Errors
-/// The body cannot be decompressed, or is then longer than the route allows.
-pub(super) fn decompressed(
+/// The body cannot be decompressed, or is then longer than the route or the memory budget allows.
+pub(super) async fn decompressed(
     served: &ServedRoute,
     request: &ClientRequest,
+    memory: &Arc<AnswerMemory>,
 ) -> Result<Bytes, Refusal> {
     let codings = codings(&request.headers);
     let bytes_max = served.route.request_bytes_max;
-    decoded(request.body.clone(), &codings, bytes_max).map_err(|error| match error {
+    let decoding = decoded_within(memory, request.body.clone(), &codings, bytes_max);
+    decoding.await.map_err(|error| match error {
         DecodeError::TooLong => {
             let detail = format!(
                 "the decompressed body of the request is longer than {bytes_max} bytes, the \
@@ -36,7 +41,7 @@ pub(super) fn decompressed(
             );
             Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
         }
-        DecodeError::NoMemory(detail) => Refusal::busy(detail),
+        DecodeError::NoMemory(error) => Refusal::no_memory_for_body(&error),
         DecodeError::Other(_) => Refusal::bad(format!(
             "this route has to read the body of the request, and decompressing it ({}) failed; send \
              it with gzip, deflate or no compression",
@@ -50,9 +55,10 @@ pub(super) fn decompressed(
 ///
 /// # Errors
 /// The body has such a parameter, or cannot be read.
-pub(super) fn check_parameters(
+pub(super) async fn check_parameters(
     served: &ServedRoute,
     request: &ClientRequest,
+    memory: &Arc<AnswerMemory>,
     page_names: &[String],
 ) -> Result<(), Refusal> {
     if request.body.is_empty() {
@@ -69,7 +75,7 @@ pub(super) fn check_parameters(
         return Ok(());
     }
 
-    let body = decompressed(served, request)?;
+    let body = decompressed(served, request, memory).await?;
     let mut fields = form_fields(&kind, &body);
     if let Some(name) = fields.iter().find(|it| query::is_among(it, &shard_names)) {
         return Err(Refusal::bad(format!(

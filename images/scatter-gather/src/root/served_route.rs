@@ -6,15 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use axum::body::Bytes;
 use axum::http::Method;
 use gathering::balance::Endpoint;
 use gathering::hedge::HedgeConfig;
-use gathering::json::{joined, list, without_bom};
 use gathering::merge::finding::Finding;
-use gathering::record::check_json;
 use management::lock;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tracing::warn;
 
@@ -109,39 +105,6 @@ impl ServedRoute {
         if last_successes.len() < METHODS_MAX {
             last_successes.insert(method.to_string(), Instant::now());
         }
-    }
-
-    /// The request bodies for these shards. With `split`, each shard gets its part of a list in the client's body.
-    /// Otherwise there is a single body for all shards.
-    pub(super) fn split(&self, body: &Bytes, shards: &[usize]) -> Result<Vec<Bytes>, String> {
-        let Some(pointer) = &self.route.split else {
-            return Ok(vec![body.clone()]);
-        };
-        let refuse = |reason: &str| {
-            format!(
-                "this route divides the list at {pointer} in the body of a request, and {reason}"
-            )
-        };
-        let refuse_invalid = |error: String| refuse(&format!("this body cannot be read: {error}"));
-
-        let body = without_bom(body);
-        check_json(&body).map_err(refuse_invalid)?;
-        let document: &RawValue =
-            serde_json::from_slice(&body).map_err(|error| refuse_invalid(error.to_string()))?;
-        let no_list = || refuse("this body has no list there");
-        let (before, value, after) = pointer.cut(document).ok_or_else(no_list)?;
-        let items = list(value).ok_or_else(no_list)?;
-
-        let count = shards.len();
-        let mut bodies = Vec::with_capacity(count);
-        for place in 0..count {
-            // The lengths of these parts differ by at most one.
-            let begin = items.len() * place / count;
-            let end = items.len() * (place + 1) / count;
-            let part = joined(&items[begin..end]);
-            bodies.push([before, &part, after].concat().into());
-        }
-        Ok(bodies)
     }
 
     /// Describes the route with its shards and their replicas, for `/mgmt/v1/shards`.

@@ -4,11 +4,13 @@
 
 use std::io::Write;
 use std::thread;
+use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use testing::http::Answer;
+use testing::http::{self, Answer};
 use testing::server::{Server, respond};
+use testing::wait::LONGEST;
 
 use crate::harness::{JSON, Root};
 
@@ -43,18 +45,57 @@ fn rows() -> [Vec<u8>; 4] {
     })
 }
 
+/// A root with these further keys in its route. Its leaf is slow, so that requests pile up.
+fn start_for_bodies(keys: &str) -> (Root, Server) {
+    let leaf = Server::streaming(|_, stream| {
+        thread::sleep(Duration::from_millis(200));
+        respond(stream, 200, JSON, "[1]")
+    });
+    let address = leaf.address;
+    let route = format!("path: /, leaf: {{url: 'http://{address}'}}, merge: concat, {keys}");
+    let root = Root::start_as(&[&route], &["--answers-max", "4MiB"], |command| command);
+    (root, leaf)
+}
+
+/// A JSON object of about 1 MB, with a short list at `/items`.
+fn large_body() -> String {
+    format!(r#"{{"items":[1,2],"text":"{}"}}"#, "x".repeat(1_000_000))
+}
+
+/// A request with these header lines, which must include the framing of the body.
+fn post(headers: &str, body: &[u8]) -> Vec<u8> {
+    let head = format!("POST / HTTP/1.1\r\nHost: root\r\nConnection: close\r\n{headers}\r\n\r\n");
+    [head.as_bytes(), body].concat()
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
 /// Sends requests at the same time, and checks the memory of the process afterwards.
-fn get_at_once(root: &Root, requests: usize) -> Vec<Answer> {
+fn send_at_once(root: &Root, requests: usize, request: &[u8], growth_kib_max: u64) -> Vec<Answer> {
     let idle_kib = root.peak_kib();
     let at = root.at;
+    let exchange = || http::exchange(http::connect(at, LONGEST)?, request);
     let answers = thread::scope(|scope| {
-        let send = |_| scope.spawn(move || testing::http::get(at, "/").unwrap());
+        let send = |_| scope.spawn(|| exchange().unwrap());
         let clients: Vec<_> = (0..requests).map(send).collect();
         clients.into_iter().map(|it| it.join().unwrap()).collect()
     });
     let growth_kib = root.peak_kib() - idle_kib;
-    assert!(growth_kib < GROWTH_KIB_MAX, "{growth_kib} KiB");
+    assert!(growth_kib < growth_kib_max, "{growth_kib} KiB");
     answers
+}
+
+fn get_at_once(root: &Root, requests: usize) -> Vec<Answer> {
+    let request = http::request("GET", "/", &[], "");
+    send_at_once(root, requests, &request, GROWTH_KIB_MAX)
+}
+
+fn send(root: &Root, request: &[u8]) -> Answer {
+    send_at_once(root, 1, request, GROWTH_KIB_MAX).remove(0)
 }
 
 fn assert_refused(answer: &Answer, status: u16) {
@@ -91,11 +132,53 @@ fn a_merge_that_cannot_fit_is_refused() {
 
 #[test]
 fn decompressed_answers_count() {
-    let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
-    gzip.write_all(&vec![b'x'; 1 << 20]).unwrap();
     // A gzip file can consist of several compressed parts.
-    let body = gzip.finish().unwrap().repeat(7);
+    let body = gzip(&vec![b'x'; 1 << 20]).repeat(7);
     let headers = "Content-Encoding: gzip\r\n";
     let (root, _leaf) = start("concat", headers, [(); 4].map(|()| body.clone()));
     assert_refused(&get_at_once(&root, 1)[0], 503);
+}
+
+#[test]
+fn request_bodies_that_do_not_fit_together_take_turns_or_are_refused() {
+    let body = large_body();
+    let plain = http::request("POST", "/", &[], &body);
+    let chunks = format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.len());
+    let chunked = post("Transfer-Encoding: chunked", chunks.as_bytes());
+
+    for request in [plain, chunked] {
+        let (root, _leaf) = start_for_bodies("timeout: 4s");
+        // The bodies have 64 MB together.
+        for answer in send_at_once(&root, 64, &request, 2 * GROWTH_KIB_MAX) {
+            // A request that has got its memory late can miss its timeout.
+            if ![200, 408, 504].contains(&answer.status) {
+                assert_refused(&answer, 429);
+            }
+        }
+        assert_eq!(send(&root, &request).text(), "[1]");
+    }
+}
+
+#[test]
+fn decompressed_request_bodies_count() {
+    let body = gzip(large_body().repeat(5).as_bytes());
+    let headers = format!("Content-Encoding: gzip\r\nContent-Length: {}", body.len());
+    let (root, _leaf) = start_for_bodies("split: /items, request-max: 8MiB");
+    assert_refused(&send(&root, &post(&headers, &body)), 429);
+}
+
+#[test]
+fn the_copies_of_a_split_request_body_count() {
+    let request = http::request("POST", "/", &[], &large_body());
+    let (root, leaf) = start_for_bodies("split: /items, shards: 64");
+    assert_refused(&send(&root, &request), 429);
+    assert_eq!(leaf.requests(), 0);
+}
+
+#[test]
+fn a_client_can_finish_sending_a_refused_body() {
+    // The buffers of the kernel cannot hold this body.
+    let request = http::request("POST", "/", &[], &large_body().repeat(30));
+    let (root, _leaf) = start_for_bodies("request-max: 32MiB");
+    assert_refused(&send(&root, &request), 429);
 }
