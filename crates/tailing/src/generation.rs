@@ -69,6 +69,8 @@ pub struct Origin {
 }
 
 /// The state of a generation. The journal has a line for each.
+///
+/// There may be thousands in memory, so large fields that are mostly `None` are boxed.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Generation {
     /// Identifies the generation in its stream.
@@ -78,10 +80,10 @@ pub struct Generation {
     /// Number of the generation in its stream, from 1.
     pub sequence: u32,
     /// The generation before this one in the same file.
-    pub follows: Option<GenerationId>,
+    pub follows: Option<Box<GenerationId>>,
     /// The generation that this one replaces in the journal, because nothing was saved of it.
     #[serde(default)]
-    pub replaces: Option<GenerationId>,
+    pub replaces: Option<Box<GenerationId>>,
     /// Name of the first file, as [`escaped`] gives it.
     pub name: Arc<str>,
     /// Template of the stream's folder in the store, with placeholders such as `{date}`; see [`PLACE_NAMES`].
@@ -124,7 +126,7 @@ pub struct Generation {
     /// Digest of the lines in all objects of the generation, see [`Digest::chained`].
     pub chain: Digest,
     /// The object that is being uploaded. After a crash, it may be in the store.
-    pub intent: Option<Intent>,
+    pub intent: Option<Box<Intent>>,
     /// Bytes that were lost at the end of the generation.
     pub gaps: Vec<Gap>,
     /// Whether more lines may be added.
@@ -283,13 +285,18 @@ impl Generation {
     /// the next one replaces it.
     #[must_use]
     pub(crate) fn successor(&self, from: u64) -> Self {
+        let id = Some(Box::new(self.id));
+        let (follows, replaces) = match self.objects {
+            0 => (self.follows.clone(), id),
+            _ => (id, None),
+        };
         Self {
             id: GenerationId {
                 round: self.id.round + 1,
                 ..self.id
             },
-            follows: Some(self.id).filter(|_| self.objects > 0).or(self.follows),
-            replaces: Some(self.id).filter(|_| self.objects == 0),
+            follows,
+            replaces,
             start: from,
             saved: from,
             objects: 0,
@@ -311,7 +318,7 @@ impl Generation {
     /// Fingerprint of all bytes before the end of the object that is being uploaded.
     #[must_use]
     pub(crate) fn sent_content(&self) -> Option<Prefix> {
-        let intent = self.intent?;
+        let intent = self.intent.as_ref()?;
         Some(Prefix::from_journal(intent.end, intent.content?))
     }
 
@@ -322,7 +329,7 @@ impl Generation {
             stream: self.stream.to_string(),
             generation: self.id,
             sequence: self.sequence,
-            follows: self.follows,
+            follows: self.follows.as_deref().copied(),
             name: self.name.to_string(),
         }
     }
@@ -332,6 +339,7 @@ impl Generation {
     pub fn key(&self) -> String {
         let compression = self
             .intent
+            .as_ref()
             .map(|intent| intent.compression)
             .unwrap_or_default();
         format!(

@@ -415,7 +415,7 @@ fn generation(
         id: origin.generation,
         stream: Arc::clone(&found.stream),
         sequence: origin.sequence,
-        follows: origin.follows,
+        follows: origin.follows.map(Box::new),
         replaces: None,
         name: origin.name.into(),
         place: Arc::clone(&found.folder),

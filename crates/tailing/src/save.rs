@@ -111,9 +111,9 @@ struct Upload {
 impl<S: Store> Saver<'_, S> {
     /// Uploads a part, or seals the log.
     pub fn save<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Outcome {
-        let result = match (part.generation.phase, part.generation.intent) {
+        let result = match (part.generation.phase, &part.generation.intent) {
             (Phase::Open, None) => self.upload_new(part, now_ms),
-            (Phase::Open, Some(intent)) => self.upload_again(part, intent),
+            (Phase::Open, Some(intent)) => self.upload_again(part, **intent),
             (Phase::Ending, _) => self.seal(part),
             (Phase::Sealed, _) => self.find_seal(part),
         };
@@ -166,7 +166,7 @@ impl<S: Store> Saver<'_, S> {
 
         part.source.sync();
         let generation_with_intent = Generation {
-            intent: upload.generation.intent,
+            intent: upload.generation.intent.clone(),
             ..generation.clone()
         };
         self.journal
@@ -263,13 +263,13 @@ impl<S: Store> Saver<'_, S> {
             generation.head = head;
             generation.tail = tail;
         }
-        generation.intent = Some(Intent {
+        generation.intent = Some(Box::new(Intent {
             end: content.end,
             at_ms,
             compression,
             tail: windows.unwrap_or_default().1,
             content: content.original.as_ref().map(|original| original.state),
-        });
+        }));
         let label = Label {
             origin: generation.origin(),
             number: generation.objects,
@@ -318,7 +318,7 @@ impl<S: Store> Saver<'_, S> {
             return Ok(acknowledged(generation, &existing_label, existing.bytes));
         }
 
-        let interrupted_intent = part.generation.intent;
+        let interrupted_intent = part.generation.intent.as_deref();
         if !interrupted_intent.is_some_and(|intent| intent.is_of(&existing_label)) {
             return Ok(Outcome::Conflict);
         }
@@ -353,7 +353,7 @@ impl<S: Store> Saver<'_, S> {
     /// Asks the store whether an interrupted upload has arrived, if its lines are not on the disk any more.
     fn confirm<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
         let mut generation = part.generation.clone();
-        if let Some(intent) = generation.intent
+        if let Some(intent) = &generation.intent
             && intent.tail.end > 0
         {
             // A copy of the file must contain the last bytes that were sent.
@@ -365,7 +365,7 @@ impl<S: Store> Saver<'_, S> {
         let Some(existing) = self.retry(|| self.store.find(&generation.key()))? else {
             return Ok(Outcome::Lost);
         };
-        let intent = part.generation.intent;
+        let intent = part.generation.intent.as_deref();
         let own_label = existing
             .label
             .filter(|label| intent.is_none_or(|intent| intent.is_of(label)));

@@ -190,6 +190,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         } else {
             Action::BeginUpload
         };
+        let is_check = matches!(action, Action::Search | Action::Look) && jobs.is_empty();
         match action {
             Action::Search => tail.scan(now(world)),
             Action::Look => {
@@ -200,6 +201,10 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
                 let job = jobs.swap_remove(world.below(jobs.len()));
                 save(world, &mut saver, &mut tail, &job);
             }
+        }
+
+        if is_check {
+            world.note_check();
         }
 
         tail.assert_lists_are_right(now(world));
@@ -363,9 +368,17 @@ fn seeds_that_found_duplicates_pass() {
         (220, Some(Extra::Logrotate)),
         (374, Some(Extra::Dates)),
         (575, Some(Extra::Dates)),
+        (1_141, Some(Extra::Outage)),
+        (3_038, Some(Extra::Logrotate)),
     ] {
         play(seed, life_of(seed, extra), None, false);
     }
+}
+
+#[test]
+fn a_drain_waits_for_the_comparison_of_a_rotated_copy() {
+    let seed = 1_212;
+    play(seed, life_of(seed, Some(Extra::Logrotate)), None, false);
 }
 
 #[test]

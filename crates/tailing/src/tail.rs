@@ -146,6 +146,8 @@ pub struct Lag {
     pub unrecorded_losses: u64,
     /// The last time at which any file was seen to have grown.
     pub grown_ms: u64,
+    /// Whether the last search could not yet tell if a rotated copy has further lines of a log.
+    pub is_search_incomplete: bool,
     /// Whether a drain is in progress, during which all lines are saved without delay.
     pub draining: bool,
 }
@@ -188,6 +190,8 @@ pub struct Tail<D: Disk> {
     draining: Option<u64>,
     /// Whether files have changed in a way that only a scan can explain.
     rescan: bool,
+    /// See [`Lag::is_search_incomplete`].
+    is_search_incomplete: bool,
     /// Whether a scan has just checked all files that have changed or vanished.
     is_current: bool,
     /// Number of scans so far.
@@ -229,6 +233,7 @@ impl<D: Disk> Tail<D> {
             lacks_descriptors: false,
             draining: None,
             rescan: true,
+            is_search_incomplete: false,
             is_current: false,
             scans: 0,
         };
@@ -433,6 +438,7 @@ impl<D: Disk> Tail<D> {
             }
             _ => Observation::Unclear,
         };
+        let previously_seen = log.generation.seen;
         let is_newly_deleted =
             stat.is_some_and(|it| it.links == 0 && !it.unclear) && !log.state.is_searched();
         if is_newly_deleted {
@@ -458,7 +464,8 @@ impl<D: Disk> Tail<D> {
             Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_ms, now),
             Observation::Replaced => self.replace(slot, file, stat, now),
         }
-        if is_newly_deleted {
+        let has_grown_deleted = stat.links == 0 && stat.size > previously_seen;
+        if is_newly_deleted || has_grown_deleted {
             self.record_seen(slot);
         }
     }
@@ -617,8 +624,9 @@ impl<D: Disk> Tail<D> {
             }
             (State::Missing(ended) | State::Deleted(_, ended) | State::Replaced(ended), phase) => {
                 let is_over = self.is_over(slot, log, now);
-                // A drain cannot wait, so one scan for a copy is enough.
-                let is_hurried = self.draining.is_some() && self.scans > ended.scans;
+                // A drain cannot wait, so one complete search for a copy is enough.
+                let was_searched = self.scans > ended.scans && !self.is_search_incomplete;
+                let is_hurried = self.draining.is_some() && was_searched;
                 let cause = ended.cause;
                 let missing_bytes = generation.seen.saturating_sub(generation.saved);
                 if !(is_over || phase == Phase::Open && is_hurried) {
@@ -665,7 +673,7 @@ impl<D: Disk> Tail<D> {
     fn has_predecessor(&self, generation: &Generation) -> bool {
         let key = Key::first_file(generation);
         let mut others = self.logs_with(&key);
-        others.any(|other| Some(other.generation.id) == generation.follows)
+        others.any(|other| Some(&other.generation.id) == generation.follows.as_deref())
     }
 
     /// Whether a log has lost its file long ago, and that file has not grown since.

@@ -22,7 +22,8 @@ impl Chunks {
         end: u64,
         read_at: impl Fn(&mut [u8], u64) -> io::Result<usize>,
     ) -> Option<Self> {
-        let mut chunks = Vec::new();
+        let count = end.saturating_sub(start).div_ceil(CHUNK_BYTES);
+        let mut chunks = Vec::with_capacity(count as usize);
         for offset in (start..end).step_by(CHUNK_BYTES as usize) {
             let mut chunk = vec![0; CHUNK_BYTES.min(end - offset) as usize];
             read_at(&mut chunk, offset)

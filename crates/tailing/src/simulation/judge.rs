@@ -2,7 +2,8 @@
 //!
 //! Each line must be in the store exactly once, with these exceptions:
 //!
-//! - A line that was written and erased between two checks may be missing.
+//! - A line that was written and erased between two checks may be missing. So may a line whose erasure the process
+//!   could not record, because it crashed before its next checks, or the power failed.
 //! - Outside ordinary rotation, a line may be missing or repeated if the process has counted that for its stream.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +25,8 @@ pub(super) struct Record {
     pub(super) written: BTreeSet<String>,
     /// Lines that were erased before the running process had checked them.
     pub(super) erased_unchecked: BTreeSet<String>,
-    /// Lines that were erased without a copy after a check, or were written to a deleted file.
-    pub(super) endangered: BTreeSet<String>,
+    /// Lines that were erased without a copy after a check, or were written to a deleted file, and when that happened.
+    pub(super) endangered: BTreeMap<String, u64>,
     /// Lines of a file that cannot be told from a rewritten one.
     pub(super) ambiguous: BTreeSet<String>,
     /// Whether there are fewer descriptors than files, which puts all lines outside ordinary rotation.
@@ -38,7 +39,7 @@ pub(super) struct Record {
 
 impl Record {
     fn excuses_loss(&self, line: &str) -> bool {
-        let is_extraordinary = self.lacks_descriptors || self.endangered.contains(line);
+        let is_extraordinary = self.lacks_descriptors || self.endangered.contains_key(line);
         self.erased_unchecked.contains(line)
             || is_extraordinary && self.counted_losses.contains(&stream_of(line))
     }

@@ -25,6 +25,11 @@ use crate::tail::Incident;
 pub(super) use self::disk::{SimDisk, SimFile, SimMedium};
 pub(super) use self::store::SimStore;
 
+/// Time between two checks of a quiet file.
+const CHECK_INTERVAL_MS: u64 = 3_000;
+/// A quiet file may be skipped by one check, and a second check confirms that it was overwritten.
+const CHECKS_TO_NOTICE: usize = 3;
+
 /// Mistakes that a programmer might make. The simulation must find each of them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Bug {
@@ -56,6 +61,9 @@ struct State {
     crashes_left: u32,
     steps_left: u32,
     has_crashed: bool,
+    /// When the running process started, and when it has checked its files.
+    started_ms: u64,
+    checks_ms: Vec<u64>,
     /// Whether a part is being uploaded. Reads for an upload do not count as a look at a file.
     is_saving: bool,
     /// How many more things may happen to files before time passes again.
@@ -160,6 +168,8 @@ impl World {
             crashes_left,
             steps_left: 0,
             has_crashed: false,
+            started_ms: now_ms,
+            checks_ms: Vec::new(),
             is_saving: false,
             actions_left: 0,
             is_calm: false,
@@ -262,6 +272,16 @@ impl World {
         }
     }
 
+    /// Notes that the process has checked its files, and was free to write the results to its journal.
+    pub(super) fn note_check(&self) {
+        let mut state = self.state();
+        let now_ms = state.now_ms;
+        let is_due = |last_ms: &u64| last_ms + CHECK_INTERVAL_MS <= now_ms;
+        if !state.has_crashed && state.checks_ms.last().is_none_or(is_due) {
+            state.checks_ms.push(now_ms);
+        }
+    }
+
     /// Ends all faults and all applications, so that everything can be saved.
     pub(super) fn calm_down(&self) {
         let mut state = self.state();
@@ -322,9 +342,7 @@ impl World {
             file.read = 0..0;
             file.checked = 0..0;
         }
-        // A crash destroys the lines in memory together with the knowledge of them.
-        let record = &mut state.record;
-        record.erased_unchecked.append(&mut record.endangered);
+        state.excuse_unrecorded_erasures(is_power_failure);
         for worker in &mut state.workers {
             worker.was_noticed = false;
         }
@@ -383,6 +401,24 @@ impl State {
         self.unsynced_journal.clear();
     }
 
+    /// After a crash, excuses the erased lines of which the journal cannot know. Others must be counted as lost.
+    fn excuse_unrecorded_erasures(&mut self, is_power_failure: bool) {
+        let checks_ms = std::mem::take(&mut self.checks_ms);
+        let recorded_until_ms = match checks_ms.iter().nth_back(CHECKS_TO_NOTICE - 1) {
+            Some(check_ms) if !is_power_failure => *check_ms,
+            _ => 0,
+        };
+        let started_ms = std::mem::replace(&mut self.started_ms, self.now_ms);
+        let is_unrecorded =
+            |_: &String, erased_ms: &mut u64| *erased_ms >= recorded_until_ms.max(started_ms);
+
+        let record = &mut self.record;
+        let unrecorded = record.endangered.extract_if(.., is_unrecorded);
+        record
+            .erased_unchecked
+            .extend(unrecorded.map(|(line, _)| line));
+    }
+
     /// Applies a power failure to the logs, which lose some of their unsynced lines.
     fn lose_unsynced_lines(&mut self) {
         // A file that is being copied keeps its lines: it could not be told from its copy.
@@ -417,12 +453,11 @@ impl State {
         let file = &self.files[index];
         let mut offset = from;
         for line in str::from_utf8(&file.text[from..]).unwrap().lines() {
-            let lines = if file.checked.contains(&offset) {
-                &mut self.record.endangered
+            if file.checked.contains(&offset) {
+                self.record.endangered.insert(line.to_owned(), self.now_ms);
             } else {
-                &mut self.record.erased_unchecked
-            };
-            lines.insert(line.to_owned());
+                self.record.erased_unchecked.insert(line.to_owned());
+            }
             offset += line.len() + 1;
         }
     }

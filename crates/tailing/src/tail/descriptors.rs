@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Descriptor, Event, Log, Proof, State, Trust};
-use super::names::folder_of;
+use super::names::{file_name, folder_of, is_rotated_name};
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Inode, Stat};
@@ -322,7 +322,11 @@ impl<D: Disk> Tail<D> {
             return;
         }
 
-        if let Some(new_path) = self.path_beside(&path, inode) {
+        // Without a time of birth, an unrelated file may have the number by now.
+        let is_same_file = |new_path: &PathBuf| {
+            inode.born_ns > 0 || is_rotated_name(file_name(&path), file_name(new_path))
+        };
+        if let Some(new_path) = self.path_beside(&path, inode).filter(is_same_file) {
             if let Some(unidentified) = self.unidentified_files.get_mut(&inode) {
                 unidentified.found.path = new_path;
             }

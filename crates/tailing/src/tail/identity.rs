@@ -66,7 +66,7 @@ impl<F: File> Log<F> {
         }
 
         // An interrupted upload may have sent more, and the file may differ from those bytes.
-        let intent = self.generation.intent;
+        let intent = self.generation.intent.as_deref();
         let has_sent_more = intent.is_some_and(|intent| known_end < intent.end);
         if !is_same_file && has_sent_more && known_end < stat.size {
             return Answer::Later;
@@ -130,6 +130,7 @@ impl<F: File> Log<F> {
         // An upload in progress may still arrive, so its content counts as well.
         let sent = self.generation.sent_content().map(|content| Known {
             tail: intent
+                .as_deref()
                 .map(|intent| intent.tail)
                 .filter(|tail| tail.end == content.end),
             content,

@@ -24,6 +24,7 @@ impl<D: Disk> Tail<D> {
             held_bytes: logs.sum(List::Held),
             unrecorded_losses: logs.count(List::UnrecordedLoss) as u64,
             grown_ms: self.grown_ms,
+            is_search_incomplete: self.is_search_incomplete,
             draining: self.draining.is_some(),
         }
     }

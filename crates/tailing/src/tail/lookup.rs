@@ -29,7 +29,7 @@ pub(super) enum Key<'k> {
     /// place of the stream.
     Name(&'k str, &'k [u8]),
     /// The [`Opening::hash`] of a log.
-    Opening(&'k str, u64),
+    Opening(&'k str, u32),
     /// Number and time of birth of the file in which a log began.
     FirstFile(&'k str, u64, u64),
     /// The last path of a log that has lost its file.
@@ -56,9 +56,11 @@ impl<D: Disk> Tail<D> {
         stat: &Stat,
         first_bytes: impl FnOnce() -> io::Result<Vec<u8>>,
     ) -> BTreeSet<usize> {
+        // An archive may have any name, and so may the archive of a deleted file.
+        let is_name_unreliable = stat.is_packed || stat.links == 0;
         let name = file_name(path);
         let mut names = self.original_names(stream, name);
-        if stat.is_packed || stat.has_kept_time() {
+        if is_name_unreliable || stat.has_kept_time() {
             names.push(Key::Name(stream, name).hashed());
         }
         let other_keys = [
@@ -69,8 +71,7 @@ impl<D: Disk> Tail<D> {
         names.extend(other_keys.map(|key| key.hashed()));
         let by_name = || self.logs.with_hashes(&names);
         let has_few_names = by_name().nth(FEW_LOGS).is_none();
-        // An archive may have any name.
-        if has_few_names && !stat.is_packed {
+        if has_few_names && !is_name_unreliable {
             return by_name().collect();
         }
 
@@ -82,12 +83,12 @@ impl<D: Disk> Tail<D> {
         let by_opening = || self.logs.with_hashes(&openings);
         // The first bytes of a tiny file do not find the logs that have grown since it was copied.
         if has_few_names || first_bytes.len() < OPENING_BYTES {
-            let by_opening = by_opening().take_while(|_| stat.is_packed);
+            let by_opening = by_opening().take_while(|_| is_name_unreliable);
             return by_name().chain(by_opening).collect();
         }
 
         let smaller_count = by_name().zip(by_opening()).count();
-        if stat.is_packed || by_opening().nth(smaller_count).is_none() {
+        if is_name_unreliable || by_opening().nth(smaller_count).is_none() {
             by_opening().collect()
         } else {
             by_name().collect()

@@ -8,30 +8,30 @@ use crate::disk::File;
 /// Logs are found by this many of their first bytes.
 pub(super) const OPENING_BYTES: usize = 64;
 
-/// The first bytes of a log, as far as they were read.
+/// The first bytes of a log, as far as they were read. A short hash is enough, because it only selects candidates.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Opening {
-    length: usize,
-    pub(super) hash: u64,
+    length: u8,
+    pub(super) hash: u32,
 }
 
 impl Opening {
     pub(super) fn new(bytes: &[u8]) -> Self {
         Self {
-            length: bytes.len(),
-            hash: hashed(bytes),
+            length: bytes.len() as u8,
+            hash: hashed(bytes) as u32,
         }
     }
 
     /// Whether a file of this size has more bytes by which its log can be found.
     pub(super) fn may_grow(&self, size: u64) -> bool {
-        self.length < OPENING_BYTES && (self.length as u64) < size
+        usize::from(self.length) < OPENING_BYTES && u64::from(self.length) < size
     }
 
     /// Whether a file with these first bytes begins alike. `None` if too few bytes are known to tell.
     pub(super) fn is_in(&self, first_bytes: &[u8]) -> Option<bool> {
-        let bytes = first_bytes.get(..self.length).filter(|it| !it.is_empty())?;
-        Some(hashed(bytes) == self.hash)
+        let bytes = first_bytes.get(..usize::from(self.length))?;
+        (!bytes.is_empty()).then(|| Self::new(bytes).hash == self.hash)
     }
 }
 

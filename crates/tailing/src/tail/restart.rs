@@ -25,8 +25,8 @@ impl<D: Disk> Tail<D> {
                 })
                 .collect()
         };
-        let succeeded_ids = referenced_ids(|generation| generation.follows);
-        let replaced_ids = referenced_ids(|generation| generation.replaces);
+        let succeeded_ids = referenced_ids(|generation| generation.follows.as_deref().copied());
+        let replaced_ids = referenced_ids(|generation| generation.replaces.as_deref().copied());
         for generation in generations {
             let id = key(&generation);
             if replaced_ids.contains(&id) {
@@ -48,7 +48,7 @@ impl<D: Disk> Tail<D> {
     /// birth to recognise the file by.
     fn remember(&mut self, mut generation: Generation, now: Now) -> Option<usize> {
         // Bytes that were seen and not saved may be gone after a power failure.
-        let synced_window = match generation.intent {
+        let synced_window = match &generation.intent {
             Some(intent) => intent.tail,
             None => generation.tail,
         };
@@ -67,7 +67,7 @@ impl<D: Disk> Tail<D> {
         let inode = generation.inode;
         // An interrupted upload has been waiting since its first attempt, for example for a store that did not
         // answer.
-        let due_since = generation.intent.map(|intent| {
+        let due_since = generation.intent.as_ref().map(|intent| {
             let waited_ms = now.wall_ms.saturating_sub(intent.at_ms);
             now.ms.saturating_sub(waited_ms)
         });

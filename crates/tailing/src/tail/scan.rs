@@ -92,6 +92,7 @@ impl<D: Disk> Tail<D> {
         }
         self.is_current = false;
         let are_moving = std::mem::replace(&mut self.rescan, wants_rescan);
+        self.is_search_incomplete = false;
         match are_moving {
             // Files that have got another name just now are found by the next search.
             true => self.postpone_search(),
@@ -226,6 +227,7 @@ impl<D: Disk> Tail<D> {
     fn postpone_search(&mut self) {
         self.rescan = true;
         for slot in self.logs.select(|_, log| log.state.is_searched()) {
+            self.is_search_incomplete = true;
             self.wait_for_search(slot);
         }
     }
@@ -276,6 +278,7 @@ impl<D: Disk> Tail<D> {
             if comparisons_left == 0 || self.search_in(slot, &neighbours, now) == Answer::Later {
                 comparisons_left = comparisons_left.saturating_sub(1);
                 self.rescan = true;
+                self.is_search_incomplete = true;
                 self.wait_for_search(slot);
             }
         }
@@ -289,6 +292,7 @@ impl<D: Disk> Tail<D> {
                 number: *number,
                 ..Inode::default()
             },
+            links: 1,
             is_packed: has_packed_ending(file_name(path)),
             ..Stat::default()
         };

@@ -285,7 +285,8 @@ impl Drain for Tailer {
         let lag = snapshot.lag;
         // An application that stops at the same time writes its last lines now.
         let quiet_ms = self.now().ms.saturating_sub(draining_ms.max(lag.grown_ms));
-        let needs_search = !snapshot.has_searched || snapshot.is_search_postponed;
+        let needs_search =
+            !snapshot.has_searched || snapshot.is_search_postponed || lag.is_search_incomplete;
         let is_waiting = needs_search || !lag.draining || quiet_ms < QUIET_MS;
         let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
         management::Load {

@@ -1,7 +1,6 @@
 //! The disk of this machine.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ffi::OsString;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -206,52 +205,54 @@ impl Disk for Local {
     type File = LocalFile;
 
     fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>) {
-        // Keys are plain bytes: paths are slow to compare, and there may be thousands.
-        let mut found = BTreeMap::<OsString, _>::new();
-        let (mut folders, mut unread) = (Vec::new(), Vec::new());
+        // The list of the last search had this length. A list that grows would take twice the memory.
+        let mut found = Vec::with_capacity(self.found_count.load(Ordering::Relaxed));
+        let mut folders = Vec::new();
+        let mut unread = Vec::new();
         let mut excluded = Vec::new();
         for logs in &self.logs {
-            logs.path.walk(&mut |place| match place {
-                Entry::File(path, captures) => {
-                    let belongs = || (logs.stream(captures), logs.place(captures));
-                    found.entry(path.into()).or_insert_with(belongs);
-                }
+            let earlier_count = found.len();
+            logs.path.walk(&mut |entry| match entry {
+                Entry::File(path, _) if has_path(&found[..earlier_count], &path) => {}
+                Entry::File(path, captures) => found.push(Found {
+                    path,
+                    stat: Stat::default(),
+                    stream: logs.stream(captures),
+                    folder: logs.place(captures),
+                }),
                 Entry::Folder(path) => folders.push(path),
                 Entry::Failed(path, error) => unread.push((path, error.to_string())),
                 Entry::Excluded(path) => excluded.push(path),
             });
+            // Paths are compared as plain bytes, which is much faster.
+            found.sort_unstable_by(|a, b| a.path.as_os_str().cmp(b.path.as_os_str()));
+            found.dedup_by(|a, b| a.path.as_os_str() == b.path.as_os_str());
         }
         // Another pattern may name a file that this one leaves out.
-        excluded.retain(|path| !found.contains_key(path.as_os_str()));
+        excluded.retain(|path| !has_path(&found, path));
         if let Some(watch) = &self.writer_watch {
             watch.watch_folders(&folders);
         }
         *lock(&self.folders) = folders;
         *lock(&self.excluded) = excluded.into_iter().collect();
         self.found_count.store(found.len(), Ordering::Relaxed);
-        let asked = |stream: &str| self.stream.as_ref().is_none_or(|only| only == stream);
-        found.retain(|_, (stream, _)| asked(stream));
-        // No more memory is taken than they need.
-        let mut all = Vec::with_capacity(found.len());
-        all.extend(found.into_iter().filter_map(|(path, (stream, folder))| {
-            let path = PathBuf::from(path);
-            let stat = match stat(&path) {
-                Ok(stat) => stat,
-                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    unread.push((path, error.to_string()));
-                    return None;
-                }
-                // The file was deleted just now, or is a link without a target.
-                Err(_) => return None,
-            };
-            Some(Found {
-                path,
-                stat,
-                stream,
-                folder,
-            })
-        }));
-        (all, unread)
+
+        if let Some(stream) = &self.stream {
+            found.retain(|file| *file.stream == **stream);
+        }
+        found.retain_mut(|file| match stat(&file.path) {
+            Ok(stat) => {
+                file.stat = stat;
+                true
+            }
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                unread.push((file.path.clone(), error.to_string()));
+                false
+            }
+            // The file was deleted just now, or is a link without a target.
+            Err(_) => false,
+        });
+        (found, unread)
     }
 
     fn take_missed(&self) -> Vec<PathBuf> {
@@ -368,6 +369,12 @@ impl Disk for Local {
         }
         result
     }
+}
+
+/// Whether a list of files, sorted by their paths, has this path.
+fn has_path(files: &[Found], path: &Path) -> bool {
+    let position = files.binary_search_by_key(&path.as_os_str(), |file| file.path.as_os_str());
+    position.is_ok()
 }
 
 /// Fails if the limit of open files leaves no descriptor for a log and its upload.

@@ -110,7 +110,7 @@ impl State {
             file.text.push(b'\n');
             file.padding = file.padding.saturating_sub(line.len() + 1);
             if file.links == 0 {
-                self.record.endangered.insert(line.clone());
+                self.record.endangered.insert(line.clone(), self.now_ms);
             }
             self.record.written.insert(line);
         }
