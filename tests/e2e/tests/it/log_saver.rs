@@ -1,10 +1,19 @@
 //! The recipe `log-saver` with faults: every line is saved once, although the sidecar is killed and
 //! the store is paused.
 
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
 use anyhow::Result;
-use e2e::docker::inspect;
+use e2e::docker::{Engine, inspect};
 use e2e::log_saver::LogSaver;
+use e2e::wait;
 use testing::http;
+
+use crate::images::Container;
+
+const IMAGE: &str = concat!("log-sidecar:", env!("CARGO_PKG_VERSION"));
 
 #[test]
 fn the_commands_of_its_guide_do_what_they_promise() {
@@ -38,4 +47,41 @@ fn break_and_check(recipe: &LogSaver) -> Result<()> {
     recipe.compose.control("stop", "log-sidecar")?;
     assert_eq!(inspect(&sidecar, "{{.State.ExitCode}}")?, "0");
     Ok(())
+}
+
+#[test]
+fn a_log_that_is_mounted_as_a_single_file_gets_a_warning() -> Result<()> {
+    let files = tempfile::tempdir()?;
+    let log = files.path().join("app.log");
+    let configuration = files.path().join("log-sidecar.yml");
+    fs::write(&log, "one line\n")?;
+    fs::write(
+        &configuration,
+        "logs: [{stream: app, path: /logs/*.log}]\nstate: /tmp/state\nstore: {url: 'file:///tmp/store'}\n",
+    )?;
+
+    let log_mount = format!("--volume={}:/logs/app.log:ro", log.display());
+    let configuration_mount = format!(
+        "--volume={}:/etc/log-sidecar/log-sidecar.yml:ro",
+        configuration.display()
+    );
+    let arguments = [
+        "--network=none",
+        "--tmpfs=/tmp",
+        &log_mount,
+        &configuration_mount,
+        IMAGE,
+    ];
+    let sidecar = Container::run(&Engine::default(), &arguments)?;
+
+    wait::until("the warning", Duration::from_secs(90), || {
+        let output = Command::new("docker")
+            .args(["logs", &sidecar.id])
+            .output()?;
+        let log = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let is_warning = |line: &str| {
+            line.contains("mounted as a single file") && line.contains("/logs/app.log")
+        };
+        Ok(log.lines().any(is_warning).then_some(()))
+    })
 }
