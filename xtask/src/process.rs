@@ -16,8 +16,17 @@ pub(crate) struct Selection {
 impl Selection {
     /// Arguments of cargo that choose the crates of these images; none if no image was named.
     pub(crate) fn packages(&self) -> Vec<String> {
-        let packages = self.images.iter().map(|image| format!("--package={image}"));
-        packages.collect()
+        let mut packages = self.images.clone();
+        for image in &self.images {
+            let crates = e2e::root().join("images").join(image).join("crates");
+            // An image may have no crates of its own.
+            let entries = std::fs::read_dir(crates).into_iter().flatten().flatten();
+            packages.extend(entries.map(|entry| entry.file_name().display().to_string()));
+        }
+        packages
+            .iter()
+            .map(|name| format!("--package={name}"))
+            .collect()
     }
 }
 

@@ -23,7 +23,7 @@ pub struct Example {
     pub output: Option<String>,
 }
 
-/// The pages of an image's manual, as paths from the root of the repository: the README, `start.md`, and then the
+/// The pages of an image's manual, as paths from the root of the repository: the README, `quickstart.md`, and then the
 /// other pages in `docs/IMAGE/` by name.
 ///
 /// # Panics
@@ -36,7 +36,7 @@ pub fn pages(image: &str) -> Vec<String> {
         pages.push(format!("{folder}/{}", entry.unwrap().file_name().display()));
     }
     pages.retain(|page| page.ends_with(".md"));
-    pages.sort_by_key(|page| (!page.ends_with("/start.md"), page.clone()));
+    pages.sort_by_key(|page| (!page.ends_with("/quickstart.md"), page.clone()));
     pages.insert(0, format!("images/{image}/README.md"));
     pages
 }

@@ -4,25 +4,25 @@ use crate::{files, images, read};
 
 /// Cores of the images: they make decisions, and get time and random numbers as arguments.
 const PURE: [&str; 23] = [
-    "crates/cache-pools/src",
-    "crates/cache-protocol/src",
-    "crates/command-quoting/src",
-    "crates/gathering/src",
-    "crates/queue/src",
-    "crates/raft-leases/src/bootstrap",
-    "crates/raft-leases/src/codec",
-    "crates/raft-leases/src/election",
-    "crates/raft-leases/src/membership",
-    "crates/raft-leases/src/pods",
-    "crates/raft-leases/src/replica",
-    "crates/redaction/src",
+    "images/ambassador-proxy/crates/cache-pools/src",
+    "images/ambassador-proxy/crates/cache-protocol/src",
+    "images/workqueue-worker/crates/command-quoting/src",
+    "images/scatter-gather/crates/gathering/src",
+    "images/workqueue-worker/crates/queue/src",
+    "images/leader-elector/crates/raft-leases/src/bootstrap",
+    "images/leader-elector/crates/raft-leases/src/codec",
+    "images/leader-elector/crates/raft-leases/src/election",
+    "images/leader-elector/crates/raft-leases/src/membership",
+    "images/leader-elector/crates/raft-leases/src/pods",
+    "images/leader-elector/crates/raft-leases/src/replica",
+    "images/log-sidecar/crates/redaction/src",
     "crates/retry-policy/src",
-    "crates/routing/src",
-    "crates/statsd/src/graphite",
-    "crates/statsd/src/lib",
-    "crates/statsd/src/mapping",
-    "crates/statsd/src/samples",
-    "crates/tailing/src",
+    "images/ambassador-proxy/crates/routing/src",
+    "images/metrics-adapter/crates/statsd/src/graphite",
+    "images/metrics-adapter/crates/statsd/src/lib",
+    "images/metrics-adapter/crates/statsd/src/mapping",
+    "images/metrics-adapter/crates/statsd/src/samples",
+    "images/log-sidecar/crates/tailing/src",
     "images/leader-elector/src/agent/leases",
     "images/leader-elector/src/campaign/machine",
     "images/leader-elector/src/leader_label/plan",
@@ -85,6 +85,25 @@ fn nothing_depends_on_an_image() {
 }
 
 #[test]
+fn a_crate_beside_an_image_serves_only_that_image() {
+    let files = files();
+    let manifests = || files.iter().filter(|path| path.ends_with("/Cargo.toml"));
+    for manifest in manifests() {
+        let Some((image, rest)) = manifest.split_once("/crates/") else {
+            continue;
+        };
+        let dependency = format!("\n{}", rest.replace("/Cargo.toml", ".workspace"));
+        let others = manifests().filter(|path| !path.starts_with(image));
+        for path in others.filter(|path| *path != "bench/Cargo.toml") {
+            assert!(
+                !read(path).contains(&dependency),
+                "{path} depends on {manifest}; move that crate to crates/"
+            );
+        }
+    }
+}
+
+#[test]
 fn cores_have_no_runtime_no_clock_and_no_random_source() {
     for core in PURE {
         let within = |path: &String| {
@@ -105,7 +124,9 @@ fn cores_have_no_runtime_no_clock_and_no_random_source() {
 
 #[test]
 fn only_configuration_reads_the_environment() {
-    let of_images = sources().filter(|path| path.starts_with("images/") && path.contains("/src/"));
+    let is_in_image =
+        |path: &String| path.starts_with("images/") && path.split('/').nth(2) == Some("src");
+    let of_images = sources().filter(is_in_image);
     for path in of_images.filter(|path| !path.contains("/src/config")) {
         for (at, line) in code(&path) {
             assert!(

@@ -2,7 +2,7 @@
 //! servers.
 //!
 //! Each difference must be in the table [`INTENDED`](differences::INTENDED), which is also in
-//! `docs/move-from/twemproxy.md`. The test fails too if there is no difference where the table has one.
+//! `docs/migrate/twemproxy.md`. The test fails too if there is no difference where the table has one.
 
 mod differences;
 mod large;

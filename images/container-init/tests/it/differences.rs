@@ -1,7 +1,7 @@
 //! The cases in which container-init differs from tini, dumb-init or catatonit. A comparison must name one of them to
 //! expect different results, and the compiler reports a case that no comparison names.
 
-/// The first cell of a row in the table of differences in `docs/move-from/tini.md`.
+/// The first cell of a row in the table of differences in `docs/migrate/tini.md`.
 #[derive(Clone, Copy)]
 pub(crate) struct Difference(
     #[expect(dead_code, reason = "the text only links a comparison to the manual")] &'static str,
@@ -33,7 +33,7 @@ differences! {
 
 #[test]
 fn the_manual_lists_exactly_these_differences() {
-    let page = testing::readme::read("docs/move-from/tini.md");
+    let page = testing::readme::read("docs/migrate/tini.md");
     let (_, table) = page
         .split_once("| Case | container-init | The original |\n")
         .unwrap();

@@ -60,7 +60,7 @@ impl Addresses {
 }
 
 /// The pages run in one folder and in their order, because later ones use the files and the queue of
-/// `start.md`.
+/// `quickstart.md`.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
     let folder = tempfile::tempdir().unwrap();
@@ -101,7 +101,7 @@ fn gnu_parallel_and_its_replacement_print_what_their_page_shows() {
     }
 
     let folder = tempfile::tempdir().unwrap();
-    let mut examples = examples_of_page("docs/move-from/gnu-parallel.md");
+    let mut examples = examples_of_page("docs/migrate/gnu-parallel.md");
     for example in &mut examples {
         // GNU parallel keeps files in the home directory.
         example.commands.insert_str(0, "export HOME=\"$PWD\"\n");
@@ -118,7 +118,7 @@ fn celery_and_its_replacement_print_what_their_page_shows() {
     let redis = Redis::start(&[]);
     let python = programs.join("python").display().to_string();
 
-    let mut examples = examples_of_page("docs/move-from/celery.md");
+    let mut examples = examples_of_page("docs/migrate/celery.md");
     for example in &mut examples {
         example.replace(&[
             ("redis://127.0.0.1:6379", redis.url()),

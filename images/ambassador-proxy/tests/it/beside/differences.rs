@@ -1,4 +1,4 @@
-//! The intended differences from nutcracker, which are also a table in `docs/move-from/twemproxy.md`.
+//! The intended differences from nutcracker, which are also a table in `docs/migrate/twemproxy.md`.
 
 use std::collections::BTreeSet;
 
@@ -271,7 +271,7 @@ fn markdown() -> String {
 
 #[test]
 fn the_manual_lists_the_differences_from_nutcracker() {
-    let path = "docs/move-from/twemproxy.md";
+    let path = "docs/migrate/twemproxy.md";
     let text = testing::readme::read(path);
     let (_, rest) = text.split_once(BEGIN).unwrap();
     let (table, _) = rest.split_once(END).unwrap();
