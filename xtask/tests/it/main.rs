@@ -3,11 +3,11 @@
 mod cycles;
 mod features;
 mod layers;
+mod messages;
 mod names;
 mod recipes;
 mod schemas;
 mod text;
-mod wording;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

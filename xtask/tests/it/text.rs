@@ -66,23 +66,6 @@ fn sources_keep_the_rules_that_no_lint_checks() {
     }
 }
 
-/// Comments such as "See above" do not say what a reader will find there.
-#[test]
-fn comments_say_something() {
-    for path in files().iter().filter(|path| path.ends_with(".rs")) {
-        for (number, line) in read(path).lines().enumerate() {
-            let text = line
-                .trim_start()
-                .trim_start_matches(['/', '!'])
-                .trim_start();
-            let empty = ["See the module", "See above", "See below"];
-            let comment = line.trim_start().starts_with("//");
-            let found = comment && empty.iter().any(|words| text.starts_with(words));
-            assert!(!found, "{path}:{}: {line}", number + 1);
-        }
-    }
-}
-
 #[test]
 fn lines_end_cleanly() {
     // Test data may contain any bytes.
@@ -115,15 +98,5 @@ fn the_architecture_names_only_files_that_exist() {
     assert!(!paths.is_empty());
     for path in paths {
         assert!(crate::root().join(path).exists(), "{path} does not exist");
-    }
-}
-
-/// A README is the entrance. Everything else belongs in the pages of the image.
-#[test]
-fn the_readme_of_an_image_is_short() {
-    for image in crate::images() {
-        let readme = read(&format!("images/{image}/README.md"));
-        let words = readme.split_whitespace().count();
-        assert!(words <= 800, "the README of {image} has {words} words");
     }
 }
