@@ -369,6 +369,7 @@ fn seeds_that_found_duplicates_pass() {
         (374, Some(Extra::Dates)),
         (575, Some(Extra::Dates)),
         (1_141, Some(Extra::Outage)),
+        (2_820, Some(Extra::Outage)),
         (3_038, Some(Extra::Logrotate)),
     ] {
         play(seed, life_of(seed, extra), None, false);

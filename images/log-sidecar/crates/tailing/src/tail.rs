@@ -58,6 +58,7 @@ use indexed::{Indexed, List};
 use log::{Event, Log, Proof, State, Trust};
 use lookup::Key;
 use observe::{Observation, Seen};
+use recent::Recent;
 use unidentified::UnidentifiedFile;
 
 /// The name by which users of log-sidecar select the log lines of this module.
@@ -591,11 +592,10 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        if log
-            .recent
-            .as_ref()
-            .is_some_and(|it| it.saved_ms + SAVED_MS <= now.ms)
-        {
+        // Only the bytes in memory can identify a shorter copy of a file that was truncated.
+        let is_truncated = matches!(log.state, State::Replaced(_));
+        let is_expired = |recent: &Recent| recent.saved_ms + SAVED_MS <= now.ms;
+        if !is_truncated && log.recent.as_deref().is_some_and(is_expired) {
             log.forget_saved(0);
         }
 

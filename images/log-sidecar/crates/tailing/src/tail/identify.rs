@@ -10,7 +10,6 @@ use super::identity::Answer;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Followed, Log, State};
-use super::lookup::Key;
 use super::names::file_name;
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
@@ -207,12 +206,7 @@ impl<D: Disk> Tail<D> {
                 }
                 continue;
             }
-            let answer = match log.continues_in(&unidentified.found.path, file, &stat) {
-                // The file may be the archive of that copy, and can be compared once the log continues there.
-                Answer::No if self.has_waiting_copy(*slot, stat.size) => Answer::Later,
-                answer => answer,
-            };
-            match answer {
+            match log.continues_in(&unidentified.found.path, file, &stat) {
                 Answer::Yes if log.is_known_by_head(stat.size) => slot_with_same_head = Some(*slot),
                 Answer::Yes => return Identity::Continues(*slot),
                 Answer::Later => {
@@ -245,13 +239,6 @@ impl<D: Disk> Tail<D> {
         }
         // A log that matches only by its first bytes has nothing saved, so a wrong match does no harm.
         slot_with_same_head.map_or(Identity::New, Identity::Continues)
-    }
-
-    /// Whether a file of this size is known to be a copy of a log, and waits to continue it.
-    fn has_waiting_copy(&self, slot: usize, size: u64) -> bool {
-        let key = Key::CopyOf(slot);
-        let mut copies = self.unidentified_with(&key);
-        copies.any(|copy| copy.is_proven_copy && copy.copy_of == Some((slot, size)))
     }
 
     /// Decides about a file that was found to be a copy before.
