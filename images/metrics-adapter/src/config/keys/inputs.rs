@@ -137,7 +137,7 @@ pub(crate) struct LoginKeys {
 pub(crate) struct JmxKeys {
     /// Connect to the host that the JVM advertises. By default, `target` is used for all connections.
     pub(crate) advertised_host: Option<bool>,
-    /// TLS to the JMX port, with the keys of [`web.tls`](#tls-and-users-of-the-page). `registry: false` reads the RMI
+    /// TLS to the JMX port, with the keys of [`web.tls`](#tls-and-authentication). `registry: false` reads the RMI
     /// registry without TLS.
     pub(crate) tls: Option<Deferred<JmxTls>>,
 }
@@ -180,7 +180,7 @@ pub(crate) struct PathKeys {
 pub(crate) struct HttpKeys {
     /// HTTP headers to send, such as `{X-Tenant: a}`.
     pub(crate) headers: Option<Deferred<BTreeMap<String, String>>>,
-    /// TLS to an HTTPS server, with the keys of [`web.tls`](#tls-and-users-of-the-page), such as
+    /// TLS to an HTTPS server, with the keys of [`web.tls`](#tls-and-authentication), such as
     /// `{trust-store: trust.p12, trust-store-password-file: word}`.
     pub(crate) tls: Option<Deferred<TlsKeys>>,
 }
