@@ -1,5 +1,5 @@
-# ambassador-proxy in the network of the service `pod`. Mount the directory with nutcracker.yml at /etc/ambassador-proxy.
-# images/ambassador-proxy/README.md has the lines to copy, and docs/compose.md says more.
+# ambassador-proxy in the network namespace of `pod`. Mount the directory with nutcracker.yml at /etc/ambassador-proxy.
+# See images/ambassador-proxy/README.md for an example, and docs/compose.md for details.
 services:
   ambassador-proxy:
     image: ${AMBASSADOR_PROXY_IMAGE:-ambassador-proxy:0.1.0}
@@ -8,7 +8,7 @@ services:
       AMBASSADOR_PROXY_EXIT_ON_NETWORK_LOSS: "true"
       AMBASSADOR_PROXY_CONFIG: /etc/ambassador-proxy/nutcracker.yml
     restart: unless-stopped
-    # Longer than the 25 seconds that the process itself may take to stop.
+    # Must exceed the proxy's own grace period (--grace).
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/ambassador-proxy", "healthcheck"]
