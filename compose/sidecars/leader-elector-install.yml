@@ -1,12 +1,12 @@
-# Copies leader-elector into a volume and ends, so that a program in any image runs only while it leads.
-# docs/leader-elector/exec.md has the lines to copy, and docs/compose.md says more.
+# Copies leader-elector into a volume and exits, so that any image can run a command with `leader-elector exec`.
+# See docs/leader-elector/exec.md for an example, and docs/compose.md for details.
 services:
   leader-elector-install:
     image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}
     command: ["install", "/tools"]
     network_mode: none
     restart: on-failure:3
-    # The exit code says whether the copy was made.
+    # The exit code reports whether the copy succeeded.
     healthcheck: {disable: true}
     mem_limit: 64m
     cpus: 0.5

@@ -1,5 +1,5 @@
-# leader-elector in the network of the service `pod`, at localhost:4040. Each instance needs an --id of its own.
-# images/leader-elector/README.md has the lines to copy, and docs/compose.md says more.
+# Runs leader-elector in the network of the `pod` service, at localhost:4040. Each instance needs a unique --id.
+# See images/leader-elector/README.md for an example, and docs/compose.md for details.
 services:
   leader-elector:
     image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}
@@ -7,10 +7,10 @@ services:
     environment:
       LEADER_ELECTOR_EXIT_ON_NETWORK_LOSS: "true"
       LEADER_ELECTOR_WATCH_INTERVAL: 2s
-    # Mount a named volume here, so that the state outlasts `docker compose down`.
+    # Mount a named volume here, so that the state survives `docker compose down`.
     volumes: ["/var/lib/leader-elector"]
     restart: unless-stopped
-    # Longer than the 25 seconds that the process itself may take to stop.
+    # Must exceed the sidecar's own grace period (--grace).
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/leader-elector", "healthcheck"]
