@@ -41,7 +41,7 @@ pub use processes::memory_bytes;
 pub use resource_limits::blocking;
 pub use settings::{
     self, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location, Secret,
-    WatchedFile, bytes, duration, ensure_writable, file_in_place_of_folder, for_tests,
+    WatchedFile, bytes, duration, ensure_writable, file_in_place_of_dir, for_tests,
     needs_restart_on_change, read_text, reload_on_change, secret, yaml_settings,
 };
 pub use telemetry::metrics::ImageMetrics;

@@ -92,7 +92,7 @@ pub struct StoreConfig {
 impl StoreConfig {
     /// Stores objects as files of a folder on this machine.
     #[must_use]
-    pub fn folder(path: &Path) -> Self {
+    pub fn dir(path: &Path) -> Self {
         Self {
             scheme: "file".to_owned(),
             place: path.display().to_string(),
@@ -114,7 +114,7 @@ impl StoreConfig {
             scheme: scheme.to_owned(),
             prefix: prefix.trim_matches('/').to_owned(),
             environment: variables(env),
-            ..Self::folder(Path::new(place))
+            ..Self::dir(Path::new(place))
         })
     }
 
@@ -130,7 +130,7 @@ impl StoreConfig {
             .url
             .replacen("file://~/", &format!("file://{home}/"), 1);
         let Some((scheme, place, prefix)) = split(&url) else {
-            return Err(field.at("url").wrong(URLS));
+            return Err(field.at("url").invalid_value(URLS));
         };
 
         let mut objects = ObjectSettings::default();

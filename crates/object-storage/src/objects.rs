@@ -146,7 +146,7 @@ pub(crate) fn check_tags(
     }
     if tags.len() > TAGS_MAX {
         let found = format!("{} tags", tags.len());
-        return Err(field.odd(found, format!("at most {TAGS_MAX} tags")));
+        return Err(field.unexpected(found, format!("at most {TAGS_MAX} tags")));
     }
     Ok(())
 }

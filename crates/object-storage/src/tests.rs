@@ -45,7 +45,7 @@ fn config(scheme: &str, endpoint: Option<String>, environment: &[(&str, &str)]) 
         place: "queue".to_owned(),
         endpoint,
         environment: environment.iter().map(owned).collect::<BTreeMap<_, _>>(),
-        ..StoreConfig::folder(std::path::Path::new(""))
+        ..StoreConfig::dir(std::path::Path::new(""))
     }
 }
 

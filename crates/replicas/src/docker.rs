@@ -27,7 +27,7 @@ pub struct CopyRules {
     /// Whether a copy writes to the volumes of its original. If not, it gets empty volumes in their places.
     pub shares_volumes: bool,
     /// Variable with a folder. Each copy gets a folder of its own below that one.
-    pub folder_variable: Option<String>,
+    pub dir_variable: Option<String>,
     /// Variables with addresses. A copy takes free ports for them if it shares a network with other containers.
     /// Without such variables, a container that shares its network cannot be copied.
     pub address_variables: Vec<String>,

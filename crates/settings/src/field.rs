@@ -98,11 +98,11 @@ impl<'a> Field<'a> {
 
     /// Creates the error "found …, expected …" for this value. Passwords are not shown.
     #[must_use]
-    pub fn wrong(&self, expected: impl Into<String>) -> ConfigError {
+    pub fn invalid_value(&self, expected: impl Into<String>) -> ConfigError {
         let found = match &self.node.value {
             _ if self.node.is_null() || self.written() == Some("") => "nothing",
             Value::Scalar { text, .. } if self.key.to_ascii_lowercase().contains("password") => {
-                return self.odd(format!("a secret of {} bytes", text.len()), expected);
+                return self.unexpected(format!("a secret of {} bytes", text.len()), expected);
             }
             Value::Scalar { text, .. } => {
                 let expected = with_look_alike(expected.into(), text, self.node.column);
@@ -110,19 +110,19 @@ impl<'a> Field<'a> {
             }
             other => other.shape(),
         };
-        self.odd(found, expected)
+        self.unexpected(found, expected)
     }
 
-    /// Like [`Field::wrong`], for a place where a scalar was expected. Suggests quotes if YAML has read a text as a
+    /// Like [`Field::invalid_value`], for a place where a scalar was expected. Suggests quotes if YAML has read a text as a
     /// mapping.
     fn wrong_value(&self, expected: &str) -> ConfigError {
         let Value::Map(map) = &self.node.value else {
-            return self.wrong(expected);
+            return self.invalid_value(expected);
         };
         // Without quotes, a password may look like a mapping.
         let name = self.key.rsplit('.').next().unwrap_or_default();
         if secret_name(name) {
-            return self.wrong(expected);
+            return self.invalid_value(expected);
         }
         // YAML reads `{in}` and `echo: done` as mappings, but people mean texts.
         let text = match &map.pairs[..] {
@@ -130,18 +130,18 @@ impl<'a> Field<'a> {
             [(key, value)] if let Value::Scalar { text, .. } = &value.value => {
                 format!("{}: {text}", key.text)
             }
-            _ => return self.wrong(expected),
+            _ => return self.invalid_value(expected),
         };
         let text = redact_one(&text);
-        self.odd(
+        self.unexpected(
             format!("`{text}` without quotes, which is a mapping"),
             format!("{expected}; write \"{text}\""),
         )
     }
 
-    /// Like [`Field::wrong`], but `found` describes the value, such as "5 items", instead of quoting it.
+    /// Like [`Field::invalid_value`], but `found` describes the value, such as "5 items", instead of quoting it.
     #[must_use]
-    pub fn odd(&self, found: impl Into<String>, expected: impl Into<String>) -> ConfigError {
+    pub fn unexpected(&self, found: impl Into<String>, expected: impl Into<String>) -> ConfigError {
         ConfigError::described(self.location(), self.some_key(), found, expected)
     }
 
@@ -211,10 +211,10 @@ impl<'a> Field<'a> {
     /// The value is not a mapping, or the member is missing or null.
     pub fn require(&self, name: &str, expected: &str) -> Result<Self, ConfigError> {
         if !self.is_mapping() {
-            return Err(self.wrong("a mapping"));
+            return Err(self.invalid_value("a mapping"));
         }
         self.get(name)
-            .ok_or_else(|| self.child(name, self.node).odd("nothing", expected))
+            .ok_or_else(|| self.child(name, self.node).unexpected("nothing", expected))
     }
 
     /// Whether this value is a mapping.
@@ -229,7 +229,7 @@ impl<'a> Field<'a> {
     /// The value is not a mapping.
     pub fn entries(&self) -> Result<Vec<(&'a Key, Self)>, ConfigError> {
         let Value::Map(map) = &self.node.value else {
-            return Err(self.wrong("a mapping"));
+            return Err(self.invalid_value("a mapping"));
         };
         let mut entries = Vec::with_capacity(map.pairs.len());
         for (key, node) in &map.pairs {
@@ -245,7 +245,7 @@ impl<'a> Field<'a> {
     /// The value is not a list.
     pub fn items(&self) -> Result<Vec<Self>, ConfigError> {
         let Value::List(items) = &self.node.value else {
-            return Err(self.wrong("a list"));
+            return Err(self.invalid_value("a list"));
         };
         let item = |(at, node)| Self {
             file: self.file,
@@ -380,7 +380,7 @@ impl<'a> Field<'a> {
         let home = ProcessEnvironment.get("HOME");
         let folder = self.file.parent().unwrap_or(Path::new(""));
         let path = path::parse(&text, home.as_deref(), folder);
-        Ok(folder.join(path.map_err(|expected| self.wrong(expected))?))
+        Ok(folder.join(path.map_err(|expected| self.invalid_value(expected))?))
     }
 
     /// Returns the secret of this mapping. `text` is the value of the key `name`: the secret itself or `${VARIABLE}`.
@@ -416,7 +416,7 @@ impl<'a> Field<'a> {
                 };
                 let value = env.get(variable).filter(|value| !value.is_empty());
                 let expected = "the name of an environment variable that is set";
-                let unset = || self.at(name).odd(format!("`{text}`"), expected);
+                let unset = || self.at(name).unexpected(format!("`{text}`"), expected);
                 value
                     .map(|value| Some(Secret::from(value)))
                     .ok_or_else(unset)

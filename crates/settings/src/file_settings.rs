@@ -37,7 +37,7 @@ impl FileSettings {
     pub fn insert(&mut self, name: &str, field: &Field<'_>) -> Result<(), ConfigError> {
         let text = |field: &Field<'_>| match &field.node().value {
             Value::Scalar { .. } => field.exact_text(),
-            _ => Err(field.wrong("a value or a list of values")),
+            _ => Err(field.invalid_value("a value or a list of values")),
         };
         let values = match &field.node().value {
             _ if field.node().is_null() => return Ok(()),
@@ -102,7 +102,7 @@ fn flags(path: &Path, text: &str, sections: &[&str]) -> Result<FileSettings, Con
             let suggestion = nearest(&key.text, sections.iter().copied());
             match suggestion.as_str() {
                 "" => error,
-                _ => field.wrong(format!("a value or a list of values{suggestion}")),
+                _ => field.invalid_value(format!("a value or a list of values{suggestion}")),
             }
         })?;
     }

@@ -36,7 +36,7 @@ pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
 /// Finds the file that makes it impossible to create a folder: one that has the folder's name, or the name of
 /// a folder above it.
 #[must_use]
-pub fn file_in_place_of_folder(folder: &Path) -> Option<&Path> {
+pub fn file_in_place_of_dir(folder: &Path) -> Option<&Path> {
     folder.ancestors().find(|ancestor| ancestor.is_file())
 }
 
@@ -45,7 +45,7 @@ pub fn file_in_place_of_folder(folder: &Path) -> Option<&Path> {
 /// # Errors
 /// The process lacks the permission, the file system is read-only, or a file has the folder's name, for example.
 pub fn ensure_writable(folder: &Path) -> io::Result<()> {
-    if let Some(file) = file_in_place_of_folder(folder) {
+    if let Some(file) = file_in_place_of_dir(folder) {
         let message = format!("{} is a file, not a folder", file.display());
         return Err(io::Error::new(ErrorKind::NotADirectory, message));
     }

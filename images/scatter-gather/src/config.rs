@@ -111,7 +111,7 @@ fn read(path: &Path, text: &str) -> Result<Config, ConfigError> {
     let keys: FileKeys = top.deserialize()?;
     let fields = keys.routes.field(&top).items()?;
     if fields.is_empty() {
-        return Err(top.odd("an empty list of routes", "at least one route"));
+        return Err(top.unexpected("an empty list of routes", "at least one route"));
     }
 
     let mut routes = Vec::with_capacity(fields.len());
@@ -121,7 +121,7 @@ fn read(path: &Path, text: &str) -> Result<Config, ConfigError> {
         let is_same_path = |other: &Route| other.escaped_path == route.escaped_path;
         if routes.iter().any(is_same_path) {
             let found = format!("a second route for the path {}", route.path);
-            return Err(field.odd(found, "one route for each path"));
+            return Err(field.unexpected(found, "one route for each path"));
         }
         routes.push(route);
     }

@@ -10,7 +10,7 @@ fn config(endpoint: Option<&str>, force_path_style: Option<bool>) -> StoreConfig
         place: "logs".to_owned(),
         endpoint: endpoint.map(str::to_owned),
         force_path_style,
-        ..StoreConfig::folder(Path::new(""))
+        ..StoreConfig::dir(Path::new(""))
     }
 }
 

@@ -103,7 +103,7 @@ fn variables_of_copy(original: &Value, number: u64, rules: &CopyRules) -> Vec<St
     for variable in original["Config"]["Env"].as_array().into_iter().flatten() {
         let variable = variable.as_str().unwrap_or_default();
         let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
-        if Some(name) == rules.folder_variable.as_deref() {
+        if Some(name) == rules.dir_variable.as_deref() {
             variables.push(format!("{name}={value}/{}-{number}", rules.word));
         } else if !shares_ports || !addresses.iter().any(|address| address == name) {
             variables.push(variable.to_owned());
@@ -166,7 +166,7 @@ mod tests {
             image: "app",
             word: "copy",
             shares_volumes: true,
-            folder_variable: Some("WORKQUEUE_WORKER_STATE".to_owned()),
+            dir_variable: Some("WORKQUEUE_WORKER_STATE".to_owned()),
             address_variables: addresses.map(str::to_owned).into(),
         }
     }

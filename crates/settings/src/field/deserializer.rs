@@ -76,7 +76,7 @@ pub(super) fn deserialize<T: DeserializeOwned>(
     };
     reader.missing = Some(&missing);
     match T::deserialize(&reader) {
-        Ok(_) => Err(missing.wrong("a value")),
+        Ok(_) => Err(missing.invalid_value("a value")),
         Err(error) => Err(error.0.at(&missing)),
     }
 }
@@ -119,7 +119,7 @@ impl<'a> Reader<'a> {
     /// The members that a struct with these keys gets. All its keys then count as known.
     fn members(&self, names: &'static [&'static str]) -> Result<Members<'a>, Error> {
         let Value::Map(map) = &self.field.node.value else {
-            return Err(self.field.wrong("a mapping").into());
+            return Err(self.field.invalid_value("a mapping").into());
         };
         let mut members = Vec::new();
         for name in names {
@@ -401,14 +401,16 @@ impl Problem {
         match self {
             Self::Located(error) => error,
             Self::Expected(expected) => field.wrong_value(&expected),
-            Self::TooLong { items, expected } => field.odd(format!("{items} items"), expected),
+            Self::TooLong { items, expected } => {
+                field.unexpected(format!("{items} items"), expected)
+            }
             Self::Message(message) => field.error(message),
-            Self::MissingKey(_) | Self::MissingAt(..) => field.wrong("a value"),
+            Self::MissingKey(_) | Self::MissingAt(..) => field.invalid_value("a value"),
             Self::UnknownKey(name, known) => {
                 let entries = field.entries().unwrap_or_default();
                 match entries.iter().find(|(key, _)| key.text == name) {
                     Some((key, _)) => field.unknown(key, known),
-                    None => field.wrong("a mapping"),
+                    None => field.invalid_value("a mapping"),
                 }
             }
         }

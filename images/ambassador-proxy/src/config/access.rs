@@ -33,7 +33,9 @@ pub(super) fn tls(value: &Field<'_>) -> Result<Option<TlsConfig>, ConfigError> {
         Some("true") => TlsConfig::default(),
         _ if value.is_mapping() => tls_mapping(value)?,
         _ => {
-            return Err(value.wrong("true, false, or a mapping with ca, cert, key and server_name"));
+            return Err(
+                value.invalid_value("true, false, or a mapping with ca, cert, key and server_name")
+            );
         }
     };
     for path in [&settings.ca, &settings.cert, &settings.key]
@@ -61,11 +63,11 @@ fn tls_mapping(value: &Field<'_>) -> Result<TlsConfig, ConfigError> {
     // An empty `ca`, as a template may leave it, must not make the proxy trust the public authorities.
     for (_, member) in value.entries()? {
         if member.node().is_null() || member.written() == Some("") {
-            return Err(member.wrong("one value"));
+            return Err(member.invalid_value("one value"));
         }
     }
     if keys.cert.is_some() != keys.key.is_some() {
-        return Err(value.odd("only one of \"cert\" and \"key\"", "both or neither"));
+        return Err(value.unexpected("only one of \"cert\" and \"key\"", "both or neither"));
     }
     if keys
         .server_name
@@ -74,7 +76,7 @@ fn tls_mapping(value: &Field<'_>) -> Result<TlsConfig, ConfigError> {
     {
         return Err(value
             .at("server_name")
-            .wrong("a host name or an IP address, without a port"));
+            .invalid_value("a host name or an IP address, without a port"));
     }
     let path = |file: Option<FilePath>| -> Option<PathBuf> { Some(file?.0) };
     Ok(TlsConfig {

@@ -21,7 +21,10 @@ const ROUTING_KEYS: [&str; 6] = [
 pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     let mut refuse = |key: &str, found: &str, expected: &str| {
-        errors.extend(body.member(key).map(|value| value.odd(found, expected)));
+        errors.extend(
+            body.member(key)
+                .map(|value| value.unexpected(found, expected)),
+        );
     };
 
     let redis_keys = [
@@ -123,7 +126,10 @@ pub(super) fn warnings(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> 
         for key in keys {
             let found = format!("{key:?}, which has no effect in this pool");
             let expected = format!("no such key, because {reason}");
-            warnings.extend(body.member(key).map(|value| value.odd(found, expected)));
+            warnings.extend(
+                body.member(key)
+                    .map(|value| value.unexpected(found, expected)),
+            );
         }
     };
 

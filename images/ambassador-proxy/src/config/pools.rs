@@ -42,7 +42,7 @@ pub fn parse_pools(path: &Path, text: &str) -> Result<Config, ConfigError> {
         mut warnings,
     } = reader;
     if problems.is_empty() && pools.is_empty() {
-        problems.push(top.odd("no pool", "at least one pool"));
+        problems.push(top.unexpected("no pool", "at least one pool"));
     }
     if let Some(error) = ConfigError::all(problems) {
         return Err(error);
@@ -95,7 +95,7 @@ impl Reader {
         let Value::Map(_) = top.node().value else {
             return self
                 .problems
-                .push(top.wrong("a mapping of pool names to pools"));
+                .push(top.invalid_value("a mapping of pool names to pools"));
         };
         let is_pool_key = |name: &Key| key_names::<PoolKeys>().contains(&name.text.as_str());
         let mut has_unindented_keys = false;
@@ -114,11 +114,11 @@ impl Reader {
                     has_unindented_keys = true;
                     let expected = "the settings of a pool, such as listen and servers, on the next lines and \
                                     indented by two spaces";
-                    self.problems.push(body.wrong(expected));
+                    self.problems.push(body.invalid_value(expected));
                 }
                 _ => self
                     .problems
-                    .push(body.wrong("the settings of a pool, such as listen and servers")),
+                    .push(body.invalid_value("the settings of a pool, such as listen and servers")),
             }
         }
         self.check_addresses();
@@ -129,7 +129,7 @@ impl Reader {
         for (key, value) in body.entries().into_iter().flatten() {
             let taken = match value.written() {
                 Some(text) if !text.is_empty() => self.settings.insert(&key.text, &value),
-                _ => Err(value.wrong("one value")),
+                _ => Err(value.invalid_value("one value")),
             };
             self.problems.extend(taken.err());
         }
@@ -152,7 +152,7 @@ impl Reader {
             } else if !["servers", "tls"].contains(&key_name)
                 && value.written().is_none_or(str::is_empty)
             {
-                self.problems.push(value.wrong("one value"));
+                self.problems.push(value.invalid_value("one value"));
             } else if let Err(problem) = body.deserialize_keys::<PoolKeys>(&[key_name]) {
                 self.problems.push(problem);
             } else {
@@ -230,7 +230,7 @@ impl Reader {
                 && is_broken
             {
                 let found = format!("{key:?} in a {} pool", pool.protocol);
-                self.problems.push(value.odd(found, expected));
+                self.problems.push(value.unexpected(found, expected));
             }
         }
         if has_valid_keys {
@@ -243,7 +243,7 @@ impl Reader {
         {
             let found = "a database number in a memcached pool, where it has no effect";
             self.warnings
-                .push(value.odd(found, "\"redis: true\" as well"));
+                .push(value.unexpected(found, "\"redis: true\" as well"));
         }
     }
 
@@ -263,12 +263,12 @@ impl Reader {
     /// Reads the servers of a pool.
     fn servers(&mut self, pool: &mut PoolConfig, value: &Field<'_>) {
         let Ok(items) = value.items() else {
-            return self.problems.push(value.wrong("a list of servers"));
+            return self.problems.push(value.invalid_value("a list of servers"));
         };
         if items.is_empty() {
             return self
                 .problems
-                .push(value.odd("an empty list", "at least one server"));
+                .push(value.unexpected("an empty list", "at least one server"));
         }
         let parse = if pool.has_discovery() {
             server_to_ask
@@ -278,7 +278,7 @@ impl Reader {
         for item in items {
             let read = match item.written() {
                 Some(_) => item.parse(|text| parse(text, item.node().line)),
-                None => Err(item.wrong(SERVER_FORM)),
+                None => Err(item.invalid_value(SERVER_FORM)),
             };
             match read {
                 Ok(server) => pool.servers.push(server),
@@ -304,7 +304,7 @@ impl Reader {
         if sum > u64::from(u32::MAX) {
             let found = format!("weights that add up to {sum}");
             self.problems
-                .push(value.odd(found, format!("at most {}", u32::MAX)));
+                .push(value.unexpected(found, format!("at most {}", u32::MAX)));
         }
     }
 

@@ -176,7 +176,7 @@ fn split_brain_warnings(flags: &Flags<'_>, discovery: &DiscoveryConfig) -> Vec<S
 /// run as another user than the member.
 fn check_data_dir(flags: &Flags<'_>, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
     let folder = &flags.args.data_dir;
-    if let Some(file) = management::file_in_place_of_folder(folder) {
+    if let Some(file) = management::file_in_place_of_dir(folder) {
         let expected = format!("a folder, and {} is a file", file.display());
         return Err(flags.invalid_value("data-dir", &folder.display().to_string(), expected));
     }

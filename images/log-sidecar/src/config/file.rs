@@ -275,7 +275,7 @@ fn refuse_foreign_notation(field: &Field<'_>) -> Result<(), ConfigError> {
         "a value, because variables are not replaced here"
     };
     let found = format!("`{}`", found[0].trim_end_matches('/'));
-    Err(field.odd(found, expected))
+    Err(field.unexpected(found, expected))
 }
 
 /// Reads `exclude`: patterns of files, or names of owners such as pods.
@@ -289,7 +289,7 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
         for (text, place) in texts(field)? {
             exclude
                 .add_files(&text, path.base())
-                .map_err(|expected| place.wrong(expected))?;
+                .map_err(|expected| place.invalid_value(expected))?;
         }
         Ok(())
     };
@@ -313,7 +313,7 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
         for (text, place) in texts(&names)? {
             exclude
                 .add_owner(owner, &text)
-                .map_err(|expected| place.wrong(expected))?;
+                .map_err(|expected| place.invalid_value(expected))?;
         }
     }
     field.finish()?;
@@ -362,7 +362,7 @@ fn redaction(
             RedactValue::Mapping(rule) => redaction.add(&rule.name, Some(&rule.pattern)),
         };
         item.finish()?;
-        added.map_err(|expected| item.wrong(expected))?;
+        added.map_err(|expected| item.invalid_value(expected))?;
     }
     Ok(redaction)
 }

@@ -195,7 +195,7 @@ fn labels(
     if let Some((name, _)) = labels.iter().find(|(name, _)| !good(name)) {
         let found = format!("the label name `{name}`");
         let expected = "letters, digits and `_`, without a digit or `__` at the beginning";
-        return Err(at.at(name).odd(found, expected));
+        return Err(at.at(name).unexpected(found, expected));
     }
     labels.sort();
     Ok(labels)

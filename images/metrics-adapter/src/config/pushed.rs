@@ -90,7 +90,7 @@ pub(super) fn statsd(
     if !keys.relay.0.iter().all(|target| is_relay(target)) {
         return Err(at
             .at("relay")
-            .wrong("udp://HOST:PORT, tcp://HOST:PORT or unix:///PATH"));
+            .invalid_value("udp://HOST:PORT, tcp://HOST:PORT or unix:///PATH"));
     }
     plan.relay.extend(keys.relay.0);
 
@@ -159,7 +159,7 @@ fn listen_keys(at: &Field<'_>) -> Result<ListenKeys, ConfigError> {
     for (key, addresses) in [("udp", &keys.udp), ("tcp", &keys.tcp)] {
         if !addresses.0.iter().all(|address| is_listen(address)) {
             let expected = "[HOST]:PORT such as \":9125\", or a list of such addresses";
-            return Err(at.at(key).wrong(expected));
+            return Err(at.at(key).invalid_value(expected));
         }
     }
     Ok(keys)
@@ -188,7 +188,7 @@ fn dialects(names: Texts, at: &Field<'_>) -> Result<Dialects, ConfigError> {
             "signalfx" => &mut dialects.signalfx,
             name => {
                 let expected = "dogstatsd, influxdb, librato or signalfx";
-                return Err(at.odd(format!("`{name}`"), expected));
+                return Err(at.unexpected(format!("`{name}`"), expected));
             }
         } = true;
     }

@@ -136,7 +136,7 @@ fn checked_url(at: &Field<'_>, text: &str) -> Result<String, ConfigError> {
             Some((scheme, _)) if scheme.len() < 16 => format!("`{scheme}://…`"),
             _ => "`…`".to_owned(),
         };
-        return Err(at.odd(
+        return Err(at.unexpected(
             found,
             "a URL that begins with http:// or https:// and has no spaces",
         ));

@@ -203,7 +203,7 @@ pub(super) fn tls_options(
 
     if let Some(name) = foreign_ciphers(&keys.ciphers.0).next() {
         let expected = "Java names of cipher suites of TLS 1.3, or of TLS 1.2 with forward secrecy";
-        return Err(at.at("ciphers").odd(format!("`{name}`"), expected));
+        return Err(at.at("ciphers").unexpected(format!("`{name}`"), expected));
     }
     Ok(TlsOptions {
         key_store: own.map(|store| Store { key_path, ..store }),

@@ -108,7 +108,7 @@ impl Leaf {
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         if !field.is_mapping() {
-            return Err(field.wrong(LEAF));
+            return Err(field.invalid_value(LEAF));
         }
         let keys: LeafKeys = field.deserialize()?;
         let url_keys = [
@@ -125,7 +125,7 @@ impl Leaf {
         let targets = if keys.file.is_none() {
             targets(field, &lists, shards, replicas, warnings)?
         } else if replicas > 1 {
-            return Err(field.odd(
+            return Err(field.unexpected(
                 "`replicas` beside `file`",
                 "`file` without `replicas`, because the file lists the URL of each replica",
             ));
@@ -171,16 +171,16 @@ fn targets(
         [only] => only.clone(),
         [(key, _), (other_key, _), ..] => {
             let found = format!("`{other_key}` beside `{key}`");
-            return Err(leaf.odd(found, "only one of them"));
+            return Err(leaf.unexpected(found, "only one of them"));
         }
     };
     let urls = one_or_more(&list)?;
     if urls.is_empty() {
-        return Err(leaf.odd("an empty list of URLs", URL));
+        return Err(leaf.unexpected("an empty list of URLs", URL));
     }
 
     match (key, shards) {
-        ("shard-urls", _) if replicas > 1 => Err(leaf.odd(
+        ("shard-urls", _) if replicas > 1 => Err(leaf.unexpected(
             "`replicas` beside `shard-urls`",
             "`shard-urls` without `replicas`, with a list of URLs for each shard",
         )),
@@ -213,13 +213,13 @@ fn targets_of_all_shards(
     }
     let has = |placeholder| templates.iter().any(|url| url.has(placeholder));
     if replicas > 1 && !has("{replica}") {
-        return Err(leaf.odd(
+        return Err(leaf.unexpected(
             "`replicas`, and no `{replica}` in a URL",
             "a URL for each replica, such as http://leaf-{shard}-{replica}:8000",
         ));
     }
     if shards.is_none() && has("{shard}") {
-        return Err(leaf.odd(
+        return Err(leaf.unexpected(
             "`{shard}` in a URL, and no `shards` in the route",
             "the number of shards, such as `shards: 4`",
         ));
@@ -259,7 +259,7 @@ fn targets_by_shard(
     shards: usize,
 ) -> Result<Vec<Vec<Target>>, ConfigError> {
     if items.len() != shards {
-        return Err(leaf.odd(
+        return Err(leaf.unexpected(
             format!("lists for {} shards", items.len()),
             format!("a list for each shard, because `shards` of the route is {shards}"),
         ));
@@ -268,7 +268,7 @@ fn targets_by_shard(
     for (shard, item) in items.iter().enumerate() {
         let urls = one_or_more(item)?;
         if urls.is_empty() {
-            return Err(item.odd("an empty list of URLs", URL));
+            return Err(item.unexpected("an empty list of URLs", URL));
         }
         let mut shard_targets = Vec::with_capacity(urls.len());
         for url in &urls {

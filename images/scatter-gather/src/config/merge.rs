@@ -171,28 +171,28 @@ pub(super) fn merge(field: &Field<'_>) -> Result<MergeConfig, ConfigError> {
 /// Reads a list of mergers. Their results stand at different places of one answer.
 fn mergers(field: &Field<'_>, items: &[Field<'_>]) -> Result<MergeConfig, ConfigError> {
     if items.is_empty() {
-        return Err(field.odd("an empty list", MERGERS));
+        return Err(field.unexpected("an empty list", MERGERS));
     }
     let mut mergers = Vec::with_capacity(items.len());
     let mut places: Vec<String> = Vec::new();
     for item in items {
         if !item.is_mapping() {
-            return Err(item.wrong(MERGERS));
+            return Err(item.invalid_value(MERGERS));
         }
         let merger = builtin(item)?;
         let Some(place) = result_place(&merger) else {
-            return Err(item.odd("a merger whose result has no place of its own", MERGERS));
+            return Err(item.unexpected("a merger whose result has no place of its own", MERGERS));
         };
         // The place of a whole document is written as `the top level`.
         if !place.starts_with('/') {
-            return Err(item.odd("a result at the top level", MERGERS));
+            return Err(item.unexpected("a result at the top level", MERGERS));
         }
         // With a slash at the end, /hit is not a part of /hits.
         let place = format!("{place}/");
         let overlaps = |other: &String| place.starts_with(other) || other.starts_with(&place);
         if places.iter().any(overlaps) {
             let found = format!("a second result at {}", place.trim_end_matches('/'));
-            return Err(item.odd(found, "a place of its own for each result"));
+            return Err(item.unexpected(found, "a place of its own for each result"));
         }
         places.push(place);
         mergers.push(merger);
@@ -219,10 +219,10 @@ fn result_place(merger: &Builtin) -> Option<String> {
 fn builtin(field: &Field<'_>) -> Result<Builtin, ConfigError> {
     let entries = field.entries()?;
     let [(key, options)] = &entries[..] else {
-        return Err(field.wrong(MERGE));
+        return Err(field.invalid_value(MERGE));
     };
     if !key_names::<Merger>().contains(&key.text.as_str()) {
-        return Err(field.odd(format!("the unknown merger `{}`", key.text), MERGE));
+        return Err(field.unexpected(format!("the unknown merger `{}`", key.text), MERGE));
     }
     if key.text == "topk" {
         options.require("n", "the number of entries in the answer, such as 10")?;

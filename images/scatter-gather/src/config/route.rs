@@ -264,7 +264,7 @@ impl Route {
         }
         field.finish()?;
 
-        let needs = needs(keys.policy).ok_or_else(|| field.at("policy").wrong(POLICY))?;
+        let needs = needs(keys.policy).ok_or_else(|| field.at("policy").invalid_value(POLICY))?;
         let sites = keys.cors.into_vec();
         Ok(Self {
             escaped_path: canonical(&keys.path.0),

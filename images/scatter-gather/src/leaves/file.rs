@@ -108,7 +108,7 @@ fn parse(path: &Path, text: &str, shards: usize) -> Result<Vec<Vec<Target>>, Con
     let top = Field::top(path, &root);
     let LeavesFile(Entries(entries)) = top.deserialize()?;
     if entries.is_empty() {
-        return Err(top.odd(
+        return Err(top.unexpected(
             "an empty list of leaves",
             "a line for each shard, such as `0: [http://leaf:8000]`",
         ));
@@ -122,7 +122,7 @@ fn parse(path: &Path, text: &str, shards: usize) -> Result<Vec<Vec<Target>>, Con
             let found = format!("`{key}`");
             let expected =
                 format!("a shard from 0 to {last}, because `shards` of the route is {shards}");
-            return Err(top.at(&key).odd(found, expected));
+            return Err(top.at(&key).unexpected(found, expected));
         };
         match urls {
             None => {}

@@ -171,7 +171,7 @@ fn copy_rules() -> CopyRules {
         image: IMAGE.name,
         word: "copy",
         shares_volumes: true,
-        folder_variable: Some(IMAGE.variable("state")),
+        dir_variable: Some(IMAGE.variable("state")),
         address_variables: addresses.into(),
     }
 }

@@ -103,11 +103,12 @@ impl Config {
         let fields = keys.stages.field(top).entries()?;
         if fields.is_empty() || fields.len() > STAGES_MAX {
             let found = format!("{} stages", fields.len());
-            return Err(top.odd(found, format!("from 1 to {STAGES_MAX} stages")));
+            return Err(top.unexpected(found, format!("from 1 to {STAGES_MAX} stages")));
         }
         let mut stages = Vec::new();
         for (key, field) in &fields {
-            let name = stage::name(&key.text).ok_or_else(|| field.odd(&key.text, stage::NAME))?;
+            let name =
+                stage::name(&key.text).ok_or_else(|| field.unexpected(&key.text, stage::NAME))?;
             stages.push((stage::read(name, field)?, field));
         }
         let mut stages = sorted(stages)?;
@@ -148,7 +149,7 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
             let needs = field.at("needs");
             let of = left.iter().find(|(it, _)| it.name == need.stage);
             let Some((of, _)) = of else {
-                return Err(needs.odd(
+                return Err(needs.unexpected(
                     &need.stage,
                     format!("one of the stages {}", names.join(", ")),
                 ));
@@ -168,7 +169,7 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
                     ),
                     _ => format!("one of its ports {}", ports.join(", ")),
                 };
-                return Err(needs.odd(format!("{}.{port}", need.stage), expected));
+                return Err(needs.unexpected(format!("{}.{port}", need.stage), expected));
             }
         }
     }

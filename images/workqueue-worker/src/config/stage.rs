@@ -34,7 +34,7 @@ pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError
     let (kind, order) = kind(field, keys.kind)?;
     let run = run_of_stage(field, keys.mode)?;
     if run.is_none() && kind == Kind::Run {
-        return Err(field.odd("no `run`", COMMAND));
+        return Err(field.unexpected("no `run`", COMMAND));
     }
     if run.is_some() && !matches!(kind, Kind::Run | Kind::Gather { .. }) {
         return Err(field.error(
@@ -94,7 +94,7 @@ fn split(stage: &Field<'_>) -> Result<Kind, ConfigError> {
     let mut ports = Vec::new();
     for (port, condition) in keys.route.0 {
         if name(&port).is_none() {
-            return Err(route.at(&port).odd(&port, NAME));
+            return Err(route.at(&port).unexpected(&port, NAME));
         }
         ports.push((port, condition.0));
     }
@@ -129,7 +129,7 @@ fn run_of_stage(stage: &Field<'_>, mode: ModeName) -> Result<Option<Run>, Config
         Some(CommandValue::Text(impossible)) => match impossible.0 {},
     };
     if words.is_empty() {
-        return Err(stage.at("run").wrong(COMMAND));
+        return Err(stage.at("run").invalid_value(COMMAND));
     }
     let command = words.into_iter().map(|word| word.0).collect();
     run(stage, command, mode).map(Some)
@@ -180,7 +180,7 @@ fn publish_target(field: &Field<'_>) -> Result<(String, Option<Bucket>), ConfigE
         return Ok((encoded(folder.as_os_str().as_bytes()), None));
     };
     if bucket::parse(&url).is_none() || url.contains('{') {
-        return Err(field.wrong(format!(
+        return Err(field.invalid_value(format!(
             "a folder, or {} without placeholders",
             bucket::URLS
         )));
@@ -205,7 +205,7 @@ fn exit_codes(
             (Ok(first), Ok(last)) if first <= last => {
                 codes.extend((first..=last).map(|code| (code, meaning)));
             }
-            _ => return Err(field.at(&range).odd(&range, EXIT_CODES)),
+            _ => return Err(field.at(&range).unexpected(&range, EXIT_CODES)),
         }
     }
     Ok(codes)

@@ -74,7 +74,9 @@ fn target(value: Option<TargetValue>, field: &Field<'_>) -> Result<Option<Target
     match value {
         None => Ok(None),
         Some(TargetValue::Text(url)) => Ok(Some(Target::Webhook(url.0.into()))),
-        Some(TargetValue::List(command)) if command.is_empty() => Err(field.wrong(EXPECTED)),
+        Some(TargetValue::List(command)) if command.is_empty() => {
+            Err(field.invalid_value(EXPECTED))
+        }
         Some(TargetValue::List(command)) => Ok(Some(Target::Command(command))),
     }
 }

@@ -106,7 +106,7 @@ impl Blobs {
         records: &mut QueueStore,
         runtime: &Handle,
     ) -> Result<Self> {
-        let default_config = StoreConfig::folder(folder);
+        let default_config = StoreConfig::dir(folder);
         let config = store.unwrap_or(&default_config);
         let (store, _) = object_storage::connect(config)?;
 

@@ -78,7 +78,7 @@ impl Aged {
             place: name.to_owned(),
             endpoint: Some(format!("http://127.0.0.1:{}", self.port)),
             environment: credentials.into(),
-            ..StoreConfig::folder(Path::new(""))
+            ..StoreConfig::dir(Path::new(""))
         };
         object_storage::connect(&config).unwrap().0
     }

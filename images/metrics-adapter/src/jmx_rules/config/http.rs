@@ -147,7 +147,7 @@ pub(super) fn http(
         }
         let basic = keys
             .basic
-            .ok_or_else(|| authentication.wrong("a mapping with the key `basic`"))?;
+            .ok_or_else(|| authentication.invalid_value("a mapping with the key `basic`"))?;
         config.basic = Some(self::basic(&basic.field(&authentication), env)?);
     }
     Ok(config)
@@ -236,7 +236,9 @@ fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<BasicAuthentication, C
         "PBKDF2WithHmacSHA512" => (true, HashFunction::Sha512, 210_000),
         _ => {
             let at = at.at("algorithm");
-            return Err(at.wrong("plaintext, SHA-1, SHA-256, SHA-512 or PBKDF2WithHmacSHA…"));
+            return Err(
+                at.invalid_value("plaintext, SHA-1, SHA-256, SHA-512 or PBKDF2WithHmacSHA…")
+            );
         }
     };
     let keys: HashKeys = at.deserialize()?;

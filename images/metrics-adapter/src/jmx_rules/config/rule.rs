@@ -192,7 +192,7 @@ fn extra_metric(at: &Field<'_>) -> Result<ExtraMetric, ConfigError> {
             },
         },
         Value::Scalar { text, .. } => ExtraValue::Text(text.clone()),
-        _ => return Err(value.wrong("a number, true, false or a text")),
+        _ => return Err(value.invalid_value("a number, true, false or a text")),
     };
     Ok(ExtraMetric {
         name,

@@ -121,7 +121,7 @@ fn take_place(
 ) -> Result<(), ConfigError> {
     if taken.iter().any(|other| other.overlaps(place)) {
         let found = format!("a second use of {place}");
-        return Err(field.odd(found, "a place of its own for each key and each result"));
+        return Err(field.unexpected(found, "a place of its own for each key and each result"));
     }
     taken.push(place.clone());
     Ok(())

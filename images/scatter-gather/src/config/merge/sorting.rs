@@ -70,7 +70,7 @@ impl By {
         };
         if list.is_empty() {
             let expected = "fields such as [{at: /score, order: desc}, {at: /id, order: asc}]";
-            return Err(options.at("by").odd("an empty list", expected));
+            return Err(options.at("by").unexpected("an empty list", expected));
         }
 
         let fields = list.into_iter().map(|keys| SortField {
@@ -98,7 +98,7 @@ pub(super) fn mark_texts(
         }
         if !is_used {
             let expected = "a place that this merger names in `by`, `min` or `max`";
-            return Err(options.at("text").odd(place.to_string(), expected));
+            return Err(options.at("text").unexpected(place.to_string(), expected));
         }
     }
     Ok(())

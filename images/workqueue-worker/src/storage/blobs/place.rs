@@ -18,7 +18,7 @@ const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
 /// Describes the configured store. Without a `store`, the blobs are in `folder`.
 pub(crate) fn place(store: Option<&StoreConfig>, folder: &Path) -> BlobPlace {
-    let default_config = StoreConfig::folder(folder);
+    let default_config = StoreConfig::dir(folder);
     let config = store.unwrap_or(&default_config);
     let mut folder_id = None;
     if config.scheme == "file" && config.prefix.is_empty() {

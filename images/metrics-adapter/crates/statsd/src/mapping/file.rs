@@ -105,7 +105,7 @@ fn rule(
 ) -> Result<Rule, ConfigError> {
     let mut keys: RuleKeys = at.deserialize()?;
     let written = keys.r#match.take().unwrap_or_default();
-    let wrong = |expected: &str| Err(at.require("match", expected)?.wrong(expected));
+    let wrong = |expected: &str| Err(at.require("match", expected)?.invalid_value(expected));
     let matcher = match keys
         .match_type
         .as_ref()
@@ -136,7 +136,7 @@ fn rule(
             return Err(at
                 .at("labels")
                 .at(label)
-                .odd(format!("`{label}`"), expected));
+                .unexpected(format!("`{label}`"), expected));
         }
         labels.push((
             label.clone(),
@@ -200,7 +200,7 @@ fn rule_settings(
     ];
     for (key, clash, expected) in clashes {
         if let (Some(it), true) = (at.get(key), clash) {
-            return Err(it.odd(format!("`{key}`"), expected));
+            return Err(it.unexpected(format!("`{key}`"), expected));
         }
     }
     let mut settings = defaults.settings.clone();

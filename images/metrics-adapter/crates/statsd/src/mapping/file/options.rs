@@ -99,7 +99,7 @@ fn set_buckets(
         }
         if !bound.is_finite() || bounds.last().is_some_and(|last| *last >= bound) {
             let fields = parent.at("buckets").items()?;
-            return Err(fields[index].wrong("a finite number above the bound before"));
+            return Err(fields[index].invalid_value("a finite number above the bound before"));
         }
         bounds.push(bound);
     }
