@@ -15,7 +15,7 @@ x-started-by-container-init: &started-by-container-init
   restart: on-failure
   depends_on:
     container-init: {condition: service_completed_successfully}
-  # Longer than the 25 seconds that container-init gives the program to stop.
+  # Longer than container-init's own grace period (--grace).
   stop_grace_period: 30s
   healthcheck:
     test: ["CMD", "/init/container-init", "healthcheck", "ready"]
@@ -26,8 +26,8 @@ x-started-by-container-init: &started-by-container-init
 services:
   container-init:
     extends: {file: sidecars/container-init.yml, service: container-init}
-    # A new volume takes its owner from the folder at which it is mounted first. In this image, both
-    # folders belong to user 65532.
+    # A new volume inherits the owner of its first mount point. In this image, both directories
+    # belong to user 65532.
     volumes: ["init:/opt/container-init", "state:/var/lib/container-init"]
 
   redis:
@@ -41,8 +41,8 @@ services:
       - --save-after-exit=exec:cat /data/dump.rdb
       - --restore=exec:cat > /data/dump.rdb
       - --
-    # With a rule for saving, Redis writes dump.rdb when it ends, with every write that it has confirmed.
-    # Without the last setting, Redis waits 5 seconds before it answers `redis-cli --rdb`.
+    # With a save rule, Redis writes dump.rdb on exit, including every acknowledged write.
+    # Without the last setting, Redis waits 5 seconds before it responds to `redis-cli --rdb`.
     command: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
     volumes: ["init:/init:ro", "state:/state"]
     tmpfs: ["/data:uid=65532,gid=65532,mode=0700,size=16m"]
@@ -69,7 +69,7 @@ services:
   bank:
     <<: *started-by-container-init
     image: ${JDK_IMAGE:-eclipse-temurin:17-jdk}
-    # A JVM prints its threads after SIGQUIT, and ends with code 143 after SIGTERM.
+    # A JVM prints a thread dump on SIGQUIT, and exits with code 143 on SIGTERM.
     entrypoint:
       - /init/container-init
       - --startup=tcp://127.0.0.1:8000
@@ -91,7 +91,7 @@ services:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/tmp/data
       - --storage.tsdb.retention.time=1h
-    # A new volume at /tmp can be written by every user.
+    # A new volume at /tmp is world-writable.
     volumes: ["./container-init:/etc/prometheus:ro", "prometheus:/tmp"]
     mem_limit: 512m
     cpus: 0.5

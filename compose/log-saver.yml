@@ -1,4 +1,4 @@
-# The log files of a web server are saved in object storage, every line once.
+# Archives the log files of a web server to object storage.
 # log-saver/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -30,8 +30,8 @@ services:
     image: ${NGINX_IMAGE:-nginx:1.27}
     command: ["sh", "/etc/web/run.sh"]
     network_mode: service:pod
-    # A new volume takes its permissions from the image that mounts it first. In that of log-sidecar, every user may
-    # write to /logs.
+    # A new volume inherits its permissions from the first image that mounts it. In the log-sidecar image, /logs is
+    # world-writable.
     depends_on: [log-sidecar]
     volumes: ["logs:/logs", "./log-saver:/etc/web:ro"]
     tmpfs: ["/tmp:uid=65532,gid=65532"]
@@ -57,7 +57,7 @@ services:
       - -filer
       - -s3
       - -s3.config=/etc/store/identities.json
-    # A new volume at /tmp can be written by every user.
+    # A new volume at /tmp is world-writable.
     volumes: ["./log-saver:/etc/store:ro", "store:/tmp"]
     mem_limit: 1g
     cpus: 1.0

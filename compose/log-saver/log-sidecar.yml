@@ -5,9 +5,9 @@ logs:
   - {stream: access, path: "/logs/access.log*"}
   - {stream: error, path: "/logs/error.log*"}
 state: /logs/.log-sidecar
-# Commands give up soon while the store is paused. The default is 30 seconds.
+# Commands time out quickly while the store is paused. The default is 30 seconds.
 store: {url: "s3://logs/web", endpoint: "http://store:8333", timeout: 5s}
-# The folders in the store have nothing but log lines, so query engines can read them.
+# Objects contain only log lines, so query engines can read them.
 layout: lines
-# Saves small objects soon, so that the result can be seen. The defaults are 64 MiB and a minute.
+# Uploads small objects quickly, for the demo. The defaults are 64 MiB and a minute.
 cut: {raw: 64KiB, age: 1s}

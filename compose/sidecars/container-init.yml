@@ -1,12 +1,12 @@
-# Copies container-init into a volume and ends, so that any image can start its program with it.
-# images/container-init/README.md has the lines to copy, and docs/compose.md says more.
+# Copies container-init into a volume and exits, so that any image can use it as its entrypoint.
+# images/container-init/README.md shows how to use this fragment; docs/compose.md has the details.
 services:
   container-init:
     image: ${CONTAINER_INIT_IMAGE:-container-init:0.1.0}
     command: ["install", "/opt/container-init"]
     network_mode: none
     restart: on-failure:3
-    # The exit code says whether the copy was made.
+    # The exit code reports whether the copy succeeded.
     healthcheck: {disable: true}
     mem_limit: 64m
     cpus: 0.5

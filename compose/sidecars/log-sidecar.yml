@@ -1,5 +1,5 @@
 # log-sidecar in the network of the service `pod`. Mount the directory with log-sidecar.yml at /etc/log-sidecar.
-# images/log-sidecar/README.md has the lines to copy, and docs/compose.md says more.
+# images/log-sidecar/README.md shows how to use this fragment; docs/compose.md has the details.
 services:
   log-sidecar:
     image: ${LOG_SIDECAR_IMAGE:-log-sidecar:0.1.0}
@@ -9,7 +9,7 @@ services:
       LOG_SIDECAR_WATCH_INTERVAL: 2s
       LOG_SIDECAR_CONFIG: /etc/log-sidecar/log-sidecar.yml
       LOG_SIDECAR_STATE_DIR: /var/lib/log-sidecar/journal
-    # The journal. Without a named volume here, the sidecar asks the store what is saved after `docker compose down`.
+    # The journal. Without a named volume, it is rebuilt from the store after `docker compose down`.
     volumes: ["/var/lib/log-sidecar"]
     # Log files often belong to the groups root and adm.
     group_add: ["0", "4"]
@@ -17,7 +17,7 @@ services:
     # weight too, and times out with a much lower one.
     cpu_shares: 256
     restart: unless-stopped
-    # Longer than the 25 seconds that the process itself may take to stop.
+    # Longer than log-sidecar's own grace period (--grace).
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/log-sidecar", "healthcheck"]

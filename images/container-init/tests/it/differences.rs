@@ -17,18 +17,18 @@ macro_rules! differences {
 differences! {
     NOT_STARTED = "The program cannot be started";
     NO_PATH = "`PATH` is not set";
-    INIT_KILLED = "The init process is killed with SIGKILL, and is not process 1";
+    INIT_KILLED = "The init process gets SIGKILL and is not PID 1";
     FAULT_SIGNALS = "Another process sends SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGSYS, SIGTTIN or SIGTTOU";
     BLOCKED_SIGNALS = "The program's blocked signals";
-    IGNORED_SIGNALS = "SIGPIPE or SIGCHLD is ignored when the init process starts";
-    CLOSED_STREAM = "Standard input, output or error is closed when the init process starts";
-    SOCKET_ACTIVATION = "`LISTEN_PID` names the init process, as with systemd's socket activation";
+    IGNORED_SIGNALS = "SIGPIPE or SIGCHLD is ignored at startup";
+    CLOSED_STREAM = "stdin, stdout or stderr is closed at startup";
+    SOCKET_ACTIVATION = "Socket activation (`LISTEN_PID`)";
     LATE_FLAGS = "`tini ls -l`";
     SIGNAL_NAMES = "A signal in `tini -p` or `dumb-init -r`";
     TINI_VERBOSE = "`tini -v`";
-    TINI_WARNING = "tini is not process 1, and has no `-s`";
+    TINI_WARNING = "tini is not PID 1 and has no `-s`";
     DUMB_INIT_TERMINAL = "dumb-init is the first process on a terminal";
-    DUMB_INIT_ORPHANS = "dumb-init is not process 1";
+    DUMB_INIT_ORPHANS = "dumb-init is not PID 1";
 }
 
 #[test]
