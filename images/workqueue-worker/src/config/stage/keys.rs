@@ -29,7 +29,7 @@ pub(crate) struct StageKeys {
     #[serde(default)]
     pub(super) needs: Texts,
     /// `exec` starts the command for each item. `persistent` and `http` are for
-    /// [programs that keep running](#programs-that-keep-running).
+    /// [programs that keep running](#persistent-and-http-modes).
     #[serde(default)]
     pub(super) mode: ModeName,
     /// If a worker is not heard of for this time, another one gets its item.
@@ -48,7 +48,7 @@ pub(crate) struct StageKeys {
     /// container.
     pub(super) cpu: Option<Processors>,
     /// Memory that an item needs, such as `2GiB`. A worker starts only as many items as fit its machine or container.
-    /// Further items wait [when memory is full](#when-memory-is-full).
+    /// Further items wait [when memory is full](#out-of-memory-oom).
     pub(super) memory: Option<Bytes<0, { 1 << 50 }>>,
 }
 
@@ -78,7 +78,7 @@ pub(super) enum ModeName {
 pub(crate) struct RetryKeys {
     /// Failed attempts after which an item is given up.
     pub(super) max: Number<1, 1_000_000>,
-    /// Attempts in which the worker crashed or [ran out of memory](#when-memory-is-full), after which an item is given
+    /// Attempts in which the worker crashed or [ran out of memory](#out-of-memory-oom), after which an item is given
     /// up.
     pub(super) crashes: Number<1, 1_000_000>,
     /// Pause after the first failure. The pause doubles with each failure.
@@ -127,7 +127,7 @@ pub(crate) struct RunKeys {
     /// Additional variables for the command.
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
-    /// Other meanings of [exit codes](#exit-codes), such as `{3: ok, 10-19: dead}`.
+    /// Other meanings of [exit codes](#exit-codes-and-retries), such as `{3: ok, 10-19: dead}`.
     #[serde(default)]
     pub(super) exit_codes: Entries<ExitMeaning>,
 }
