@@ -28,7 +28,7 @@ struct Report {
 /// The script that boots a virtual machine and tests binaries in it.
 const VIRTUAL_MACHINE: &str = "tests/vm/run.sh";
 
-const RUNS: [Run; 24] = [
+const RUNS: [Run; 25] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
@@ -155,7 +155,7 @@ const RUNS: [Run; 24] = [
         amount: THOROUGH,
         cargo: "test --release -p leader-elector --test it management::",
     },
-    // The document search needs all images. It counts for container-init, which holds its pods.
+    // The document search and the overload tests need all images. They count for container-init, which holds their pods.
     Run {
         image: "container-init",
         repetitions: 1,
@@ -173,6 +173,12 @@ const RUNS: [Run; 24] = [
         repetitions: 1,
         amount: CHAOS,
         cargo: "test -p e2e --test it document_search::soak -- --nocapture",
+    },
+    Run {
+        image: "container-init",
+        repetitions: 1,
+        amount: THOROUGH,
+        cargo: "test -p e2e --test it overload:: -- --nocapture --test-threads 1",
     },
 ];
 /// Number of seeds for a simulation, beginning with `TEST_SEED`.

@@ -17,6 +17,7 @@ mod lost_network;
 mod management;
 mod metrics;
 mod monitoring;
+mod overload;
 mod redis_cluster;
 #[cfg(feature = "release")]
 mod release;

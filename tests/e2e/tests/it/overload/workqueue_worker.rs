@@ -1,0 +1,81 @@
+//! workqueue-worker with a long queue and many jobs.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use e2e::wait;
+use serde_json::{Value, json};
+use testing::http;
+
+use super::DONE_WITHIN;
+use super::project::Project;
+
+const ITEMS: usize = 20_000;
+const ITEMS_PER_REQUEST: usize = 1_000;
+
+/// The worker has the memory limit of the workers in `compose/workqueue.yml`.
+const COMPOSE: &str = r#"
+services:
+  pod:
+    extends: {file: recipes/sidecars/pod.yml, service: pod}
+    ports: ["127.0.0.1::8650"]
+  workqueue-worker:
+    extends: {file: recipes/sidecars/workqueue-worker.yml, service: workqueue-worker}
+    command: [serve, --listen, "0.0.0.0:8650", --token-file, /etc/workqueue-worker/tokens]
+    volumes: [".:/etc/workqueue-worker:ro"]
+  install:
+    extends: {file: recipes/sidecars/workqueue-install.yml, service: workqueue-install}
+    volumes: ["tools:/tools"]
+  worker:
+    image: ${PYTHON_IMAGE:-python:3.12-slim}
+    command: [/tools/workqueue-worker, work, --url, "http://pod:8650", --token-file, /test/tokens, --jobs, "20"]
+    volumes: ["tools:/tools:ro", ".:/test:ro"]
+    tmpfs: [/workqueue]
+    mem_limit: 128m
+    depends_on: {install: {condition: service_completed_successfully}}
+volumes: {tools: {}}
+"#;
+const PIPELINE: &str = "stages: {copy: {mode: persistent, stdin: in, stdout: out, run: [cat]}}";
+const TOKEN: &str = "a-token-that-only-this-test-uses";
+
+/// The usual input is 2,000 small items and two jobs. Here 20,000 items are queued before 20 jobs begin.
+#[test]
+fn finishes_ten_times_the_items() -> Result<()> {
+    let tokens = format!("admin {TOKEN}\n");
+    let project = Project::new(COMPOSE, &[("pipeline.yml", PIPELINE), ("tokens", &tokens)])?;
+    project.run(&["workqueue-worker", "worker"], || {
+        let queue = project.compose.address("pod", 8650)?;
+        project.compose.control("stop", "worker")?;
+
+        let item = |id: usize| json!({"id": id.to_string(), "files": [{"name": "a.txt", "text": "some payload"}]});
+        let items: Vec<Value> = (0..ITEMS).map(item).collect();
+        for batch in items.chunks(ITEMS_PER_REQUEST) {
+            call(queue, "POST", "/v1/items", &json!({"items": batch}).to_string())?;
+        }
+        ensure!(item_counts(queue)?["ready"] == ITEMS);
+
+        project.compose.control("start", "worker")?;
+        wait::until("all items to be done", DONE_WITHIN, || {
+            let counts = item_counts(queue)?;
+            ensure!(counts["dead"] == 0, "items have failed: {counts}");
+            Ok((counts["done"] == ITEMS).then_some(()))
+        })
+    })
+}
+
+/// The number of items in each state.
+fn item_counts(queue: SocketAddr) -> Result<Value> {
+    let mut status = call(queue, "GET", "/v1/status", "")?;
+    Ok(status["stages"][0]["items"].take())
+}
+
+fn call(queue: SocketAddr, method: &str, path: &str, body: &str) -> Result<Value> {
+    let bearer = format!("Bearer {TOKEN}");
+    let headers = [
+        ("Authorization", bearer.as_str()),
+        ("Content-Type", "application/json"),
+    ];
+    let answer = http::call(queue, method, path, &headers, body)?;
+    ensure!(answer.status == 200, "{method} {path}: {}", answer.text());
+    Ok(answer.json())
+}
