@@ -1,18 +1,18 @@
 //! Sets up TLS for all clients and servers, with `rustls` and `ring`.
 //!
 //! [`Setup`] makes the configuration of a client or a server, and [`Verifier`] decides which servers a client trusts.
+//! [`read_identity`], [`read_ca`] and [`ClientFiles`] load PEM files.
 //! [`in_words`] and its neighbours explain failed handshakes. The crate `keystore` reads the key stores of Java.
 
 #![forbid(unsafe_code)]
 
 mod errors;
+mod files;
 mod verifier;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -22,6 +22,7 @@ use rustls::{
 };
 
 pub use errors::{distrusts, in_words, speaks_no_tls};
+pub use files::{ClientFiles, FileError, Role, read_ca, read_identity, system_certificates};
 pub use verifier::{NameCheck, Verifier};
 
 /// The certificate with which one side of a connection proves who it is.
@@ -120,22 +121,6 @@ impl Setup {
 pub fn install_provider() {
     // This fails only if the process has a provider already, which can be used too.
     let _ = ring::default_provider().install_default();
-}
-
-/// Reads all certificates of a PEM file.
-///
-/// # Errors
-/// The file cannot be read, or a section of it is damaged.
-pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
-    CertificateDer::pem_file_iter(path)?.collect()
-}
-
-/// Reads the first private key of a PEM file.
-///
-/// # Errors
-/// The file cannot be read, or has no private key.
-pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, pem::Error> {
-    PrivateKeyDer::from_pem_file(path)
 }
 
 /// Makes authorities of certificates. Certificates that `rustls` cannot read are left out.

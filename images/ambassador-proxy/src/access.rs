@@ -9,7 +9,7 @@ mod login;
 
 use routing::config::PoolConfig;
 
-pub(crate) use connector::{Connector, TlsFile, check_files, server_name};
+pub(crate) use connector::{Connector, check_files, server_name};
 pub(crate) use error::ServerError;
 pub(crate) use login::{Login, LoginAttempt};
 

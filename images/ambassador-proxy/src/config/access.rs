@@ -9,7 +9,7 @@ use routing::config::TlsConfig;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::access::{TlsFile, check_files, server_name};
+use crate::access::{check_files, server_name};
 
 /// The certificates for connections to the servers. Relative paths begin at the folder of the configuration file.
 #[derive(Deserialize, JsonSchema)]
@@ -44,15 +44,15 @@ pub(super) fn tls(value: &Field<'_>) -> Result<Option<TlsConfig>, ConfigError> {
     {
         reload_on_change(path);
     }
-    check_files(&settings).map_err(|(file, reason)| {
-        let key = match file {
-            TlsFile::Ca => "ca",
-            TlsFile::Cert => "cert",
-            TlsFile::Key => "key",
+    check_files(&settings).map_err(|error| {
+        let key = match error.role {
+            tls::Role::Ca => "ca",
+            tls::Role::Cert => "cert",
+            tls::Role::Key => "key",
         };
         match value.member(key) {
-            Some(member) => member.error(reason),
-            None => value.error(reason),
+            Some(member) => member.error(error.message),
+            None => value.error(error.message),
         }
     })?;
     Ok(Some(settings))

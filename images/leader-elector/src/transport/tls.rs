@@ -5,12 +5,10 @@
 //! by address have no name to check. There it is enough that the authority has signed the
 //! certificate.
 
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
-use rustls::pki_types::CertificateDer;
+use anyhow::Context;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tls::{Identity, NameCheck, Setup, Verifier};
 use tokio::time::Instant;
@@ -75,12 +73,9 @@ impl Certificates {
 
 impl Configs {
     fn read(files: &TlsFiles) -> anyhow::Result<Self> {
-        let chain = certificates(&files.cert)?;
-        let key = tls::read_key(&files.key).with_context(|| {
-            format!("reading the private key in {} failed", files.key.display())
-        })?;
+        let Identity { chain, key } = tls::read_identity(&files.cert, &files.key)?;
         let mut roots = RootCertStore::empty();
-        for authority in certificates(&files.ca)? {
+        for authority in tls::read_ca(&files.ca)? {
             roots.add(authority).with_context(|| {
                 format!(
                     "a certificate in {} cannot be used as a CA",
@@ -94,34 +89,12 @@ impl Configs {
             chain: chain.clone(),
             key: key.clone_key(),
         };
-        let unusable = || {
-            format!(
-                "the certificate in {} cannot be used with the private key in {}",
-                files.cert.display(),
-                files.key.display()
-            )
-        };
-        let server = setup
-            .mutual_server(identity(), roots.clone())
-            .with_context(unusable)?;
+        let server = setup.mutual_server(identity(), roots.clone())?;
         let verifier = Verifier::new(roots, NameCheck::UnlessAddress);
-        let client = setup
-            .client(verifier, Some(identity()))
-            .with_context(unusable)?;
+        let client = setup.client(verifier, Some(identity()))?;
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),
         })
     }
-}
-
-fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let context = || format!("reading the certificates in {} failed", path.display());
-    let certificates = tls::read_certificates(path).with_context(context)?;
-    ensure!(
-        !certificates.is_empty(),
-        "the file {} has no certificate in PEM format",
-        path.display()
-    );
-    Ok(certificates)
 }

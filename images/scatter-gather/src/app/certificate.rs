@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 use management::{ConfigError, Loaded, Location, lock};
-use tls::{Identity, Setup};
+use tls::{Role, Setup};
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::pki_types::pem;
 
 use crate::config::Args;
 
@@ -62,27 +61,9 @@ fn read(chain: &PemFile, key: &PemFile) -> Result<Arc<ServerConfig>> {
     management::reload_on_change(&chain.path);
     management::reload_on_change(&key.path);
 
-    let unreadable = |file: &PemFile, what: &str, error: pem::Error| {
-        let path = file.path.display();
-        let message = format!("reading the {what} from {path} failed: {error}");
-        ConfigError::message(file.location.clone(), message)
-    };
-    let certificates = tls::read_certificates(&chain.path)
-        .map_err(|error| unreadable(chain, "certificate", error))?;
-    let private_key =
-        tls::read_key(&key.path).map_err(|error| unreadable(key, "private key", error))?;
-
-    let config = Setup::default().server(Identity {
-        chain: certificates,
-        key: private_key,
-    });
-    let config = config.map_err(|error| {
-        let message = format!(
-            "the certificate in {} cannot be used with the private key in {}: {error}",
-            chain.path.display(),
-            key.path.display()
-        );
-        ConfigError::message(chain.location.clone(), message)
+    let identity = tls::read_identity(&chain.path, &key.path).map_err(|error| {
+        let file = if error.role == Role::Key { key } else { chain };
+        ConfigError::message(file.location.clone(), error.message)
     })?;
-    Ok(Arc::new(config))
+    Ok(Arc::new(Setup::default().server(identity)?))
 }

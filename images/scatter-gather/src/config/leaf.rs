@@ -283,9 +283,5 @@ fn targets_by_shard(
 /// The certificates in a PEM file.
 fn certificates(path: &Path) -> Result<Arc<[CertificateDer<'static>]>, String> {
     management::reload_on_change(path);
-    let certificates = tls::read_certificates(path).map(Arc::from);
-    certificates.map_err(|error| {
-        let file = path.display();
-        format!("reading the CA certificates in {file} failed: {error}")
-    })
+    Ok(tls::read_ca(path).map_err(|error| error.message)?.into())
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use tls::{NameCheck, Setup, Verifier};
-use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::client::Tls;
 use crate::config::{Leaf, Protocol};
@@ -16,32 +15,22 @@ pub(super) fn client_config(leaf: &Leaf) -> anyhow::Result<Option<Tls>> {
     if !leaf.is_tls() {
         return Ok(None);
     }
-    let certificates = match &leaf.ca {
-        Some(certificates) => certificates.to_vec(),
-        None => match system_certificates() {
-            Ok(certificates) => certificates,
-            // Other leaves of the route may not need TLS. So the route is served, and only calls over TLS fail.
-            Err(error) => return Ok(Some(Err(error))),
-        },
-    };
-    let verifier = Verifier::new(tls::authorities(&certificates), NameCheck::Always);
+    let certificates = leaf
+        .ca
+        .as_deref()
+        .unwrap_or_else(|| tls::system_certificates());
+    // `http_client` looks for the same CA bundle, and its error explains how to install one. Other leaves of the route
+    // may not need TLS, so the route is served, and only requests over TLS fail.
+    if certificates.is_empty()
+        && let Err(error) = http_client::build(http_client::builder(&["https:"]))
+    {
+        return Ok(Some(Err(error)));
+    }
+    let verifier = Verifier::new(tls::authorities(certificates), NameCheck::Always);
     let mut config = Setup::default().client(verifier, None)?;
     if leaf.protocol == Protocol::H2c {
         // Over TLS, a server uses HTTP/2 only if the client offers it here (RFC 9113, 3.2).
         config.alpn_protocols = vec![b"h2".to_vec()];
     }
     Ok(Some(Ok(Arc::new(config))))
-}
-
-/// The CA certificates that are installed on this system.
-///
-/// # Errors
-/// No certificates are installed. The error says how to install them.
-fn system_certificates() -> Result<Vec<CertificateDer<'static>>, http_client::Error> {
-    let certificates = rustls_native_certs::load_native_certs().certs;
-    if certificates.is_empty() {
-        // `http_client` looks for the same certificates, and its error explains how to install them.
-        http_client::build(http_client::builder(&["https:"]))?;
-    }
-    Ok(certificates)
 }

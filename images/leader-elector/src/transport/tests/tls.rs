@@ -107,7 +107,7 @@ async fn missing_files_are_an_error() {
     let bound = Transport::bind(listen, PeerAuth::Tls(files), hello(1, "a", None), inbox).await;
     let error = format!("{:#}", bound.err().unwrap());
     assert!(
-        error.starts_with("reading the private key in /nowhere failed: "),
+        error.starts_with("cannot read /nowhere: "),
         "{error}"
     );
 }

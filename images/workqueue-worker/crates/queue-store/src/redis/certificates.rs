@@ -2,21 +2,17 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::Resumption;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
-use settings::{ConfigError, Location, read_text};
-use tls::{Identity, NameCheck, Setup, Verifier};
+use settings::{ConfigError, Location};
+use tls::{ClientFiles, FileError, Role};
 
 use super::connection::Connection;
 
 const LOG_TARGET: &str = "workqueue_worker::store::redis::certificates";
-/// Largest file with certificates or a key, in bytes.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// The flags for TLS.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,22 +29,31 @@ pub struct TlsSettings {
 
 /// Opens TLS connections.
 pub(super) struct Connector {
-    settings: TlsSettings,
+    files: ClientFiles,
+    server_name: Option<ServerName<'static>>,
     /// Stays in use while the files cannot be used, as when the certificate is new and the key is not.
     last_valid: Arc<ClientConfig>,
     /// Why the files could not be used for the last connection.
     file_error: Option<String>,
 }
 
-// === impl Connector ===
-
 impl Connector {
     /// # Errors
     /// A file cannot be used.
     pub(super) fn new(settings: &TlsSettings) -> Result<Self, ConfigError> {
+        if settings.cert_file.is_none() && settings.key_file.is_some() {
+            return Err(flag_error(FileError {
+                role: Role::Key,
+                message: "a key needs its certificate; add --redis-cert-file".to_owned(),
+            }));
+        }
+        let key_file = settings.key_file.as_ref().or(settings.cert_file.as_ref());
+        let identity = settings.cert_file.clone().zip(key_file.cloned());
+        let files = ClientFiles::new(settings.ca_file.clone(), identity);
         Ok(Self {
-            last_valid: settings.client_config()?,
-            settings: settings.clone(),
+            last_valid: files.current().map_err(flag_error)?,
+            files,
+            server_name: settings.server_name.clone(),
             file_error: None,
         })
     }
@@ -62,7 +67,7 @@ impl Connector {
     ) -> io::Result<Connection> {
         self.read_files();
         let connect = |name| Connection::tls(address, Arc::clone(&self.last_valid), name);
-        if let Some(name) = &self.settings.server_name {
+        if let Some(name) = &self.server_name {
             return connect(name.clone());
         }
 
@@ -78,7 +83,7 @@ impl Connector {
     }
 
     fn read_files(&mut self) {
-        match self.settings.client_config() {
+        match self.files.current().map_err(flag_error) {
             Ok(config) => {
                 self.last_valid = config;
                 self.file_error = None;
@@ -129,72 +134,11 @@ pub(super) fn explain(error: String) -> String {
     tls::in_words(error) + remedy
 }
 
-// === impl TlsSettings ===
-
-impl TlsSettings {
-    fn client_config(&self) -> Result<Arc<ClientConfig>, ConfigError> {
-        let trusted = match &self.ca_file {
-            Some(path) => read_certificates("redis-ca-file", path)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        let verifier = Verifier::new(tls::authorities(&trusted), NameCheck::Always);
-        let verifier = verifier.with_self_signed(trusted);
-
-        let config = Setup::default().client(verifier, self.identity()?);
-        let mut config = config.map_err(|error| {
-            let reason = match error {
-                rustls::Error::InconsistentKeys(_) => {
-                    "it belongs to another certificate".to_owned()
-                }
-                error => tls::in_words(error.to_string()),
-            };
-            let message = format!("the key cannot be used with --redis-cert-file: {reason}");
-            flag_error("redis-key-file", message)
-        })?;
-        // Servers that ask for client certificates may refuse a resumed session.
-        config.resumption = Resumption::disabled();
-        Ok(Arc::new(config))
-    }
-
-    fn identity(&self) -> Result<Option<Identity>, ConfigError> {
-        let Some(cert_file) = &self.cert_file else {
-            if self.key_file.is_some() {
-                let message = "a key needs its certificate; add --redis-cert-file".to_owned();
-                return Err(flag_error("redis-key-file", message));
-            }
-            return Ok(None);
-        };
-        let chain = read_certificates("redis-cert-file", cert_file)?;
-
-        let key_file = self.key_file.as_ref().unwrap_or(cert_file);
-        let text = read_file("redis-key-file", key_file)?;
-        let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-            let path = key_file.display();
-            let message =
-                format!("{path} has no private key in the format PEM without a passphrase");
-            flag_error("redis-key-file", message)
-        })?;
-        Ok(Some(Identity { chain, key }))
-    }
-}
-
-fn read_certificates(flag: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
-    let text = read_file(flag, path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    let path = path.display();
-    let message = match found {
-        Ok(certificates) if !certificates.is_empty() => return Ok(certificates),
-        Ok(_) => format!("{path} has no certificate in the format PEM"),
-        Err(_) => format!("a certificate in {path} is damaged or incomplete"),
+fn flag_error(FileError { role, message }: FileError) -> ConfigError {
+    let flag = match role {
+        Role::Ca => "redis-ca-file",
+        Role::Cert => "redis-cert-file",
+        Role::Key => "redis-key-file",
     };
-    Err(flag_error(flag, message))
-}
-
-fn read_file(flag: &str, path: &Path) -> Result<String, ConfigError> {
-    read_text(path, FILE_BYTES_MAX)
-        .map_err(|error| flag_error(flag, format!("cannot read {}: {error}", path.display())))
-}
-
-fn flag_error(flag: &str, message: String) -> ConfigError {
     ConfigError::message(Location::Flag(flag.to_owned()), message)
 }
