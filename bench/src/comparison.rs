@@ -1,9 +1,8 @@
 //! Says what was measured, and how the image did beside a peer.
 
 use crate::figures::Rounds;
-use crate::table::number;
 
-/// Medians that are closer than this factor count as equal.
+/// Figures that are closer than this factor count as a tie.
 const CLEAR_FACTOR_MIN: f64 = 1.03;
 
 /// A kind of work and the figure that is measured for it.
@@ -78,9 +77,14 @@ impl Case {
 // === impl Comparison ===
 
 impl Comparison {
-    /// The image's median divided by the peer's.
+    /// The image's figure divided by the peer's, for each round.
+    fn ratios(&self) -> Rounds {
+        self.ours.divided_by(&self.theirs)
+    }
+
+    /// The median of the ratios of all rounds.
     pub(crate) fn ratio(&self) -> f64 {
-        self.ours.median() / self.theirs.median()
+        self.ratios().median()
     }
 
     /// How many times better the image is than the peer; below 1 if it is worse.
@@ -106,18 +110,17 @@ impl Comparison {
         self.ours.median() > 0.0 && self.theirs.median() > 0.0
     }
 
-    /// Whether the medians differ, and the ranges of the two programs do not overlap.
+    /// Whether the same program was ahead in all usual rounds, and the difference is not tiny.
     fn is_clear(&self) -> bool {
-        let (our_lowest, our_highest) = self.ours.range();
-        let (their_lowest, their_highest) = self.theirs.range();
-        let are_apart = our_highest < their_lowest || their_highest < our_lowest;
-        are_apart && self.ratio().max(1.0 / self.ratio()) >= CLEAR_FACTOR_MIN
+        let (lowest, highest) = self.ratios().range();
+        let has_one_winner = highest < 1.0 || lowest > 1.0;
+        has_one_winner && self.ratio().max(1.0 / self.ratio()) >= CLEAR_FACTOR_MIN
     }
 
     /// Cells of a table: the case, the image's figure, the peer with its figure, and the ratio.
     pub(crate) fn cells(&self) -> [String; 4] {
         let verdict = if !self.is_clear() {
-            "no clear difference"
+            "tie"
         } else if self.advantage() > 1.0 {
             "better"
         } else {
@@ -125,9 +128,9 @@ impl Comparison {
         };
         [
             self.case.label.clone(),
-            self.ours.summary(self.case.unit),
-            format!("{}: {}", self.peer, self.theirs.summary(self.case.unit)),
-            format!("{}, {verdict}", number(self.ratio())),
+            self.ours.median_with(self.case.unit),
+            format!("{}: {}", self.peer, self.theirs.median_with(self.case.unit)),
+            format!("{}, {verdict}", self.ratios().summary("")),
         ]
     }
 }

@@ -1,4 +1,4 @@
-//! Collects the figures of several rounds, and computes their medians and spreads.
+//! Collects the figures of several rounds, and computes their medians and ranges.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct Figures {
     values: BTreeMap<&'static str, Vec<f64>>,
 }
 
-/// The values of one figure from all rounds, in ascending order.
+/// The values of one figure from all rounds, in the order of the rounds.
 #[derive(Clone, Debug)]
 pub(crate) struct Rounds(Vec<f64>);
 
@@ -66,46 +66,62 @@ impl Figures {
 // === impl Rounds ===
 
 impl Rounds {
-    pub(crate) fn new(mut values: Vec<f64>) -> Self {
-        values.sort_by(f64::total_cmp);
+    pub(crate) fn new(values: Vec<f64>) -> Self {
         Self(values)
+    }
+
+    /// The ratio of each round to the same round of another program. Both were measured within
+    /// seconds, so a change of the machine's speed cancels out.
+    pub(crate) fn divided_by(&self, other: &Self) -> Self {
+        let pairs = self.0.iter().zip(&other.0);
+        let ratios = pairs.map(|(ours, theirs)| ours / theirs);
+        Self(ratios.filter(|ratio| ratio.is_finite()).collect())
+    }
+
+    fn sorted(&self) -> Vec<f64> {
+        let mut values = self.0.clone();
+        values.sort_by(f64::total_cmp);
+        values
     }
 
     /// The median; 0 if there are no values.
     pub(crate) fn median(&self) -> f64 {
-        let middle = self.0.len() / 2;
-        if self.0.is_empty() {
+        let values = self.sorted();
+        let middle = values.len() / 2;
+        if values.is_empty() {
             0.0
-        } else if self.0.len() % 2 == 1 {
-            self.0[middle]
+        } else if values.len() % 2 == 1 {
+            values[middle]
         } else {
-            f64::midpoint(self.0[middle - 1], self.0[middle])
+            f64::midpoint(values[middle - 1], values[middle])
         }
     }
 
     /// The lowest and the highest value, without the tenth at each end. Among hundreds of rounds
     /// there is always one that the machine has disturbed.
     pub(crate) fn range(&self) -> (f64, f64) {
-        let outliers = self.0.len() / 10;
-        let usual = &self.0[outliers..self.0.len() - outliers];
+        let values = self.sorted();
+        let outliers = values.len() / 10;
+        let usual = &values[outliers..values.len() - outliers];
         let lowest = usual.first().copied().unwrap_or(0.0);
         let highest = usual.last().copied().unwrap_or(0.0);
         (lowest, highest)
     }
 
-    /// The width of the range, as a share of the median.
-    pub(crate) fn spread(&self) -> f64 {
-        let (lowest, highest) = self.range();
-        (highest - lowest) / self.median()
+    /// Formats the median with its unit, which may be empty.
+    pub(crate) fn median_with(&self, unit: &str) -> String {
+        let text = format!("{} {unit}", number(self.median()));
+        text.trim_end().to_owned()
     }
 
-    /// Formats the median with its unit, and the spread in parentheses if there are several rounds.
+    /// Formats the median with its unit, and the range in parentheses if the rounds differ.
     pub(crate) fn summary(&self, unit: &str) -> String {
-        let median = format!("{} {unit}", number(self.median()));
-        if self.0.len() < 2 || self.median() == 0.0 {
+        let median = self.median_with(unit);
+        let (lowest, highest) = self.range();
+        if number(lowest) == number(highest) {
             return median;
         }
-        format!("{median} ({:.0} %)", self.spread() * 100.0)
+        format!("{median} ({}–{})", number(lowest), number(highest))
     }
 }
 
@@ -114,14 +130,21 @@ mod tests {
     use super::Rounds;
 
     #[test]
-    fn summary_has_median_and_spread() {
+    fn summary_has_median_and_range() {
         for (values, summary) in [
-            (vec![9.0, 1.0, 5.0], "5.00 ms (160 %)"),
-            (vec![10.0, 30.0], "20.0 ms (100 %)"),
+            (vec![9.0, 1.0, 5.0], "5.00 ms (1.00–9.00)"),
+            (vec![10.0, 30.0], "20.0 ms (10.0–30.0)"),
             (vec![7.0], "7.00 ms"),
         ] {
             assert_eq!(Rounds::new(values).summary("ms"), summary);
         }
+    }
+
+    #[test]
+    fn pairing_cancels_a_change_of_the_machines_speed() {
+        let ours = Rounds::new(vec![4.0, 1.0, 2.0]);
+        let theirs = Rounds::new(vec![8.0, 2.0, 4.0]);
+        assert_eq!(ours.divided_by(&theirs).range(), (0.5, 0.5));
     }
 
     #[test]

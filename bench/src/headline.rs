@@ -12,30 +12,28 @@ pub(crate) struct Headline<'a> {
 }
 
 /// Returns the first comparison with the label `ordinary`, and then those with the highest and the
-/// lowest advantage. A difference within the noise counts as a tie. A comparison with two roles is
-/// returned once.
+/// lowest advantage. A tie is never the best case beside a clear win, but may be the worst one. A
+/// comparison with two roles is returned once.
 pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<Headline<'a>>> {
     let first = all
         .iter()
         .find(|comparison| comparison.case.label == ordinary)
         .with_context(|| format!("the ordinary case \"{ordinary}\" was not measured"))?;
 
-    let mut ranked: Vec<&Comparison> = all
-        .iter()
-        .filter(|comparison| comparison.has_ratio())
-        .collect();
-    ranked.sort_by(|a, b| {
-        let order_of_ties = a.advantage().total_cmp(&b.advantage());
+    let ranked = || all.iter().filter(|comparison| comparison.has_ratio());
+    let by_advantage = |a: &&Comparison, b: &&Comparison| a.advantage().total_cmp(&b.advantage());
+    let worst = ranked().min_by(by_advantage);
+    let best = ranked().max_by(|a, b| {
         let order = a.clear_advantage().total_cmp(&b.clear_advantage());
-        order.then(order_of_ties)
+        order.then(by_advantage(a, b))
     });
 
     let mut headlines = vec![Headline {
         role: "ordinary".to_owned(),
         comparison: first,
     }];
-    for (role, chosen) in [("best", ranked.last()), ("worst", ranked.first())] {
-        let Some(&comparison) = chosen else {
+    for (role, chosen) in [("best", best), ("worst", worst)] {
+        let Some(comparison) = chosen else {
             continue;
         };
         let same = headlines
@@ -93,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clear_difference_outranks_noise() {
+    fn the_best_case_is_a_clear_win_and_the_worst_may_be_a_tie() {
         let all = [
             cost("get", &[9.0], &[10.0]),
             cost("pipelined", &[1.0], &[2.0]),
@@ -103,26 +101,8 @@ mod tests {
             cost("negative", &[-0.6], &[-0.1]),
             cost("zero", &[0.0], &[1.0]),
         ];
-        let expected = ["ordinary: get", "best: pipelined", "worst: memory"];
+        let expected = ["ordinary: get", "best: pipelined", "worst: unlucky"];
         assert_eq!(chosen(&all), expected);
-    }
-
-    #[test]
-    fn a_tie_is_worse_than_any_win() {
-        let all = [
-            cost("get", &[9.0], &[10.0]),
-            cost("start", &[2.0, 8.0, 9.0], &[1.0, 7.0, 9.0]),
-        ];
-        assert_eq!(chosen(&all), ["ordinary and best: get", "worst: start"]);
-    }
-
-    #[test]
-    fn clear_loss_is_shown_in_spite_of_a_wide_spread() {
-        let all = [
-            cost("get", &[9.0], &[10.0]),
-            cost("start", &[20.0, 30.0, 90.0], &[1.0, 5.0, 9.0]),
-        ];
-        assert_eq!(chosen(&all), ["ordinary and best: get", "worst: start"]);
     }
 
     #[test]

@@ -132,6 +132,7 @@ fn main() -> Result<()> {
         let mut result = image.measure(&options, &layout, &mut report);
         // After an error, the report has the results up to there.
         println!("\n## {}\n{}", image.name, report.markdown(image.name));
+        println!("### Goals\n\n{}", report.goals());
         println!("{} took {} s\n", image.name, start.elapsed().as_secs());
 
         if let Some(documents) = &documents {

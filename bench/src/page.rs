@@ -13,20 +13,19 @@ use crate::{IMAGES, Image};
 const SHORT_INTRODUCTION: &str = "\
 # Benchmarks
 
-Each image and a peer do the same work on the same machine, in turn.
-Each table begins with the ordinary case. The best and the worst case follow, out of [all comparisons](../bench/results.md); a difference within the noise counts as a tie.
+Each image and a peer do the same work on the same machine, in alternating rounds.
+Each table has the ordinary case, and the best and the worst ratio of [all comparisons](../bench/results.md).
 
-Figures are medians of several rounds. The spread in parentheses is the range of the rounds in per cent of the median, without the highest and the lowest tenth of them.
-The ratio is the image's figure divided by the peer's. One MB is 1,000,000 bytes.
+Figures are medians. The ratio divides the image's figure by the peer's in each round, so that changes of the machine's speed cancel out.
+Its range over the rounds is in parentheses, without the highest and the lowest tenth. A range that includes 1, or a difference below 3 %, is a tie. One MB is 1,000,000 bytes.
 
 **These replaced tools were not measured:** statsd_exporter, jmx_exporter, Fluent Bit, the Kubernetes leader-elector, dumb-init and catatonit.
 ";
 
 const FULL_INTRODUCTION: &str = "\
-# All results of the benchmarks
+# All benchmark results
 
-This page has every measured figure, and the goals that the project has set itself.
-The [short page](../docs/benchmarks.md) explains medians, spreads and ratios.
+[Benchmarks](../docs/benchmarks.md) explains the medians, ratios and ranges.
 ";
 
 /// The short page before any image is measured.
@@ -138,11 +137,11 @@ mod tests {
         let expected = "
 ![Bar chart of the table for container-init](pictures/bench-container-init.svg)
 
-| case     | figure | container-init | peer             | ratio                     |
-| -------- | ------ | -------------- | ---------------- | ------------------------- |
-| ordinary | Start  | 4.00 ms        | tini: 3.20 ms    | 1.25, worse               |
-| best     | Output | 1,010 MB/s     | tini: 1,000 MB/s | 1.01, no clear difference |
-| worst    | Memory | 6.00 MB        | tini: 1.50 MB    | 4.00, worse               |
+| case     | figure | container-init | peer             | ratio       |
+| -------- | ------ | -------------- | ---------------- | ----------- |
+| ordinary | Start  | 4.00 ms        | tini: 3.20 ms    | 1.25, worse |
+| best     | Output | 1,010 MB/s     | tini: 1,000 MB/s | 1.01, tie   |
+| worst    | Memory | 6.00 MB        | tini: 1.50 MB    | 4.00, worse |
 
 Both start `echo`.
 

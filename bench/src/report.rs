@@ -91,6 +91,11 @@ impl Report {
             .row([figure, bound, number(measured), result.to_owned()]);
     }
 
+    /// Formats the project's own goals, which are printed and do not belong in the manual.
+    pub(crate) fn goals(&self) -> String {
+        self.goals.markdown()
+    }
+
     /// Formats all tables and the method, each below a third-level heading.
     pub(crate) fn markdown(&self, image: &str) -> String {
         let mut compared = Table::new(&["figure", image, "peer", "ratio"]);
@@ -109,7 +114,6 @@ impl Report {
         for (title, table) in &self.tables {
             tables.push((title, table));
         }
-        tables.push(("Goals", &self.goals));
 
         let mut text = String::new();
         for (title, table) in tables {
@@ -163,14 +167,15 @@ pub(crate) mod tests {
 | figure | init     |
 | ------ | -------- |
 | Output | 700 MB/s |
+";
+        assert_eq!(report.markdown("init"), expected);
 
-### Goals
-
+        let expected_goals = "\
 | figure               | goal         | measured | result      |
 | -------------------- | ------------ | -------- | ----------- |
 | Start, ratio to tini | at most 1.5  | 2.00     | **not met** |
 | Output, MB/s         | at least 200 | 700      | met         |
 ";
-        assert_eq!(report.markdown("init"), expected);
+        assert_eq!(report.goals(), expected_goals);
     }
 }

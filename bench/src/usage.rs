@@ -4,7 +4,8 @@ use std::fmt::Display;
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use processes::Stat;
 
 /// CPU time (user and system) of all threads that a process has at the moment. Read from
 /// `schedstat`, which counts nanoseconds; `stat` only counts hundredths of a second.
@@ -25,15 +26,8 @@ pub(crate) fn cpu(pid: impl Display + Copy) -> Result<Duration> {
 
 /// CPU time of all child processes that have ended, counted in ticks of 10 ms.
 pub(crate) fn cpu_of_ended() -> Result<Duration> {
-    let path = "/proc/self/stat";
-    let text = fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
-    // The program's name is in parentheses and may contain spaces. The times are fields 16 and 17.
-    let fields = text.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let mut ticks = fields.split_whitespace().skip(13).map(str::parse::<u64>);
-    match (ticks.next(), ticks.next()) {
-        (Some(Ok(user)), Some(Ok(system))) => Ok(Duration::from_millis((user + system) * 10)),
-        _ => bail!("{path} lacks the CPU time of child processes: {text}"),
-    }
+    let stat = Stat::read("/proc/self/stat").context("cannot read /proc/self/stat")?;
+    Ok(Duration::from_millis(stat.reaped_ticks * 10))
 }
 
 /// Resident memory (RSS) in bytes. Read from `smaps_rollup`, which counts the pages; the value in
