@@ -1,4 +1,4 @@
-# The first example: an application that sends statsd gets a page for Prometheus. `cargo xtask try` starts it.
+# The first example: an application that sends statsd gets a /metrics endpoint. `cargo xtask try` starts it.
 services:
   pod:
     extends: {file: ../sidecars/pod.yml, service: pod}

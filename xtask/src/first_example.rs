@@ -22,11 +22,11 @@ pub(crate) fn run() -> Result<()> {
     let orders = e2e::first_example::orders(&compose)?;
     compose.keep();
 
-    println!("\nThe application sends statsd, and its sidecar has a page for Prometheus:\n");
+    println!("\nThe application sends statsd, and its sidecar exposes it to Prometheus:\n");
     let page = compose.address("pod", 9102)?;
     println!("    $ curl -s http://{page}/metrics | grep ^orders");
     println!("    {orders}\n");
-    println!("To end the example: docker compose -f {FILE} down\n");
+    println!("To stop the example: docker compose -f {FILE} down\n");
     let tag = demo::tag(dist::DEV);
     println!("The example runs unoptimised images with the tag {tag}.");
     println!("To build the real images for your own application:\n");

@@ -137,7 +137,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     add_after_images("docs/README.md", "](../images/", &contents)?;
     docs::of_images(std::slice::from_ref(name))?;
     offered::add_to_lists(std::slice::from_ref(name))?;
-    println!("\nNext: CONTRIBUTING.md, \"A new image\"; cargo xtask ci --image {name}");
+    println!("\nNext: CONTRIBUTING.md, \"Adding an image\"; cargo xtask ci --image {name}");
     Ok(())
 }
 
