@@ -7,10 +7,14 @@
 mod client;
 mod load;
 mod replies;
+mod setting;
+mod tally;
 
-pub use client::{Client, Setting};
-pub use load::{Load, Tally};
+pub use client::Client;
+pub use load::Load;
 pub use replies::base;
+pub use setting::Setting;
+pub use tally::Tally;
 
 /// Builds a Redis request, which is an array of bulk strings.
 pub fn request<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {

@@ -1,6 +1,5 @@
 //! Runs many clients on real connections.
 
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -8,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::{Client, Setting};
+use super::{Client, Setting, Tally};
 use crate::{Rng, wait};
 
 /// Largest number of requests that a client sends at once.
@@ -29,19 +28,6 @@ struct Shared {
     /// Number of clients that have received their first reply.
     started: AtomicUsize,
     tally: Mutex<Tally>,
-}
-
-/// Numbers of replies by their result.
-#[derive(Clone, Debug, Default)]
-pub struct Tally {
-    /// Correct replies.
-    pub answers: u64,
-    /// Error replies by their text.
-    pub failures: BTreeMap<String, u64>,
-    /// Connections that were closed in the middle of a large reply.
-    pub cut_off: u64,
-    /// Batches whose replies have arrived.
-    pub rounds: u64,
 }
 
 // === impl Load ===
@@ -206,18 +192,4 @@ fn exchange(client: &mut Client, stream: &mut TcpStream) -> Result<bool, String>
     written
         .map(|()| true)
         .map_err(|error| format!("only a part of the requests could be sent: {error}"))
-}
-
-// === impl Tally ===
-
-impl Tally {
-    /// Adds the numbers of one more batch.
-    fn add(&mut self, other: Self) {
-        self.answers += other.answers;
-        self.cut_off += other.cut_off;
-        self.rounds += 1;
-        for (failure, count) in other.failures {
-            *self.failures.entry(failure).or_default() += count;
-        }
-    }
 }
