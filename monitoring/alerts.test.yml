@@ -200,7 +200,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: queue, stage: x, severity: warning}
             exp_annotations:
-              summary: "Items of the stage x that queue has given up: 1."
+              summary: "Dead-lettered items in the stage x of queue: 1."
               runbook_url: docs/alerts.md#workqueueitemsgivenup
       - {alertname: WorkqueueItemsGivenUp, eval_time: 10m}
 

@@ -34,7 +34,7 @@ groups:
         expr: max by (namespace, job) (leader_elector_group_conflict) == 1
         labels: {severity: critical}
         annotations:
-          summary: The sidecars of {{ $labels.job }} have met a second Raft group.
+          summary: The sidecars of {{ $labels.job }} have detected a second Raft cluster.
           runbook_url: docs/alerts.md#leaderelectorsplitbrain
 
       - alert: AmbassadorProxyServerDown
@@ -61,7 +61,7 @@ groups:
           runbook_url: docs/alerts.md#ambassadorproxyserverdown
 
       - alert: ScatterGatherShardDown
-        # The check `leaves` passes for a leaf that accepts connections and then hangs or answers with errors.
+        # The check `leaves` passes for a leaf that accepts connections and then hangs or returns errors.
         expr: |
           max by (namespace, job, pod, instance) (
             mgmt_check_passing{check="leaves"} == 0
@@ -72,7 +72,7 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: scatter-gather in {{ or $labels.pod $labels.instance }} gets no answers from a shard.
+          summary: scatter-gather in {{ or $labels.pod $labels.instance }} gets no responses from a shard.
           runbook_url: docs/alerts.md#scattergathersharddown
 
       - alert: MetricsAdapterInputDown
@@ -89,7 +89,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: log-sidecar in {{ or $labels.pod $labels.instance }} does not save its logs.
+          summary: log-sidecar in {{ or $labels.pod $labels.instance }} is not saving logs.
           runbook_url: docs/alerts.md#logsidecarlogsnotsaved
 
       - alert: LogSidecarLinesLost
@@ -119,7 +119,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The queue does not answer or refuses the worker in {{ or $labels.pod $labels.instance }}.
+          summary: The queue is unreachable or rejects the worker in {{ or $labels.pod $labels.instance }}.
           runbook_url: docs/alerts.md#workqueueworkergetsnowork
 
       - alert: WorkqueueStalled
@@ -143,7 +143,7 @@ groups:
         expr: max by (namespace, job, stage) (workqueue_worker_items{state="dead"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Items of the stage {{ $labels.stage }} that {{ $labels.job }} has given up: {{ $value }}."
+          summary: "Dead-lettered items in the stage {{ $labels.stage }} of {{ $labels.job }}: {{ $value }}."
           runbook_url: docs/alerts.md#workqueueitemsgivenup
 
       - alert: ConfigurationNotInUse
@@ -152,5 +152,5 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A process in {{ or $labels.pod $labels.instance }} does not use its changed configuration.
+          summary: A process in {{ or $labels.pod $labels.instance }} has not applied its changed configuration.
           runbook_url: docs/alerts.md#configurationnotinuse

@@ -30,11 +30,11 @@ pub async fn deliver(
     let mut errors = BTreeSet::new();
     loop {
         let (error, may_repeat, wanted_pause) = match request().send().await {
-            Ok(answer) if answer.status().is_success() => return Ok(()),
-            Ok(answer) => (
-                format!("the server answered with status {}", answer.status()),
-                is_transient(answer.status()),
-                retry_after(answer.headers()),
+            Ok(response) if response.status().is_success() => return Ok(()),
+            Ok(response) => (
+                format!("the server responded with status {}", response.status()),
+                is_transient(response.status()),
+                retry_after(response.headers()),
             ),
             Err(error) => (Error::from(error).to_string(), true, None),
         };

@@ -1,4 +1,4 @@
-//! The HTTP client of all images, based on `reqwest`: reads certificates, limits the size of answers, and explains
+//! The HTTP client of all images, based on `reqwest`: reads certificates, limits the size of responses, and explains
 //! errors.
 //!
 //! Redirects are not followed, and a proxy is used only if the caller sets one. So each request goes to the
@@ -25,13 +25,13 @@ mod tests;
 /// The error message of `reqwest` if the system has no CA certificates.
 const NO_CERTIFICATES: &str = "No CA certificates were loaded";
 
-/// Why a request got no answer. The message never contains the URL, because there may be a secret in it.
+/// Why a request got no response. The message never contains the URL, because there may be a secret in it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The request was not sent, for example because the connection was refused. Repeating the request is safe.
     #[error("{0}")]
     NotSent(String),
-    /// The request was sent, but the answer is missing or incomplete. The server may have carried out the request.
+    /// The request was sent, but the response is missing or incomplete. The server may have carried out the request.
     #[error("{0}")]
     Lost(String),
 }
@@ -91,7 +91,7 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
         .with_context(|| format!("cannot read the certificate or key in {}", path.display()))
 }
 
-/// Reads the body of an answer.
+/// Reads the body of a response.
 ///
 /// # Errors
 /// The body is longer than `bytes_max`, or the connection broke before its end.
@@ -100,7 +100,7 @@ pub async fn body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, E
     while let Some(chunk) = response.chunk().await? {
         if body.len() + chunk.len() > bytes_max {
             return Err(Error::Lost(format!(
-                "the answer is longer than {bytes_max} bytes"
+                "the response is longer than {bytes_max} bytes"
             )));
         }
         body.extend_from_slice(&chunk);
@@ -142,7 +142,7 @@ fn describe(error: &reqwest::Error) -> String {
                 .to_owned();
         }
         if cause.downcast_ref().is_some_and(hyper::Error::is_parse) {
-            return "the answer is not HTTP; if the server speaks TLS, use https://".to_owned();
+            return "the response is not HTTP; if the server speaks TLS, use https://".to_owned();
         }
         let text = cause.to_string();
         if text.contains(NO_CERTIFICATES) {

@@ -1,11 +1,11 @@
-//! Checks the errors for servers that answer in an unexpected way.
+//! Checks the errors for servers that respond in an unexpected way.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use super::*;
 
-/// Requests a URL of a server that sends `answer` to every request. At most 4 bytes of the body are accepted.
+/// Requests a URL of a server that sends `response` to every request. At most 4 bytes of the body are accepted.
 async fn request(scheme: &str, answer: &'static str) -> Result<Vec<u8>, Error> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!(
@@ -38,7 +38,7 @@ async fn errors_explain_the_problem_without_the_url() {
     assert_eq!(request("http", good).await, Ok(b"good".to_vec()));
 
     let long = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nlong!";
-    let too_long = lost("the answer is longer than 4 bytes");
+    let too_long = lost("the response is longer than 4 bytes");
     assert_eq!(request("http", long).await, too_long);
 
     let refused = "HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n";
@@ -46,7 +46,7 @@ async fn errors_explain_the_problem_without_the_url() {
     assert_eq!(request("http", refused).await, status);
 
     let tls_alert = "\x15\x03\x03";
-    let no_http = lost("the answer is not HTTP; if the server speaks TLS, use https://");
+    let no_http = lost("the response is not HTTP; if the server speaks TLS, use https://");
     assert_eq!(request("http", tls_alert).await, no_http);
 
     let no_tls = "the server does not speak TLS, it seems; use http:// instead of https://";

@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use crate::security::Granted;
 use crate::{Problem, Scope};
 
-/// An HTTP call. `R` is the type of the rights that a token can have, and `H` is the type of the handler.
+/// An HTTP call. `R` is the type of the permissions that a token can have, and `H` is the type of the handler.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<R, H> {
     /// The method, in upper case.
     pub method: &'static str,
     /// The whole path. A name in braces stands for a part that differs between requests, such as an id.
     pub path: &'static str,
-    /// The rights that the token of a request needs.
+    /// The permissions that the token of a request needs.
     pub scope: R,
     /// The description of the call for users, without a full stop.
     pub about: &'static str,
@@ -94,7 +94,7 @@ impl<R: Copy, H: Copy> Call<R, H> {
         self
     }
 
-    /// Sets the type of a successful answer.
+    /// Sets the type of a successful response.
     #[must_use]
     pub const fn gives<T: JsonSchema>(mut self) -> Self {
         self.gives = Some(SchemaGenerator::subschema_for::<T>);
@@ -106,7 +106,7 @@ impl<R: Copy, H: Copy> Call<R, H> {
         self.filter
     }
 
-    /// Describes the call as an operation of `OpenAPI`. `scope` is the name of the rights that it needs.
+    /// Describes the call as an operation of `OpenAPI`. `scope` is the name of the permissions that it needs.
     pub fn operation(&self, scope: &str, generator: &mut SchemaGenerator) -> Value {
         let mut operation = json!({
             "summary": self.about,

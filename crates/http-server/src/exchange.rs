@@ -1,8 +1,8 @@
-//! Tracks which HTTP requests are under way, so that a shutdown can wait for them.
+//! Tracks which HTTP requests are in flight, so that a shutdown can wait for them.
 //!
-//! A request is under way from the moment its head was read until the last byte of its answer was
-//! written to the client's socket. hyper drops the body of an answer as soon as it has read it, while
-//! megabytes of it may still wait in hyper's buffer. So the end of an answer is seen at the socket:
+//! A request is in flight from the moment its head was read until the last byte of its response was
+//! written to the client's socket. hyper drops the body of a response as soon as it has read it, while
+//! megabytes of it may still wait in hyper's buffer. So the end of a response is seen at the socket:
 //! hyper flushes that only after it has written everything it had.
 
 use std::io;
@@ -20,16 +20,16 @@ use telemetry::lock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-/// A client that has not taken any part of its answer for this long has stalled. Its connection then counts as idle,
+/// A client that has not taken any part of its response for this long has stalled. Its connection then counts as idle,
 /// so that clients that never read cannot keep all slots of a listener.
 pub(crate) const STALL_TIME: Duration = Duration::from_secs(5);
 /// How long after a listener was closed a shutdown waits for the first request of each accepted connection.
 pub(crate) const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(1);
 
-/// How much work an image has under way, and how much it has received.
+/// How much work an image has in flight, and how much it has received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Requests under way. A shutdown stops waiting early when this stays 0.
+    /// Requests in flight. A shutdown stops waiting early when this stays 0.
     pub in_flight: u64,
     /// Requests, or connections, that have arrived since the start.
     pub taken: u64,
@@ -40,7 +40,7 @@ pub struct Load {
 pub struct Requests {
     /// Requests since the start.
     received: AtomicU64,
-    /// Requests whose answer is not yet completely written to the socket.
+    /// Requests whose response is not yet completely written to the socket.
     open: AtomicU64,
     /// Connections whose open request is a long poll or an event stream. A shutdown does not wait for them.
     waiting: AtomicU64,
@@ -48,7 +48,7 @@ pub struct Requests {
     new_connections: AtomicU64,
     /// When the listener was closed; `None` while it is open.
     closed_at: Mutex<Option<Instant>>,
-    /// Whether answers carry `Connection: close`, so that clients send their next request elsewhere.
+    /// Whether responses carry `Connection: close`, so that clients send their next request elsewhere.
     draining: AtomicBool,
     /// Whether new requests get status 503.
     paused: AtomicBool,
@@ -60,9 +60,9 @@ pub(crate) struct Exchanges {
     listener: Arc<Requests>,
     /// Whether the connection is counted in [`Requests::new_connections`].
     is_new: AtomicBool,
-    /// Requests whose answer is not yet completely written to the socket.
+    /// Requests whose response is not yet completely written to the socket.
     open: AtomicU64,
-    /// Requests that are answered, but whose answer may still be in hyper's buffer.
+    /// Requests that are answered, but whose response may still be in hyper's buffer.
     unflushed: AtomicU64,
     /// How many [`LongPollGuard`] guards exist for this connection.
     waiting: AtomicU64,
@@ -70,8 +70,8 @@ pub(crate) struct Exchanges {
     blocked_since: Mutex<Option<Instant>>,
 }
 
-/// A guard for one request and its answer. It is dropped when hyper has read the whole answer, or when the client has
-/// disconnected.
+/// A guard for one request and its response. It is dropped when hyper has read the whole response, or when the client
+/// has disconnected.
 #[derive(Debug)]
 pub(crate) struct Exchange(Arc<Exchanges>);
 
@@ -80,8 +80,8 @@ pub(crate) struct Exchange(Arc<Exchanges>);
 #[derive(Debug)]
 pub struct LongPollGuard(Arc<Exchanges>);
 
-/// A response body that keeps its request counted as under way.
-pub(crate) struct AnswerBody<B> {
+/// A response body that keeps its request counted as in flight.
+pub(crate) struct ResponseBody<B> {
     body: B,
     _waiting: Option<LongPollGuard>,
     _exchange: Exchange,
@@ -107,7 +107,7 @@ impl Requests {
         *lock(&self.closed_at) = is_closed.then(Instant::now);
     }
 
-    /// Returns how many requests are under way, and how many were received since the start.
+    /// Returns how many requests are in flight, and how many were received since the start.
     pub fn load(&self) -> Load {
         let open = self.open.load(Ordering::Relaxed);
         let waiting = self.waiting.load(Ordering::Relaxed);
@@ -128,7 +128,7 @@ impl Requests {
         }
     }
 
-    /// Sets whether each answer closes its connection.
+    /// Sets whether each response closes its connection.
     pub fn set_draining(&self, draining: bool) {
         self.draining.store(draining, Ordering::Relaxed);
     }
@@ -154,8 +154,8 @@ impl Exchanges {
         })
     }
 
-    /// Whether an answer is under way to a client that reads it. Answers that wait for news do not count.
-    pub(crate) fn is_answering(&self) -> bool {
+    /// Whether a response is in flight to a client that reads it. Responses that wait for news do not count.
+    pub(crate) fn is_responding(&self) -> bool {
         if self.open.load(Ordering::Relaxed) <= self.waiting.load(Ordering::Relaxed) {
             return false;
         }
@@ -171,7 +171,7 @@ impl Exchanges {
         Exchange(Arc::clone(self))
     }
 
-    /// Records that the connection has ended. Answers that were not sent by now are cut off.
+    /// Records that the connection has ended. Responses that were not sent by now are cut off.
     pub(crate) fn closed(&self) {
         self.stop_expecting_request();
         self.flushed();
@@ -192,7 +192,7 @@ impl Exchanges {
         LongPollGuard(Arc::clone(self))
     }
 
-    /// Records that all answers so far have been written to the socket, or never will be.
+    /// Records that all responses so far have been written to the socket, or never will be.
     fn flushed(&self) {
         if self.unflushed.load(Ordering::Relaxed) > 0 {
             let finished = self.unflushed.swap(0, Ordering::Relaxed);
@@ -205,16 +205,16 @@ impl Exchanges {
 // === impl Exchange ===
 
 impl Exchange {
-    /// Wraps the response, so that the request counts as under way until the response is written. During a drain, also
+    /// Wraps the response, so that the request counts as in flight until the response is written. During a drain, also
     /// adds `Connection: close`.
-    pub(crate) fn answer<B>(self, mut response: Response<B>) -> Response<AnswerBody<B>> {
+    pub(crate) fn answer<B>(self, mut response: Response<B>) -> Response<ResponseBody<B>> {
         if self.0.listener.draining.load(Ordering::Relaxed) {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
         let waiting = is_event_stream(response.headers()).then(|| self.0.wait_for_news());
 
-        response.map(|body| AnswerBody {
+        response.map(|body| ResponseBody {
             body,
             _waiting: waiting,
             _exchange: self,
@@ -236,16 +236,16 @@ impl Drop for LongPollGuard {
     }
 }
 
-/// Whether an answer is a stream of server-sent events, which has no end.
+/// Whether a response is a stream of server-sent events, which has no end.
 fn is_event_stream(headers: &HeaderMap) -> bool {
     headers
         .get(CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
 }
 
-// === impl AnswerBody ===
+// === impl ResponseBody ===
 
-impl<B: Body + Unpin> Body for AnswerBody<B> {
+impl<B: Body + Unpin> Body for ResponseBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -320,7 +320,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for FlushedIo<I> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // With TLS, the end of an answer waits in a further buffer.
+        // With TLS, the end of a response waits in a further buffer.
         let result = Pin::new(&mut self.io).poll_flush(context);
         ready!(self.note_write(result))?;
         self.exchanges.flushed();

@@ -18,7 +18,7 @@ use crate::problem::Problem;
 /// Limit of pages that have not been sent completely.
 const SENDING_MAX: usize = 4;
 
-/// Builds and sends the pages of one kind, such as the metrics page.
+/// Builds and sends the pages of one kind, such as the `/metrics` response.
 #[derive(Debug, Default)]
 pub struct Pages {
     /// The latest page, while requests wait for it. The lock is held while a page is built.
@@ -71,7 +71,7 @@ impl Pages {
                 latest
             });
             let failed = |_| {
-                let detail = "producing the answer failed; the log of the process says why";
+                let detail = "failed to build the response; see the process log";
                 Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
             };
             latest = making.await.map_err(failed)?;

@@ -2,7 +2,7 @@
 //!
 //! At its limit, a listener closes the oldest idle connection to make room for a new one. It refuses the new
 //! connection only if all others are busy. So clients that connect and send nothing may cause other idle connections
-//! to be closed, but never interrupt a request, or an answer that its client reads.
+//! to be closed, but never interrupt a request, or a response that its client reads.
 //!
 //! A listener can be closed during a drain, so that new clients are refused at once and try another server.
 
@@ -464,7 +464,7 @@ impl Slot {
 
     /// Whether the connection may be closed to make room for a new one.
     fn is_idle(&self) -> bool {
-        self.0.busy.load(Ordering::Relaxed) == 0 && !self.0.exchanges.is_answering()
+        self.0.busy.load(Ordering::Relaxed) == 0 && !self.0.exchanges.is_responding()
     }
 
     /// Ends the connection.

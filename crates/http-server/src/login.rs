@@ -54,7 +54,7 @@ pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
 
 /// The form that asks for the token and then leads to `page`.
 pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
-    // The cookie is not sent to aliases such as `/debug/threads`, so these lead to the page for people.
+    // The cookie is not sent to aliases such as `/debug/threads`, so these lead to the web UI.
     let own = page
         .path_and_query()
         .map(|page| page.as_str())

@@ -47,7 +47,7 @@ impl File {
         Self { name, text }
     }
 
-    /// The answer with this file.
+    /// The response with this file.
     #[must_use]
     pub fn answer(&self) -> Response {
         let media_type = match self.name.rsplit('.').next() {
@@ -75,10 +75,10 @@ impl Chart {
 }
 
 /// Serves the files of a page, and those of [`SHARED`], below a path such as `/page`.
-pub fn router<S: Clone + Send + Sync + 'static>(folder: &str, files: &[File]) -> Router<S> {
+pub fn router<S: Clone + Send + Sync + 'static>(dir: &str, files: &[File]) -> Router<S> {
     let mut router = Router::new();
     for &file in SHARED.iter().chain(files) {
-        let path = format!("{folder}/{}", file.name);
+        let path = format!("{dir}/{}", file.name);
         router = router.route(&path, get(async move || file.answer()));
     }
     router

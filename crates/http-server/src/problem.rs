@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-/// An error answer. An image's own admin endpoints use it too.
+/// An error response. An image's own admin endpoints use it too.
 #[derive(Clone, Debug)]
 pub struct Problem {
     status: StatusCode,
@@ -12,14 +12,14 @@ pub struct Problem {
     headers: Box<HeaderMap>,
 }
 
-/// The `detail` of a problem, as an extension of its answer.
+/// The `detail` of a problem, as an extension of its response.
 #[derive(Clone, Debug)]
 pub struct Detail(pub String);
 
 // === impl Problem ===
 
 impl Problem {
-    /// Creates an error answer. `detail` explains the error in one sentence.
+    /// Creates an error response. `detail` explains the error in one sentence.
     #[must_use]
     pub fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         Self {
@@ -29,19 +29,19 @@ impl Problem {
         }
     }
 
-    /// Creates an answer with status 400 Bad Request.
+    /// Creates a response with status 400 Bad Request.
     #[must_use]
     pub fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    /// Creates an answer with status 409 Conflict.
+    /// Creates a response with status 409 Conflict.
     #[must_use]
     pub fn conflict(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, detail)
     }
 
-    /// Creates an answer with status 422 Unprocessable Content.
+    /// Creates a response with status 422 Unprocessable Content.
     #[must_use]
     pub fn unprocessable(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
@@ -59,7 +59,7 @@ impl Problem {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
     }
 
-    /// The answer of an image's own port during a pause: status 503, with the advice to retry.
+    /// The response of an image's own port during a pause: status 503, with the advice to retry.
     #[must_use]
     pub fn paused() -> Self {
         let detail = "the process is paused; try again later";
@@ -71,14 +71,14 @@ impl Problem {
         &self.detail
     }
 
-    /// Adds a header to the answer.
+    /// Adds a header to the response.
     pub fn header(mut self, name: HeaderName, value: &'static str) -> Self {
         self.headers.insert(name, HeaderValue::from_static(value));
         self
     }
 
-    /// Replaces the body of an error answer with a problem document, unless it is already JSON or HTML. Headers such as
-    /// `Allow` are kept.
+    /// Replaces the body of an error response with a problem document, unless it is already JSON or HTML. Headers such
+    /// as `Allow` are kept.
     pub fn wrap(response: Response) -> Response {
         let status = response.status();
         let kind = response.headers().get(header::CONTENT_TYPE);

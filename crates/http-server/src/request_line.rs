@@ -1,6 +1,6 @@
 //! Accepts URLs with characters that should have been percent-encoded, such as `/search?q="needle"`.
 //!
-//! curl and many scripts send such URLs, and nginx, Go, Node and Python understand them. hyper would answer with
+//! curl and many scripts send such URLs, and nginx, Go, Node and Python understand them. hyper would respond with
 //! status 400 and no explanation, so these characters are encoded before hyper reads them.
 
 use std::io;
@@ -29,9 +29,9 @@ impl<I> LenientIo<I> {
         }
     }
 
-    /// Notes that these bytes are sent to the client. After an answer, the next request begins. After
+    /// Notes that these bytes are sent to the client. After a response, the next request begins. After
     /// `100 Continue`, the client first sends the body of its request.
-    fn note_answer(&mut self, bytes: &[u8]) {
+    fn note_response(&mut self, bytes: &[u8]) {
         self.is_between_requests = !bytes.starts_with(b"HTTP/1.1 100");
     }
 }
@@ -61,7 +61,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for LenientIo<I> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.note_answer(bytes);
+        self.note_response(bytes);
         Pin::new(&mut self.io).poll_write(context, bytes)
     }
 
@@ -70,7 +70,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for LenientIo<I> {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.note_answer(parts.first().map_or(&[], |part| part));
+        self.note_response(parts.first().map_or(&[], |part| part));
         Pin::new(&mut self.io).poll_write_vectored(context, parts)
     }
 

@@ -18,7 +18,7 @@ use crate::problem::Problem;
 use crate::token::{Access, Scope};
 use crate::{Peer, login};
 
-/// Paths that need no token: the health checks, the metrics, and `/`, which only leads to the page for people.
+/// Paths that need no token: the health checks, the metrics, and `/`, which only leads to the web UI.
 const OPEN_PATHS: &[&str] = &[
     "/",
     "/livez",
@@ -88,7 +88,7 @@ fn scope(access: &Access, request: &Request) -> Option<Scope> {
     }
 }
 
-/// The answer to a request without a valid token: a form for people, an error for programs.
+/// The response to a request without a valid token: a form for people, an error for programs.
 fn ask_for_token(access: &Access, request: &Request) -> Response {
     let headers = request.headers();
     if bearer(headers).is_none() && login::wants_page(request.method(), headers) {

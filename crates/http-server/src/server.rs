@@ -31,7 +31,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_BYTES_MAX: usize = 16 * 1024;
-/// Extra time to finish the current answer when a connection has reached its maximum age.
+/// Extra time to finish the current response when a connection has reached its maximum age.
 const LAST_ANSWER: Duration = Duration::from_secs(10);
 
 /// The client of a connection. Every request to a management listener carries it as an extension.
@@ -57,7 +57,7 @@ impl Listener {
             let tls = tls();
             let failed_handshakes = Arc::clone(&self.tls_failed);
             async move {
-                // `TCP_NODELAY` sends the last, short packet of an answer at once. The connection also works without
+                // `TCP_NODELAY` sends the last, short packet of a response at once. The connection also works without
                 // it.
                 let _ = stream.set_nodelay(true);
                 let Some(tls) = tls else {
@@ -133,11 +133,11 @@ pub(crate) async fn serve<I>(
     .await;
 }
 
-/// Serves one connection with the image's own service and limits. A request counts as under way until the last byte of
-/// its answer is written to the client's socket. A shutdown waits for such requests if the image has registered the
+/// Serves one connection with the image's own service and limits. A request counts as in flight until the last byte of
+/// its response is written to the client's socket. A shutdown waits for such requests if the image has registered the
 /// listener with `management::Handle::add_listener`.
 ///
-/// After `life_max` the connection is closed, with ten more seconds for an answer that is being sent.
+/// After `life_max` the connection is closed, with ten more seconds for a response that is being sent.
 pub async fn serve_requests<I, S, B>(
     http: &http1::Builder,
     io: I,

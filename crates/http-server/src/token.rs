@@ -9,7 +9,7 @@ use ring::hmac;
 use settings::WatchedFile;
 use settings::secret::Secret;
 
-/// The rights of a token. Each scope includes the ones before it.
+/// The permissions of a token. Each scope includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// Read everything but the saved state.

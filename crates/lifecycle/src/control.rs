@@ -43,7 +43,7 @@ pub struct Lifecycle {
     end: Mutex<End>,
 }
 
-/// The answer of `/mgmt/v1/lifecycle` and of each request that changes the state.
+/// The response of `/mgmt/v1/lifecycle` and of each request that changes the state.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct LifecycleReport {
@@ -55,7 +55,7 @@ pub struct LifecycleReport {
     pub exiting: bool,
     /// Whether the image accepts work.
     pub accepting: bool,
-    /// The work that a shutdown would wait for. `None` in the answer of a version that does not count it.
+    /// The work that a shutdown would wait for. `None` in the response of a version that does not count it.
     pub in_flight: Option<u64>,
     /// The longest time of a shutdown, in seconds.
     pub grace_s: f64,
@@ -149,7 +149,7 @@ impl Lifecycle {
         self.machine.lock().accepting()
     }
 
-    /// Describes the state and the work under way.
+    /// Describes the state and the work in flight.
     pub fn report(&self) -> LifecycleReport {
         let in_flight = self.load().in_flight;
         let drain = self.drain();
@@ -208,7 +208,7 @@ impl Lifecycle {
         lock(&self.own_listeners).push(listening);
     }
 
-    /// Tells the image's listeners whether the process is draining. From the start of a drain, each answer closes its
+    /// Tells the image's listeners whether the process is draining. From the start of a drain, each response closes its
     /// connection, so that clients and load balancers with keep-alive send their next request elsewhere.
     fn tell_listeners(&self) {
         let listeners = lock(&self.listeners);
@@ -236,7 +236,7 @@ impl Lifecycle {
         tracing::error!(
             target: "management",
             reason,
-            "the process cannot go on and ends"
+            "fatal error; exiting"
         );
         termination::set(self.image, Topic::Error, Some(&reason));
         // `Request::Fail` is allowed in every state, so there is no error to handle.
@@ -290,7 +290,7 @@ impl Lifecycle {
         open.filter(|(_, in_flight)| *in_flight > 0).collect()
     }
 
-    /// Requests under way on the probe port, the admin port and the admin socket.
+    /// Requests in flight on the probe port, the admin port and the admin socket.
     pub(crate) fn own_in_flight(&self) -> u64 {
         let listeners = lock(&self.own_listeners);
         let in_flight = listeners

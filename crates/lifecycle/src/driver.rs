@@ -16,14 +16,14 @@ const LAST_RESORT: Duration = Duration::from_secs(1);
 /// How long an image may wait for its threads and commands after the shutdown sequence has ended. This is a little
 /// less than the time after which the process is ended without waiting for `main`.
 pub const CLEANUP_TIME: Duration = LAST_RESORT.saturating_sub(Duration::from_millis(100));
-/// The pause before an immediate exit, so that the client that requested it still gets its answer.
+/// The pause before an immediate exit, so that the client that requested it still gets its response.
 const LAST_ANSWER: Duration = Duration::from_millis(50);
 
 /// Termination messages for a process that is killed during its shutdown.
 const SAVE_UNFINISHED: &str =
-    "the process ended while it saved its state; changes since the previous save are lost";
-const SAVED_ONLY_FIRST: &str = "the process saved its state when it was asked to stop, and ended before its last \
-    save; any changes in between are lost";
+    "the process exited while saving its state; changes since the previous save are lost";
+const SAVED_ONLY_FIRST: &str = "the process saved its state when it was asked to stop, but exited before its \
+                                final save; any changes in between are lost";
 
 /// Runs the lifecycle until the process must end, and sends the reason to all callers of [`Lifecycle::wait`].
 pub async fn run(
@@ -46,7 +46,7 @@ pub async fn exit_after_main(lifecycle: &Lifecycle, reason: &ExitReason) {
         tokio::time::sleep(time_for_main(lifecycle)).await;
         tracing::error!(
             target: "management",
-            "the program did not exit in time after its shutdown; it is ended now"
+            "the process did not exit in time after its shutdown; forcing exit"
         );
     }
     let chosen = lifecycle.exit_code().filter(|_| !is_aborted);
@@ -152,7 +152,7 @@ async fn drive(
             Step::Save => save(lifecycle, store, tasks),
             Step::GiveUpSave => tracing::error!(
                 target: "management",
-                "the time is over and the state is not saved yet; the state that was saved before stays"
+                "timed out saving the state; the previously saved state is kept"
             ),
             Step::Close { in_flight } => {
                 match in_flight {
@@ -162,7 +162,7 @@ async fn drive(
                 drain.iter().for_each(|drain| drain.close());
             }
             Step::Finish(reason) => {
-                tracing::info!(target: "management", %reason, "the process ends");
+                tracing::info!(target: "management", %reason, "the process is exiting");
                 return reason;
             }
         }
@@ -194,13 +194,13 @@ fn time_for_main(lifecycle: &Lifecycle) -> Duration {
 
 /// Logs the work that is abandoned because the grace period is over.
 fn abandon(lifecycle: &Lifecycle, in_flight: u64) {
-    tracing::warn!(target: "management", in_flight, "the grace is over: unfinished work is given up");
+    tracing::warn!(target: "management", in_flight, "grace period expired: abandoning unfinished work");
     for (listener, requests) in lifecycle.open_requests() {
         tracing::warn!(
             target: "management",
             listener,
             requests,
-            "the grace is over: requests are cut off before their answers were sent completely"
+            "grace period expired: closing connections with incomplete responses"
         );
     }
 }

@@ -57,7 +57,7 @@ pub struct Check {
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(crate) critical: Critical,
-    /// `None` until the first answer.
+    /// `None` until the first response.
     pub(crate) result: Option<Result<(), String>>,
     at: Instant,
 }

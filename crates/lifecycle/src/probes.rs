@@ -48,7 +48,7 @@ pub struct Health {
     pod_check: Mutex<Option<PodCheck>>,
 }
 
-/// The answer of `/readyz`.
+/// The response of `/readyz`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct ReadinessReport {
@@ -173,7 +173,7 @@ impl Health {
     /// Returns the reasons why `/livez` fails. The list is empty if the process is alive.
     pub fn stalled(&self, now: Instant) -> Vec<String> {
         if self.lifecycle.state() == State::Failed {
-            return vec!["the process has failed and is ending".to_owned()];
+            return vec!["the process has failed and is exiting".to_owned()];
         }
         let stalled = self.heartbeats.stalled(now);
         let describe = |(name, age): (String, Duration)| {
@@ -195,30 +195,29 @@ impl Health {
         all.gauges(
         "mgmt_state",
         &["state"],
-        "Always 1. The label is the state of the process: starting, running, paused, draining, saving, \
+        "Always 1, labelled with the lifecycle state: starting, running, paused, draining, saving, \
          stopped or failed",
         state,
     );
         all.gauge(
             "mgmt_live",
-            "1 while the health check /livez passes, otherwise 0",
+            "1 if /livez passes, otherwise 0",
             self.stalled(now).is_empty(),
         );
         all.gauge(
             "mgmt_ready",
-            "1 while the health check /readyz passes, otherwise 0",
+            "1 if /readyz passes, otherwise 0",
             self.readiness() != Status::Fail,
         );
         all.gauge(
             "mgmt_in_flight",
-            "Requests and other work under way. A shutdown waits for them",
+            "In-flight requests and other work that a shutdown waits for",
             self.lifecycle.load().in_flight,
         );
         all.gauges(
             "mgmt_heartbeat_age_seconds",
             &["name"],
-            "Seconds since a thread of this name last showed that it works. /livez fails when this \
-         exceeds 10",
+            "Seconds since the thread's last heartbeat. /livez fails above 10",
             self.heartbeats
                 .sample(now)
                 .into_iter()
@@ -235,8 +234,7 @@ impl Health {
                 matches!(outcome.result, Some(Ok(()))),
             )
         });
-        let help = "1 while a health check passes, otherwise 0. Only checks with critical=\"true\" make \
-                /readyz fail";
+        let help = "1 if the health check passes, otherwise 0. Only critical checks fail /readyz";
         all.gauges("mgmt_check_passing", &["check", "critical"], help, checks);
     }
 }

@@ -37,7 +37,7 @@ pub struct ReloadOn {
     /// The signal that triggers a reload. SIGHUP also reopens the log file first, as it does in every image.
     pub signal: Signal,
     /// Longest time that a reload may take. One that hangs, for example because a file system does not
-    /// answer, is given up then, and the next reload begins.
+    /// response, is given up then, and the next reload begins.
     pub limit: Duration,
 }
 
@@ -181,15 +181,15 @@ impl Reloader {
 
     /// Asks for a reload, and waits for its result.
     async fn run(&self, cause: &str, trigger: Trigger) -> Result<Value, String> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.ask(Request {
             cause: cause.to_owned(),
             trigger,
             reply: Some(reply),
         })?;
-        answer
+        response
             .await
-            .unwrap_or_else(|_| Err("the process is ending".to_owned()))
+            .unwrap_or_else(|_| Err("the process is exiting".to_owned()))
     }
 
     fn ask(&self, request: Request) -> Result<(), String> {
@@ -298,7 +298,7 @@ async fn with_timeout(
         Ok(Ok(result)) => result,
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!(
-            "reading the configuration took longer than {} and was given up; check the file systems and \
+            "reading the configuration took longer than {} and was cancelled; check the file systems and \
              the servers that it names",
             duration::format(limit)
         )),

@@ -1,4 +1,4 @@
-//! Saves and restores the state of an image: in the folder `--save-dir`, and as snapshots that clients download.
+//! Saves and restores the state of an image: in the directory `--save-dir`, and as snapshots that clients download.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -84,7 +84,7 @@ pub fn verify_saved_state(file: &mut File, image: &Image, version_max: u32) -> a
     file::verify(file, image, version_max).map(drop)
 }
 
-/// The answer of `/mgmt/v1/state`.
+/// The response of `/mgmt/v1/state`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct StateReport {
@@ -94,7 +94,7 @@ pub struct StateReport {
     pub version: u32,
     /// The path of the file in `--save-dir`.
     pub file: Option<String>,
-    /// The file that is in the folder.
+    /// The file that is in the directory.
     pub saved: Option<StateFileReport>,
     /// The file or snapshot that was restored last.
     pub restored: Option<StateFileReport>,
@@ -105,7 +105,7 @@ pub struct StateReport {
 /// Saves and restores the state of this process.
 pub struct StateStore {
     image: Image,
-    folder: Option<PathBuf>,
+    dir: Option<PathBuf>,
     state: OnceLock<Arc<dyn SavedState>>,
     /// Why `state` is missing.
     reason: Mutex<&'static str>,
@@ -119,7 +119,7 @@ pub struct StateStore {
 /// The results of the last save and the last restore.
 #[derive(Default)]
 struct Status {
-    /// The file that is in the folder.
+    /// The file that is in the directory.
     saved: Option<Manifest>,
     /// The file or snapshot that was restored last.
     restored: Option<Manifest>,
@@ -128,11 +128,11 @@ struct Status {
 }
 
 impl StateStore {
-    /// Creates a store that keeps its file in `folder`. Without a folder, there are only snapshots.
-    pub fn new(image: Image, folder: Option<PathBuf>) -> Self {
+    /// Creates a store that keeps its file in `dir`. Without a directory, there are only snapshots.
+    pub fn new(image: Image, dir: Option<PathBuf>) -> Self {
         Self {
             image,
-            folder,
+            dir,
             state: OnceLock::new(),
             reason: Mutex::new(NO_STATE),
             exclusive: Arc::default(),
@@ -142,20 +142,20 @@ impl StateStore {
         }
     }
 
-    /// Restores the file in the folder, and takes the state. Returns whether a shutdown must save it.
+    /// Restores the file in the directory, and takes the state. Returns whether a shutdown must save it.
     pub fn keep(&self, state: Arc<dyn SavedState>) -> bool {
         if let Some(path) = self.path() {
             self.restore_at_start(&path, &*state);
         }
         // The state is set only now, so that no save can overwrite the file before it was read.
         let state = self.state.get_or_init(|| state);
-        self.folder.is_some() || state.saves_by_itself()
+        self.dir.is_some() || state.saves_by_itself()
     }
 
-    /// Sets the reason why this image saves no state, for the answers of the admin interface.
+    /// Sets the reason why this image saves no state, for the responses of the admin interface.
     pub fn set_reason(&self, reason: &'static str) {
         *lock(&self.reason) = reason;
-        if self.folder.is_some() {
+        if self.dir.is_some() {
             tracing::warn!(target: "management", reason, "--save-dir has no effect");
         }
     }
@@ -172,7 +172,7 @@ impl StateStore {
             .is_some_and(|state| state.saves_by_itself())
     }
 
-    /// The answer of `GET /mgmt/v1/state`.
+    /// The response of `GET /mgmt/v1/state`.
     pub fn report(&self) -> Result<StateReport, Problem> {
         let version = self.state()?.version();
         let status = lock(&self.status);
@@ -186,12 +186,12 @@ impl StateStore {
         })
     }
 
-    /// Saves the state in the folder, and logs the result.
+    /// Saves the state in the directory, and logs the result.
     pub async fn save(&self) -> Result<(), Problem> {
         let path = self.path();
         if !self.state()?.saves_by_itself() && path.is_none() {
             return Err(Problem::conflict(
-                "the process has no folder for its state; set --save-dir, or download the state with \
+                "the process has no state directory; set --save-dir, or download the state with \
                  `ctl state save FILE`",
             ));
         }
@@ -254,9 +254,9 @@ impl StateStore {
         Ok(())
     }
 
-    /// A file without a name, and how many bytes it may get. Without a folder, the file is in memory.
+    /// A file without a name, and how many bytes it may get. Without a directory, the file is in memory.
     pub fn temporary_file(&self) -> Result<(File, u64), Problem> {
-        if let Some(file) = self.folder.as_deref().and_then(unnamed_file_in) {
+        if let Some(file) = self.dir.as_deref().and_then(unnamed_file_in) {
             return Ok(file);
         }
         let error = match memfd_create("snapshot", MemfdFlags::CLOEXEC) {
@@ -264,11 +264,11 @@ impl StateStore {
             Err(error) => error,
         };
 
-        // Some sandboxes refuse `memfd_create`. The files of these folders may be in memory too.
-        let mut folders = ["/tmp", "/dev/shm"].into_iter().map(Path::new);
-        let (file, bytes_max) = folders.find_map(unnamed_file_in).ok_or_else(|| {
+        // Some sandboxes refuse `memfd_create`. The files of these directories may be in memory too.
+        let mut dirs = ["/tmp", "/dev/shm"].into_iter().map(Path::new);
+        let (file, bytes_max) = dirs.find_map(unnamed_file_in).ok_or_else(|| {
             Problem::internal(format!(
-                "creating a temporary file failed: {error}; set --save-dir to a writable folder"
+                "creating a temporary file failed: {error}; set --save-dir to a writable directory"
             ))
         })?;
         Ok((file, bytes_max.min(processes::memory_bytes() / 4)))
@@ -283,14 +283,14 @@ impl StateStore {
         families.counters(
             "mgmt_state_saves_total",
             &["outcome"],
-            "Attempts to save the state in --save-dir, by outcome: success or failure",
+            "State saves to --save-dir, by outcome: success or failure",
             outcomes.map(|(outcome, count)| ([outcome], count.load(Ordering::Relaxed))),
         );
     }
 
     fn path(&self) -> Option<PathBuf> {
         Some(
-            self.folder
+            self.dir
                 .as_ref()?
                 .join(format!("{}.state", self.image.name)),
         )
@@ -322,12 +322,10 @@ impl StateStore {
     /// A file that cannot be used does not keep the image from starting.
     fn restore_at_start(&self, path: &Path, state: &dyn SavedState) {
         let file = path.display().to_string();
-        let folder = path.parent().unwrap_or(path);
-        if let Err(error) =
-            fs::create_dir_all(folder).and_then(|()| settings::ensure_writable(folder))
-        {
-            let folder = folder.display();
-            tracing::warn!(target: "management", %folder, %error, "--save-dir cannot be written; saving the state will fail");
+        let dir = path.parent().unwrap_or(path);
+        if let Err(error) = fs::create_dir_all(dir).and_then(|()| settings::ensure_writable(dir)) {
+            let dir = dir.display();
+            tracing::warn!(target: "management", folder = %dir, %error, "--save-dir cannot be written; saving the state will fail");
         }
 
         let opened = open_regular(path);
@@ -375,10 +373,10 @@ impl StateStore {
     }
 }
 
-/// A file without a name in this folder, and how many bytes it may get.
-fn unnamed_file_in(folder: &Path) -> Option<(File, u64)> {
+/// A file without a name in this directory, and how many bytes it may get.
+fn unnamed_file_in(dir: &Path) -> Option<(File, u64)> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    let file = rustix::fs::open(folder, flags, Mode::RUSR | Mode::WUSR).ok()?;
+    let file = rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR).ok()?;
     let disk = rustix::fs::fstatvfs(&file).ok()?;
     let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
     Some((File::from(file), free_bytes / 2))
@@ -408,11 +406,11 @@ fn open_regular(path: &Path) -> io::Result<File> {
 /// Writes the state under another name and renames the file, so that a crash leaves the old or the new one whole.
 fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result<Manifest> {
     let new_path = path.with_extension("state.new");
-    let folder = path.parent().unwrap_or(path);
-    fs::create_dir_all(folder)?;
-    // Processes that share the folder, as during a rolling update, must not write the new file at the same time.
-    let folder = File::open(folder)?;
-    let _ = folder.lock();
+    let dir = path.parent().unwrap_or(path);
+    fs::create_dir_all(dir)?;
+    // Processes that share the directory, as during a rolling update, must not write the new file at the same time.
+    let dir = File::open(dir)?;
+    let _ = dir.lock();
 
     let write = || {
         let mut options = File::options();
@@ -428,7 +426,7 @@ fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result
             keep_before_empty(path, image)?;
         }
         fs::rename(&new_path, path)?;
-        folder.sync_all()?;
+        dir.sync_all()?;
         Ok(manifest)
     };
     write().inspect_err(|_| drop(fs::remove_file(&new_path)))

@@ -24,14 +24,14 @@ pub trait Drain: Send + Sync {
     fn load(&self) -> Load {
         Load::default()
     }
-    /// Stops accepting work, while work under way continues. This method may be called more than once.
+    /// Stops accepting work, while work in flight continues. This method may be called more than once.
     fn stop_accepting(&self);
-    /// Starts no new work until [`Drain::resume`] is called. Ports and connections stay open, and work under way
+    /// Starts no new work until [`Drain::resume`] is called. Ports and connections stay open, and work in flight
     /// continues. A pause always ends before a drain begins.
     fn pause(&self);
     /// Ends a pause.
     fn resume(&self);
-    /// Tells operators what a pause does, if it also stops the work under way. The page then asks before a pause.
+    /// Tells operators what a pause does, if it also stops the work in flight. The page then asks before a pause.
     fn pause_effect(&self) -> Option<&'static str> {
         None
     }
@@ -46,8 +46,8 @@ pub trait Drain: Send + Sync {
     fn ensure_pausable(&self) -> Result<(), String> {
         Ok(())
     }
-    /// Whether a drain, an undrain or a pause has been carried out. The answer to the client waits for this result. An
-    /// image needs this method only if such a request takes time or can fail.
+    /// Whether a drain, an undrain or a pause has been carried out. The response to the client waits for this result.
+    /// An image needs this method only if such a request takes time or can fail.
     fn outcome(&self, _request: &Request) -> Poll<Result<(), String>> {
         Poll::Ready(Ok(()))
     }
@@ -55,7 +55,7 @@ pub trait Drain: Send + Sync {
     /// be told to end now. [`Drain::close`] follows after `within` at the latest.
     fn begin_stop(&self, _within: Duration) {}
     /// Says which data would be lost if the process were killed now. A shutdown asks again and again, and keeps the
-    /// answer in the termination message of the container.
+    /// response in the termination message of the container.
     fn loss(&self) -> Option<String> {
         None
     }
@@ -81,7 +81,7 @@ pub enum State {
     Running,
     /// The process is not ready and starts no new work, for a limited time. Its ports stay open.
     Paused,
-    /// The process is not ready and finishes the work under way. A drain can be undone unless the process is exiting.
+    /// The process is not ready and finishes the work in flight. A drain can be undone unless the process is exiting.
     Draining,
     /// The work is finished, and the process saves its state before it exits.
     Saving,
@@ -133,7 +133,7 @@ pub enum Request {
     Preempt(Duration),
     /// Drain, then exit.
     Shutdown,
-    /// Exit as soon as no request is under way, because the work of the image has ended for good.
+    /// Exit as soon as no request is in flight, because the work of the image has ended for good.
     WorkEnded,
     /// Exit at once with code 1.
     Force,
@@ -180,7 +180,7 @@ pub(crate) enum Step {
     GiveUpSave,
     /// Tell the image to close.
     Close {
-        /// How many requests are still under way and will be abandoned.
+        /// How many requests are still in flight and will be abandoned.
         in_flight: u64,
     },
     /// Exit the process for this reason.
@@ -228,7 +228,9 @@ impl fmt::Display for ExitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stopped { in_flight: 0 } => f.write_str("the shutdown is complete"),
-            Self::Stopped { .. } => f.write_str("the grace is over, and some work was cut off"),
+            Self::Stopped { .. } => {
+                f.write_str("the grace period expired, and some work was cut off")
+            }
             Self::Aborted => f.write_str("the shutdown was forced"),
             Self::Failed(reason) => f.write_str(reason),
         }

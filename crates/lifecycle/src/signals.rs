@@ -114,7 +114,7 @@ impl SignalActions {
 }
 
 /// Blocks SIGTERM, SIGINT and SIGXFSZ until [`release`], in this thread and in the threads that it starts. Otherwise a
-/// signal would be lost while its handler is being installed, and process 1 of a container would also lose every signal
+/// signal would be lost while its handler is being installed, and PID 1 of a container would also lose every signal
 /// that arrives earlier.
 pub fn hold() {
     // Blocking valid signals cannot fail.

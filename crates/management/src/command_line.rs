@@ -67,7 +67,7 @@ pub fn command<A: Args>(image: &Image) -> Command {
     let kind = Arg::new("kind")
         .value_parser(clap::value_parser!(healthcheck::Kind))
         .default_value("ready")
-        .help("Health check to ask: live (the process works) or ready (it can take work now)");
+        .help("Probe to query: live (liveness) or ready (readiness)");
     A::augment_args(Command::new(image.name))
         .version(image.version)
         .about(image.about)
@@ -86,7 +86,9 @@ pub fn command<A: Args>(image: &Image) -> Command {
         .subcommand(ctl::command().defer(|command| help::show_only(command, &[])))
         .subcommand(
             Command::new("check")
-                .about("Check the configuration and start nothing: exit code 0 if valid, 2 if not")
+                .about(
+                    "Validate the configuration without starting: exit code 0 if valid, 2 if not",
+                )
                 .arg(
                     Arg::new("keys")
                         .long("keys")

@@ -29,7 +29,7 @@ pub fn main<A>(
     }
     resolver::use_built_in_sources();
     if std::process::id() == 1 {
-        // The kernel discards signals for process 1 while it has no handler, so keep them pending until then.
+        // The kernel discards signals for PID 1 while it has no handler, so keep them pending until then.
         signals::hold();
     }
     match load() {

@@ -37,7 +37,7 @@ const LOG_RING_BYTES: usize = 1024 * 1024;
 /// A heartbeat older than this makes `/livez` fail.
 const LIVE_STALL: Duration = Duration::from_secs(10);
 
-/// Limit of the threads that render large answers and run the blocking calls that an image makes on this runtime.
+/// Limit of the threads that render large responses and run the blocking calls that an image makes on this runtime.
 const BLOCKING_THREADS_MAX: usize = 4;
 
 /// Why management could not start.

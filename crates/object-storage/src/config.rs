@@ -19,37 +19,37 @@ const PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 const AZURE_IDENTITY_ENDPOINT: &str = "IDENTITY_ENDPOINT";
 
 /// What `url` may be.
-const URLS: &str = "s3://BUCKET/PREFIX, gs://…, az://… or file:///FOLDER";
+const URLS: &str = "s3://BUCKET/PREFIX, gs://…, az://… or file:///DIR";
 
 /// How long a request may wait while nothing moves, if the configuration does not say it.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const ENDPOINT: &str = "a URL such as http://127.0.0.1:8333";
 
-/// A bucket of an object store, or a folder. Credentials come from the environment.
+/// An object store bucket or a local directory. Credentials come from the environment.
 // The keys for new objects have the names that Vector and Fluent Bit use for their S3 outputs, with `-` for `_`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub struct StoreKeys {
-    /// Where objects are saved: `s3://BUCKET/PREFIX`, `gs://…`, `az://…` or `file:///FOLDER`. This bucket is used
-    /// whatever the environment names.
+    /// Where to store objects: `s3://BUCKET/PREFIX`, `gs://…`, `az://…` or `file:///DIR`. Overrides any bucket set
+    /// in the environment.
     url: String,
-    /// URL of the server, if it is not that of the cloud, such as `http://127.0.0.1:8333`.
+    /// Custom endpoint URL, such as `http://127.0.0.1:8333`.
     endpoint: Option<Endpoint>,
-    /// `false` puts the bucket into the host name, as Alibaba OSS and Tencent COS need it.
+    /// `false` selects virtual-hosted-style URLs, which Alibaba OSS and Tencent COS require.
     #[schemars(extend("default" = true))]
     force_path_style: Option<bool>,
-    /// How long a request may wait while the store neither sends nor takes anything.
+    /// Idle timeout: how long a request may go without sending or receiving data.
     #[serde(default)]
     timeout: Timeout,
-    /// Storage class of S3 or Google, or access tier of Azure, for new objects. The default is that of the bucket.
+    /// Storage class (S3, Google) or access tier (Azure) for new objects. Defaults to the bucket's.
     storage_class: Option<StorageClass>,
-    /// Up to 10 tags of new objects, such as `{team: web}`. Google has none.
+    /// Up to 10 tags for new objects, such as `{team: web}`. Not supported by Google.
     tags: Option<BTreeMap<String, String>>,
-    /// Metadata of new objects, such as `{cluster: eu-1}`.
+    /// Metadata for new objects, such as `{cluster: eu-1}`.
     metadata: Option<BTreeMap<String, String>>,
     /// `{mode: governance, period: 90d}` protects new objects in an S3 bucket with Object Lock. The other mode is
-    /// `compliance`. The default is the retention of the bucket.
+    /// `compliance`. Defaults to the bucket's retention.
     retention: Option<Deferred<RetentionKeys>>,
 }
 
@@ -68,11 +68,11 @@ scalar!(
 /// A store as configured.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct StoreConfig {
-    /// Kind of store: `s3`, `az` for Azure, `gs` for Google, or `file` for a folder.
+    /// Kind of store: `s3`, `az` for Azure, `gs` for Google, or `file` for a directory.
     pub scheme: String,
-    /// The bucket, the container or the folder.
+    /// The bucket, the container or the directory.
     pub place: String,
-    /// Folder in the bucket that has all objects. Names in braces, such as `{pod}`, are replaced later.
+    /// Directory in the bucket that has all objects. Names in braces, such as `{pod}`, are replaced later.
     pub prefix: String,
     /// URL of the server. `None` stands for the server of the cloud that the scheme names.
     pub endpoint: Option<String>,
@@ -90,7 +90,7 @@ pub struct StoreConfig {
 // === impl StoreConfig ===
 
 impl StoreConfig {
-    /// Stores objects as files of a folder on this machine.
+    /// Stores objects as files of a directory on this machine.
     #[must_use]
     pub fn dir(path: &Path) -> Self {
         Self {
@@ -106,7 +106,7 @@ impl StoreConfig {
     }
 
     /// The bucket of a URL such as `s3://BUCKET/PREFIX`, with the server and the credentials that the environment
-    /// names. Returns `None` for other texts, also for the URL of a folder.
+    /// names. Returns `None` for other texts, also for the URL of a directory.
     #[must_use]
     pub fn bucket(url: &str, env: &dyn Environment) -> Option<Self> {
         let (scheme, place, prefix) = split(url).filter(|(scheme, ..)| *scheme != "file")?;
@@ -180,7 +180,7 @@ impl StoreConfig {
         }
     }
 
-    /// The folder that has the objects of all writers: the part of the prefix before the first name in
+    /// The directory that has the objects of all writers: the part of the prefix before the first name in
     /// braces.
     #[must_use]
     pub fn root(&self) -> &str {
@@ -197,7 +197,7 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
     let path = path.trim_end_matches('/');
     let (place, prefix) = match scheme {
         "s3" | "gs" | "az" => path.split_once('/').unwrap_or((path, "")),
-        // Folders with names in braces are made later, below the folder of the store.
+        // Directories with names in braces are made later, below the directory of the store.
         "file" if path.starts_with('/') => {
             let end = match path.find('{') {
                 Some(brace) => path[..brace].rfind('/')?,

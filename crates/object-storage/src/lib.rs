@@ -1,10 +1,10 @@
 //! Opens object stores by the URL in a configuration file: S3 and servers that speak its protocol, Azure,
-//! Google, and folders.
+//! Google, and directories.
 //!
 //! [`object_store`] speaks the protocols. This crate adds what our images need beside that: credentials
 //! from the environment, time limits for servers that fall silent, checksums and settings of new objects,
 //! counters, and errors that say what to do. Each request is sent once, because only the caller knows what
-//! a lost answer means. Only the parts of a large object are sent again, which changes nothing.
+//! a lost response means. Only the parts of a large object are sent again, which changes nothing.
 
 mod client;
 mod config;
@@ -35,7 +35,7 @@ use service::Service;
 /// Opens a store. No request is sent yet.
 ///
 /// # Errors
-/// An option is missing or wrong, or the folder cannot be created.
+/// An option is missing or wrong, or the directory cannot be created.
 pub fn connect(config: &StoreConfig) -> Result<(Arc<dyn ObjectStore>, Arc<Counters>)> {
     let without_effect = provider::variables_without_effect(config);
     if !without_effect.is_empty() {

@@ -1,7 +1,7 @@
 //! Gives objects names that every kind of store accepts.
 //!
 //! The names of files may have any bytes. [`object_store`] writes each byte beyond ASCII as three characters, so
-//! 85 Chinese characters already make a name of 765 bytes. Folders, and S3 servers that store objects as files,
+//! 85 Chinese characters already make a name of 765 bytes. Directories, and S3 servers that store objects as files,
 //! take 255 bytes for each part of a name, and S3 takes 1,024 for the whole name.
 
 use base64::Engine;
@@ -9,35 +9,35 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use md5::{Digest, Md5};
 use object_store::path::{Path, PathPart};
 
-/// Longest part of a name. A folder needs two more bytes while it writes the file.
+/// Longest part of a name. A directory needs two more bytes while it writes the file.
 const PART_BYTES_MAX: usize = 253;
 
-/// Longest name below a folder, which leaves 300 bytes for the folder.
+/// Longest name below a directory, which leaves 300 bytes for the directory.
 const NAME_BYTES_MAX: usize = 724;
 
 /// How many bytes of a long part stay readable.
 const START_BYTES: usize = 180;
 
-/// The object for a text such as `12.3/写真.jpg`, in a folder of the store.
+/// The object for a text such as `12.3/写真.jpg`, in a directory of the store.
 ///
 /// The same text always gives the same object. Parts that are too long keep their start, and a checksum of the
 /// whole part takes the place of the rest.
 #[must_use]
-pub fn object_below(folder: &Path, name: &str) -> Path {
+pub fn object_below(dir: &Path, name: &str) -> Path {
     let parts: Vec<&str> = name.split('/').filter(|part| !part.is_empty()).collect();
-    let mut object = folder.clone();
+    let mut object = dir.clone();
     for part in &parts {
         object = object.join(shortened(part));
     }
 
-    let length = object.as_ref().len() - folder.as_ref().len();
+    let length = object.as_ref().len() - dir.as_ref().len();
     if length <= NAME_BYTES_MAX {
         return object;
     }
-    // Many folders in each other can be too long together. The first one still says whose object it is.
+    // Many directories in each other can be too long together. The first one still says whose object it is.
     let first = parts.first().copied().unwrap_or_default();
     let rest = format!("long-name-{}", checksum(name));
-    folder.clone().join(shortened(first)).join(rest)
+    dir.clone().join(shortened(first)).join(rest)
 }
 
 fn shortened(part: &str) -> String {
@@ -69,22 +69,22 @@ mod tests {
 
     #[test]
     fn short_names_stay_as_they_are() {
-        let folder = Path::from("queue/own");
+        let dir = Path::from("queue/own");
         for name in ["12.3/a b.jpg", "12.3/写真.jpg", "logs/1.1", "1.1/a/b/c"] {
             let plain = name
                 .split('/')
-                .fold(folder.clone(), |path, part| path.join(part));
-            assert_eq!(object_below(&folder, name), plain, "{name}");
+                .fold(dir.clone(), |path, part| path.join(part));
+            assert_eq!(object_below(&dir, name), plain, "{name}");
         }
     }
 
     #[test]
     fn long_names_fit_and_differ() {
-        let folder = Path::from("queue");
+        let dir = Path::from("queue");
         for letter in ["a", "ä", "写", "%ff", "😀"] {
             let name = letter.repeat(255 / letter.len());
-            let object = object_below(&folder, &format!("1.1/{name}x"));
-            let other = object_below(&folder, &format!("1.1/{name}y"));
+            let object = object_below(&dir, &format!("1.1/{name}x"));
+            let other = object_below(&dir, &format!("1.1/{name}y"));
             assert_ne!(object, other, "{name}");
             for part in object.parts() {
                 assert!(part.as_ref().len() <= PART_BYTES_MAX, "{object}");

@@ -22,7 +22,7 @@ const TAGS_MAX: usize = 10;
 pub struct ObjectSettings {
     /// Storage class of S3 and Google, or access tier of Azure.
     pub storage_class: Option<String>,
-    /// Tags, by which lifecycle rules and rights can choose objects.
+    /// Tags, by which lifecycle rules and permissions can choose objects.
     pub tags: BTreeMap<String, String>,
     /// Metadata, which the store returns with the object.
     pub metadata: BTreeMap<String, String>,
@@ -43,7 +43,7 @@ pub struct Retention {
 #[derive(Clone, Copy, Debug, Deserialize, Eq, JsonSchema, PartialEq)]
 #[serde(rename_all = "lowercase")]
 pub enum RetentionMode {
-    /// Users with the right `s3:BypassGovernanceRetention`.
+    /// Users with the permission `s3:BypassGovernanceRetention`.
     Governance,
     /// No user, not even the owner of the account.
     Compliance,
@@ -118,15 +118,15 @@ pub(crate) fn storage_class(
     field: &Field<'_>,
 ) -> Result<String, ConfigError> {
     if scheme == "file" {
-        return Err(field.error("a folder has no storage classes; remove this key"));
+        return Err(field.error("a directory has no storage classes; remove this key"));
     }
     let is_offline = OFFLINE_CLASSES
         .iter()
         .any(|(of, offline)| *of == scheme && class.eq_ignore_ascii_case(offline));
     if is_offline {
         return Err(field.error(format!(
-            "objects in the class {class} cannot be read at once, but this program reads what it has \
-             stored; move old objects there with a lifecycle rule of the bucket"
+            "objects in the class {class} cannot be read immediately, but this image reads back what it stores; move \
+             old objects there with a lifecycle rule of the bucket"
         )));
     }
     Ok(class)
@@ -138,7 +138,7 @@ pub(crate) fn check_tags(
     field: &Field<'_>,
 ) -> Result<(), ConfigError> {
     match scheme {
-        "file" => return Err(field.error("a folder has no tags; remove this key")),
+        "file" => return Err(field.error("a directory has no tags; remove this key")),
         "gs" => {
             return Err(field.error("Google Cloud Storage has no tags for objects; use `metadata`"));
         }
@@ -157,7 +157,7 @@ pub(crate) fn check_metadata(
     field: &Field<'_>,
 ) -> Result<(), ConfigError> {
     if scheme == "file" {
-        return Err(field.error("a folder has no metadata; remove this key"));
+        return Err(field.error("a directory has no metadata; remove this key"));
     }
     for (name, value) in metadata {
         // Metadata is sent in headers.

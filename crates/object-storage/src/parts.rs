@@ -1,6 +1,6 @@
 //! Uploads a large object in parts.
 //!
-//! Thousands of requests hardly ever succeed without a single busy answer. So a part that the store did not
+//! Thousands of requests hardly ever succeed without a single busy response. So a part that the store did not
 //! take is sent again, which is safe: the last one of the same number counts.
 
 use std::sync::{Arc, Mutex};
@@ -37,7 +37,7 @@ pub(crate) struct Parts {
     client: Client,
     path: Path,
     id: MultipartId,
-    /// The store's answer to each part.
+    /// The store's response to each part.
     done: Arc<Mutex<Vec<Option<PartId>>>>,
     bytes: u64,
     is_create_only: bool,
@@ -142,7 +142,7 @@ impl MultipartUpload for Parts {
         loop {
             let completed = store.complete_multipart(&self.path, &self.id, parts.clone());
             match completed.await {
-                // An earlier request may have completed the upload, and only its answer was lost.
+                // An earlier request may have completed the upload, and only its response was lost.
                 Err(object_store::Error::NotFound { path, source }) if retries.count > 0 => {
                     let found = self.client.store.head(&self.path).await;
                     return match found {
@@ -198,7 +198,7 @@ impl Retries {
         let problem = Problem::new(&error);
         let may_help = match problem.kind {
             ProblemKind::Unavailable => true,
-            // The wait for this answer was long. A second one says that the store is gone.
+            // The wait for this response was long. A second one says that the store is gone.
             ProblemKind::Silent => !std::mem::replace(&mut self.was_silent, true),
             _ => false,
         };

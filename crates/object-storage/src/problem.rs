@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
 
-/// Longest part of an answer that is shown.
+/// Longest part of a response that is shown.
 const SHOWN_CHARS: usize = 300;
 
 /// Why a request failed.
@@ -39,20 +39,20 @@ pub enum ProblemKind {
     Unavailable,
 }
 
-/// An answer of a store that is not the one that was asked for.
+/// A response of a store that is not the one that was asked for.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refusal {
     status: u16,
-    /// Name of the error, such as `AccessDenied`; empty if the answer has none.
+    /// Name of the error, such as `AccessDenied`; empty if the response has none.
     code: String,
-    /// The store's explanation; empty if the answer has none.
+    /// The store's explanation; empty if the response has none.
     message: String,
     /// Region of the bucket, if another one was asked.
     region: Option<String>,
     retry_after: Option<Duration>,
 }
 
-/// The request did not reach the server, or its answer did not arrive.
+/// The request did not reach the server, or its response did not arrive.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection to {server} failed: {error}")]
 pub(crate) struct TransportError {
@@ -62,7 +62,7 @@ pub(crate) struct TransportError {
 
 /// No byte was sent or received for as long as a request may wait.
 #[derive(Debug, thiserror::Error)]
-#[error("{server} has not answered for {} s", waited.as_secs_f32())]
+#[error("{server} has not responded for {} s", waited.as_secs_f32())]
 pub(crate) struct IdleTimeout {
     pub(crate) server: String,
     pub(crate) waited: Duration,
@@ -130,7 +130,7 @@ impl Problem {
     }
 
     fn described(kind: ProblemKind, error: &(impl fmt::Display + ?Sized)) -> Self {
-        // Some errors contain URLs, and some stores repeat the request in their answer.
+        // Some errors contain URLs, and some stores repeat the request in their response.
         let reason = settings::secret::redact_text(&error.to_string());
         Self {
             kind,
@@ -143,10 +143,10 @@ impl Problem {
 // === impl Refusal ===
 
 impl Refusal {
-    /// Reads an answer with an error: XML from stores, JSON from services that give credentials.
+    /// Reads a response with an error: XML from stores, JSON from services that give credentials.
     pub(crate) fn new(status: StatusCode, headers: &HeaderMap, body: &str) -> Self {
         let header = |name: &str| Some(headers.get(name)?.to_str().ok()?.to_owned());
-        // Answers to HEAD have no body. Azure repeats the name of the error in a header.
+        // Responses to HEAD have no body. Azure repeats the name of the error in a header.
         let code = element(body, "Code").or_else(|| header("x-ms-error-code"));
         let message = element(body, "Message").unwrap_or_else(|| match code {
             Some(_) => String::new(),
@@ -157,7 +157,7 @@ impl Refusal {
             code: code.unwrap_or_default(),
             message: shortened(&message, SHOWN_CHARS),
             region: element(body, "Region").or_else(|| {
-                // Other answers have this header as well, also if the region is right.
+                // Other responses have this header as well, also if the region is right.
                 let may_be_wrong = [301, 400].contains(&status.as_u16());
                 header("x-amz-bucket-region").filter(|_| may_be_wrong)
             }),
@@ -165,7 +165,7 @@ impl Refusal {
         }
     }
 
-    /// Whether the answer only says that an object exists, or that it does not. Other errors have the same
+    /// Whether the response only says that an object exists, or that it does not. Other errors have the same
     /// status.
     pub(crate) fn is_about_existence(&self) -> bool {
         let others = [
@@ -204,8 +204,8 @@ impl Refusal {
                 "set `force-path-style: false` beside the URL of the store"
             }
             "InvalidStorageClass" => "correct `storage-class` beside the URL of the store",
-            // Amazon's answer then names the right.
-            _ if self.message.contains("not authorized to perform") => "grant this right",
+            // Amazon's response then names the permission.
+            _ if self.message.contains("not authorized to perform") => "grant this permission",
             _ if self.status == 401 => "the credentials are wrong or have expired",
             _ => {
                 let region = self.region.as_ref()?;
@@ -219,7 +219,7 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = match self.kind() {
-            ProblemKind::Unavailable => "the store cannot answer at the moment",
+            ProblemKind::Unavailable => "the store is temporarily unavailable",
             ProblemKind::NotSupported => "the store does not support this request",
             _ => "the store refused the request",
         };

@@ -65,7 +65,7 @@ struct S3Address {
 /// Opens the configured store. No request is sent yet.
 pub(crate) fn open(config: &StoreConfig, service: Service) -> Result<Arc<dyn ObjectStore>> {
     if config.scheme == "file" {
-        return folder(config);
+        return dir(config);
     }
     let settings = config.objects.clone();
     let config = config.clone();
@@ -136,7 +136,7 @@ pub(crate) fn variables_without_effect(config: &StoreConfig) -> Vec<&str> {
     names.filter(|name| is_without_effect(name)).collect()
 }
 
-/// Each request is sent once. If the library repeated it, an answer that was lost would look like
+/// Each request is sent once. If the library repeated it, a response that was lost would look like
 /// an object of another program.
 fn no_retries() -> RetryConfig {
     RetryConfig {
@@ -158,13 +158,11 @@ fn is_plain(endpoint: &str) -> bool {
     endpoint.starts_with("http:")
 }
 
-fn folder(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>> {
+fn dir(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>> {
     std::fs::create_dir_all(&config.place)
-        .context("cannot create the folder in which the objects are stored")?;
-    let folder = LocalFileSystem::new_with_prefix(&config.place)?;
-    Ok(Arc::new(
-        folder.with_fsync(true).with_automatic_cleanup(true),
-    ))
+        .context("cannot create the directory in which the objects are stored")?;
+    let dir = LocalFileSystem::new_with_prefix(&config.place)?;
+    Ok(Arc::new(dir.with_fsync(true).with_automatic_cleanup(true)))
 }
 
 fn s3(config: &StoreConfig, service: Service) -> Result<Client> {

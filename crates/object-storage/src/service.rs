@@ -28,7 +28,7 @@ use crate::silence::IdleTimer;
 
 /// Longest time to connect to the metadata service of a cloud, which is near where there is one.
 const CONNECT_TO_METADATA_WITHIN: Duration = Duration::from_secs(1);
-/// Longest time without an answer of a metadata service. On Amazon's machines, its answers do not reach
+/// Longest time without a response of a metadata service. On Amazon's machines, its responses do not reach
 /// containers unless their hop limit is raised.
 const METADATA_ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
@@ -39,10 +39,10 @@ const LARGE_BYTES: u64 = 64 * 1024;
 /// many times the limit.
 const TIMEOUT_FACTOR_MAX: u32 = 32;
 
-/// Longest answer with an error that is read.
+/// Longest response with an error that is read.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
-/// Path at which Amazon's metadata service gives tokens. The library reads the status of its answers.
+/// Path at which Amazon's metadata service gives tokens. The library reads the status of its responses.
 const METADATA_TOKEN_PATH: &str = "/latest/api/token";
 
 /// Client of one store, and of the services that give credentials for it.
@@ -82,7 +82,7 @@ pub struct Counters {
     errors: AtomicU64,
     sent: AtomicU64,
     received: AtomicU64,
-    /// Milliseconds for which a request has waited while nothing moved; 0 after each answer.
+    /// Milliseconds for which a request has waited while nothing moved; 0 after each response.
     silent_ms: AtomicU64,
     unusable_keys: Mutex<BTreeSet<String>>,
 }
@@ -97,7 +97,7 @@ struct CountingBody<B> {
     sender: Option<Sender>,
 }
 
-/// Server that sends the body of an answer.
+/// Server that sends the body of a response.
 struct Sender {
     server: String,
     silence: IdleTimer,
@@ -173,7 +173,7 @@ impl Service {
         Ok(HttpResponse::from_parts(parts, HttpResponseBody::new(body)))
     }
 
-    /// Waits for the head of an answer.
+    /// Waits for the head of a response.
     ///
     /// # Errors
     /// How long nothing has moved, if that was too long.
@@ -312,13 +312,13 @@ impl Service {
     }
 }
 
-/// Whether an answer is an error, apart from those that say only that a condition does not hold.
+/// Whether a response is an error, apart from those that say only that a condition does not hold.
 fn is_error(status: StatusCode) -> bool {
     let is_condition = [StatusCode::NOT_MODIFIED, StatusCode::PRECONDITION_FAILED];
     !status.is_success() && !is_condition.contains(&status)
 }
 
-/// Reads an answer with an error. The library gets it if it only says whether an object exists.
+/// Reads a response with an error. The library gets it if it only says whether an object exists.
 async fn read_error(answer: reqwest::Response, server: &str) -> Result<HttpResponse, HttpError> {
     let status = answer.status();
     let headers = answer.headers().clone();

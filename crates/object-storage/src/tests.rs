@@ -1,4 +1,4 @@
-//! Tests which requests a store gets, and how its answers are reported.
+//! Tests which requests a store gets, and how its responses are reported.
 
 mod answers;
 mod uploads;
@@ -132,7 +132,7 @@ async fn the_environment_does_not_override_the_azure_account() {
     ];
     let endpoint = format!("http://{}/ours", server.address);
     let (store, _) = connect(&config("az", Some(endpoint), &of_app)).unwrap();
-    // The test only looks at the request, not at the answer.
+    // The test only looks at the request, not at the response.
     let _ = store.put(&Path::from("a.jpg"), "a".into()).await;
     let authorization = authorization.lock().unwrap();
     assert!(

@@ -28,7 +28,7 @@ pub use crate::tools::reload::{RELOAD, RELOAD_CALL};
 use crate::{image_calls, page, probes};
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
-/// How long a handler may take to begin its answer. A body that is streamed afterwards has no time limit.
+/// How long a handler may take to begin its response. A body that is streamed afterwards has no time limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Builds the router of the probe listener, which changes nothing and never reads a request body.
@@ -114,7 +114,7 @@ async fn in_time(request: Request, next: Next) -> Response {
     match tokio::time::timeout(ANSWER_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
-            let detail = "the answer took longer than 30 seconds; try again";
+            let detail = "the request timed out after 30 seconds; try again";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).into_response()
         }
     }
@@ -133,6 +133,6 @@ async fn audit(request: Request, next: Next) -> Response {
     };
     let response = next.run(request).await;
     let status = response.status().as_u16();
-    tracing::info!(target: "management::audit", %method, path, peer, status, "admin request answered");
+    tracing::info!(target: "management::audit", %method, path, peer, status, "admin request handled");
     response
 }

@@ -1,4 +1,4 @@
-//! Sends the requests of `ctl` commands to the admin interface, and prints their answers.
+//! Sends the requests of `ctl` commands to the admin interface, and prints their responses.
 
 use std::io::Write;
 
@@ -30,7 +30,7 @@ pub enum Failure {
     /// No admin interface answers.
     #[error("{0}")]
     Unreachable(String),
-    /// The token is missing or wrong, or has too few rights.
+    /// The token is missing or wrong, or has too few permissions.
     #[error("{0}")]
     Forbidden(String),
     /// The program that reads the standard output has closed it, as `head` does.
@@ -51,7 +51,7 @@ impl From<clap::Error> for Failure {
 pub struct Ctl<'r> {
     pub(crate) image: &'r Image,
     pub(crate) client: Client,
-    /// Whether answers are printed as the endpoint sends them.
+    /// Whether responses are printed as the endpoint sends them.
     pub(crate) json: bool,
 }
 
@@ -62,23 +62,23 @@ pub(crate) fn note(text: &str) {
 }
 
 impl Ctl<'_> {
-    /// Sends `GET`, and returns the answer.
+    /// Sends `GET`, and returns the response.
     ///
     /// # Errors
-    /// The process cannot be reached, refuses the request, or does not answer in JSON.
+    /// The process cannot be reached, refuses the request, or does not respond in JSON.
     pub async fn get(&self, path: &str) -> Result<Value, Failure> {
         self.client.json(Method::GET, path, None).await
     }
 
-    /// Sends `POST` with a JSON body, and returns the answer.
+    /// Sends `POST` with a JSON body, and returns the response.
     ///
     /// # Errors
-    /// The process cannot be reached, refuses the request, or does not answer in JSON.
+    /// The process cannot be reached, refuses the request, or does not respond in JSON.
     pub async fn post(&self, path: &str, body: Value) -> Result<Value, Failure> {
         self.client.json(Method::POST, path, Some(body)).await
     }
 
-    /// Sends `DELETE`, and ignores the body of the answer.
+    /// Sends `DELETE`, and ignores the body of the response.
     ///
     /// # Errors
     /// The process cannot be reached, or refuses the request.
@@ -90,7 +90,7 @@ impl Ctl<'_> {
             .map(drop)
     }
 
-    /// Sends `GET`, and prints the answer as [`Ctl::print`] does.
+    /// Sends `GET`, and prints the response as [`Ctl::print`] does.
     ///
     /// # Errors
     /// [`Ctl::get`] or [`Ctl::print`] fails.
@@ -102,44 +102,44 @@ impl Ctl<'_> {
         self.print(self.get(path).await?, render)
     }
 
-    /// Prints an answer as text for people. With `--json`, or if a member has an unexpected type, prints the JSON.
+    /// Prints a response as text for people. With `--json`, or if a member has an unexpected type, prints the JSON.
     ///
     /// # Errors
     /// The standard output cannot be written.
     pub fn print<T: DeserializeOwned>(
         &self,
-        answer: Value,
+        response: Value,
         render: fn(&T) -> String,
     ) -> Result<(), Failure> {
-        let json = answer.to_string();
+        let json = response.to_string();
         if self.json {
             return print(&json);
         }
-        let text = serde_json::from_value(answer).map_or(json, |typed| render(&typed));
+        let text = serde_json::from_value(response).map_or(json, |typed| render(&typed));
         print(&printable(text.trim_end()))
     }
 
-    /// Writes an answer to a file. An answer with another beginning, such as the login page of a proxy, must not replace
-    /// a good file.
+    /// Writes a response to a file. A response with another beginning, such as the login page of a proxy, must not
+    /// replace a good file.
     pub(crate) async fn download(
         &self,
-        mut answer: reqwest::Response,
+        mut response: reqwest::Response,
         beginning: &[u8],
         mut output: Output,
     ) -> Result<(), Failure> {
         let broken = |error| self.client.unreachable(error);
         let mut first_bytes = Vec::new();
         while first_bytes.len() < beginning.len()
-            && let Some(chunk) = answer.chunk().await.map_err(broken)?
+            && let Some(chunk) = response.chunk().await.map_err(broken)?
         {
             first_bytes.extend_from_slice(&chunk);
         }
         if !first_bytes.starts_with(beginning) {
-            return Err(self.client.unexpected_answer("another kind of file"));
+            return Err(self.client.unexpected_response("another kind of file"));
         }
 
         output.write(&first_bytes)?;
-        while let Some(chunk) = answer.chunk().await.map_err(broken)? {
+        while let Some(chunk) = response.chunk().await.map_err(broken)? {
             output.write(&chunk)?;
         }
         output.finish()

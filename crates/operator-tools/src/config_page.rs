@@ -29,12 +29,12 @@ impl ConfigPage {
         }
     }
 
-    /// Adds an entry for settings that are not flags. `read` is called for each answer.
+    /// Adds an entry for settings that are not flags. `read` is called for each response.
     pub fn add(&self, name: &'static str, read: impl Fn() -> Value + Send + Sync + 'static) {
         lock(&self.entries).push((name, Arc::new(read)));
     }
 
-    /// The answer of `/mgmt/v1/config`, for the connection of `slot`.
+    /// The response of `/mgmt/v1/config`, for the connection of `slot`.
     pub(crate) async fn answer(self: &Arc<Self>, slot: Slot) -> Result<Bytes, Problem> {
         let page = Arc::clone(self);
         let render = move || page.report().to_string().into_bytes();

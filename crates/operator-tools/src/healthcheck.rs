@@ -54,7 +54,7 @@ impl ValueEnum for Kind {
     }
 }
 
-/// Queries the probe and prints the answer to standard output. The exit code is 0 for status 200, otherwise 1.
+/// Queries the probe and prints the response to standard output. The exit code is 0 for status 200, otherwise 1.
 #[must_use]
 pub fn main(image: &Image, request: &Request) -> ExitCode {
     let (text, code) = match check(image, request) {
@@ -79,7 +79,7 @@ fn check(image: &Image, request: &Request) -> Result<String, String> {
     match ask(&Request { addr, ..*request }) {
         Ok((200, body)) => Ok(body),
         Ok((status, body)) => Err(format!("{status} {body}")),
-        Err(error) => Err(format!("no health check answer from {addr}: {error}")),
+        Err(error) => Err(format!("no health check response from {addr}: {error}")),
     }
 }
 
@@ -105,10 +105,10 @@ fn choose(processes: &[published::Process], configured: SocketAddr) -> Result<So
     }
 }
 
-/// Queries the probe and returns the status and the body of the answer.
+/// Queries the probe and returns the status and the body of the response.
 ///
 /// # Errors
-/// Fails if the connection cannot be made, if the answer times out, or if the answer is not HTTP.
+/// Fails if the connection cannot be made, if the response times out, or if the response is not HTTP.
 pub fn ask(request: &Request) -> std::io::Result<(u16, String)> {
     let path = match request.kind {
         Kind::Live => "/livez",
@@ -121,17 +121,17 @@ pub fn ask(request: &Request) -> std::io::Result<(u16, String)> {
         stream,
         "GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n"
     )?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;
-    let answer = String::from_utf8_lossy(&answer);
-    let status = answer
+    let mut response = Vec::new();
+    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut response)?;
+    let response = String::from_utf8_lossy(&response);
+    let status = response
         .strip_prefix("HTTP/1.1 ")
         .and_then(|rest| rest.get(..3)?.parse().ok());
     let invalid = || {
-        let message = "the answer is not HTTP; does another program use this port?";
+        let message = "the response is not HTTP; does another program use this port?";
         std::io::Error::new(std::io::ErrorKind::InvalidData, message)
     };
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     Ok((status.ok_or_else(invalid)?, body.trim().to_owned()))
 }
 

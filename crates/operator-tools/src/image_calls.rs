@@ -33,7 +33,7 @@ impl ImageCalls {
         *router = std::mem::take(router).merge(calls::router(calls).with_state(state));
     }
 
-    /// Chooses the image's own charts on the page for people.
+    /// Chooses the image's own charts on the web UI.
     pub fn set_charts(&self, charts: &'static [Chart]) {
         *lock(&self.charts) = charts;
     }
@@ -59,6 +59,6 @@ impl ImageCalls {
 /// Passes a request to the endpoints that the image has added so far.
 pub(crate) async fn serve(State(calls): State<Arc<ImageCalls>>, request: Request) -> Response {
     let router = lock(&calls.routes).router.clone();
-    let Ok(answer) = TowerToHyperService::new(router).call(request).await;
-    answer
+    let Ok(response) = TowerToHyperService::new(router).call(request).await;
+    response
 }

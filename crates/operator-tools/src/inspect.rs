@@ -154,7 +154,7 @@ impl Helper {
             .await
             .is_err()
         {
-            return Err("the helper process did not answer in time".to_owned());
+            return Err("the helper process timed out".to_owned());
         }
         helper::result(bytes)
     }

@@ -22,7 +22,7 @@ pub struct MetricsPage {
     /// The image's own metrics.
     of_image: ImageMetrics,
     pub(crate) requests: RequestCounts,
-    /// Renders and sends the answers, with one entry for each format.
+    /// Renders and sends the responses, with one entry for each format.
     pages: [Pages; 2],
 }
 
@@ -82,7 +82,7 @@ impl MetricsPage {
         all
     }
 
-    /// The answer of `/metrics`, for the connection of `slot`.
+    /// The response of `/metrics`, for the connection of `slot`.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         slot: Slot,
@@ -110,24 +110,24 @@ impl MetricsPage {
         all.counters(
             "mgmt_reloads_total",
             &["outcome"],
-            "Attempts to reload the configuration, by outcome: success or failure",
+            "Configuration reloads, by outcome: success or failure",
             reloader.counts().map(labelled),
         );
         let events = logs.ring.events().into_iter().map(labelled);
         all.counters(
             "mgmt_log_events_total",
             &["level"],
-            "Log lines of the process, by level",
+            "Log lines written, by level",
             events,
         );
         all.counter(
-        "mgmt_log_lost_total",
-        "Log lines that were lost, because standard error was read too slowly or the disk was full",
-        logs.lost(),
-    );
+            "mgmt_log_lost_total",
+            "Log lines lost because stderr was read too slowly or the disk was full",
+            logs.lost(),
+        );
         all.counter(
             "mgmt_log_dropped_total",
-            "Log lines that clients of /mgmt/v1/logs missed, because they read too slowly",
+            "Log lines dropped for slow clients of /mgmt/v1/logs",
             logs.ring.dropped.load(Ordering::Relaxed),
         );
         let requests = [
@@ -148,7 +148,7 @@ fn add_build_info(process: &ProcessInfo, all: &mut Families) {
     all.gauges(
         "build_info",
         &["image", "version", "git"],
-        "Always 1. The labels name the image, its version and the Git commit that it was built from",
+        "Always 1, labelled with the image name, version and Git commit",
         [(build, 1.0)],
     );
 }
@@ -201,12 +201,12 @@ fn add_process(started_at: SystemTime, all: &mut Families) {
 }
 
 fn open_files() -> u64 {
-    const FOLDER: &str = "/proc/self/fd";
-    // Since Linux 6.2 the size of this folder is the number of its entries; older kernels report 0. Prefer the size,
+    const FD_DIR: &str = "/proc/self/fd";
+    // Since Linux 6.2 the size of this directory is the number of its entries; older kernels report 0. Prefer the size,
     // because listing ten thousand entries takes milliseconds.
-    match std::fs::metadata(FOLDER).map_or(0, |folder| folder.len()) {
-        // Do not count the descriptor that is open for reading the folder.
-        0 => std::fs::read_dir(FOLDER).map_or(0, |files| files.count() as u64 - 1),
+    match std::fs::metadata(FD_DIR).map_or(0, |dir| dir.len()) {
+        // Do not count the descriptor that is open for reading the directory.
+        0 => std::fs::read_dir(FD_DIR).map_or(0, |files| files.count() as u64 - 1),
         files => files,
     }
 }

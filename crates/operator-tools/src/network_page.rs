@@ -32,7 +32,7 @@ impl NetworkPage {
         *lock(&self.source) = Some(source);
     }
 
-    /// The answer of `/mgmt/v1/network`, for the connection of `slot`.
+    /// The response of `/mgmt/v1/network`, for the connection of `slot`.
     pub(crate) async fn answer(&self, slot: Slot) -> Result<Bytes, Problem> {
         let source = lock(&self.source).clone();
         let wrapped = Arc::clone(&self.wrapped);
@@ -66,24 +66,21 @@ fn add_traffic(traffic: &[Traffic], all: &mut Families) {
     all.gauges(
         "net_connections_open",
         label_names,
-        "Open connections of a listener, or to an upstream server",
+        "Open connections, by listener or upstream",
         each(|it| it.open),
     );
     all.counters(
         "net_connections_total",
         label_names,
-        "Connections that a listener accepted, or that were made to an upstream server",
+        "Connections accepted by a listener or opened to an upstream",
         each(|it| it.connections),
     );
     let bytes = both(|it| [it.bytes_in, it.bytes_out]);
-    let help = "Bytes received (in) and sent (out) by a listener, or in connections to an upstream \
-                server";
+    let help = "Bytes received (in) and sent (out), by listener or upstream";
     all.counters("net_bytes_total", directed_label_names, help, bytes);
     let messages = both(|it| [it.messages_in, it.messages_out]);
-    let help = "Messages received (in) and sent (out), such as requests and replies, by a listener \
-                or in connections to an upstream server";
+    let help = "Requests, replies and other messages received (in) and sent (out)";
     all.counters("net_messages_total", directed_label_names, help, messages);
-    let help = "Connections that were refused, reset or timed out, and messages that could not be \
-                served";
+    let help = "Connections refused, reset or timed out, and messages that could not be served";
     all.counters("net_errors_total", label_names, help, each(|it| it.errors));
 }

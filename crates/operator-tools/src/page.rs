@@ -1,4 +1,4 @@
-//! Serves the page for people on the admin port.
+//! Serves the web UI on the admin port.
 
 use axum::Router;
 use axum::response::{Redirect, Response};

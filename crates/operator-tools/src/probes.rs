@@ -31,29 +31,27 @@ pub const PROBES: &[Endpoint] = &[
     endpoint(
         "GET",
         "/livez",
-        "Whether the process works: 200 if it does, 503 if it hangs or has failed. `/healthz` is the \
-         same",
+        "Liveness: 200, or 503 if the process hangs or has failed. Alias: `/healthz`",
     ),
     endpoint(
         "GET",
         "/readyz",
-        "Whether the process can take work now: 200 or 503, with the result of each health check",
+        "Readiness: 200 or 503, with the result of each health check",
     ),
     endpoint(
         "GET",
         "/pod-readyz",
-        "Whether the application's pod should receive traffic: 200 or 503. Unlike `/readyz`, it \
-         ignores failures of a sidecar that the application can work without",
+        "Pod readiness: like `/readyz`, but ignores sidecar failures that the application can tolerate",
     ),
     endpoint(
         "GET",
         "/startupz",
-        "Whether the process has started: 503 until it is ready for the first time, then always 200",
+        "Startup: 503 until the process is first ready, then always 200",
     ),
     endpoint(
         "GET",
         "/metrics",
-        "Metrics for Prometheus, or as OpenMetrics if the client asks for that format",
+        "Prometheus metrics, or OpenMetrics if the client requests it",
     ),
 ];
 

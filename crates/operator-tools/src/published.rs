@@ -1,8 +1,8 @@
 //! Lets the commands `healthcheck` and `ctl` find the running process of their image.
 //!
 //! A container engine starts those commands without the flags of the container. So the running process holds a file in
-//! memory open, which has its addresses. That needs no writable folder, disappears with the process, and is right for
-//! port 0.
+//! memory open, which has its addresses. That needs no writable directory, disappears with the process, and is right
+//! for port 0.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -42,14 +42,14 @@ pub struct Admin {
     pub address: SocketAddr,
     /// The path of the admin socket.
     pub socket: Option<PathBuf>,
-    /// The file with the token that has the most rights.
+    /// The file with the token that has the most permissions.
     pub token_file: Option<PathBuf>,
 }
 
 /// Publishes the addresses of this process for as long as the result is held.
 #[must_use]
 pub fn publish(image: &Image, probe: SocketAddr, mut admin: Admin) -> Option<File> {
-    // The command may run in another working folder.
+    // The command may run in another working directory.
     let absolute = |path: PathBuf| std::path::absolute(path).ok();
     admin.socket = admin.socket.and_then(absolute);
     admin.token_file = admin.token_file.and_then(absolute);
@@ -105,7 +105,7 @@ pub(crate) fn lack_interface(processes: &[Process]) -> bool {
     !processes.is_empty() && processes.iter().all(lacks_interface)
 }
 
-/// Looks for the published file among the open files of the process with this folder in `/proc`.
+/// Looks for the published file among the open files of the process with this directory in `/proc`.
 fn read(process: &Path, prefix: &str) -> Option<Process> {
     let mut files = fs::read_dir(process.join("fd")).ok()?.flatten();
     files.find_map(|file| {
@@ -145,7 +145,7 @@ fn read_admin(process: &Path, file: &Path) -> Option<Admin> {
     Some(admin)
 }
 
-/// Whether the process with this folder in `/proc` has the same namespace as this one.
+/// Whether the process with this directory in `/proc` has the same namespace as this one.
 fn shares(process: &Path, namespace: &str) -> bool {
     let own = fs::read_link(Path::new("/proc/self").join(namespace));
     fs::read_link(process.join(namespace)).ok() == own.ok()

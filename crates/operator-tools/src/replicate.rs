@@ -61,7 +61,7 @@ impl Replicator {
         }
         let Ok(mut copies) = self.copies.try_lock() else {
             return Err(Problem::conflict(
-                "another request for replicas is under way; try again later",
+                "another request for replicas is in progress; try again later",
             ));
         };
 
@@ -70,7 +70,7 @@ impl Replicator {
             .with_context(|| {
                 let platform = self.settings.executor.name();
                 format!(
-                    "the platform ({platform}) did not answer in time when asked to scale to {} replicas; unless this \
+                    "the platform ({platform}) did not respond in time when asked to scale to {} replicas; unless this \
                      was a dry run, it may still do so", request.replicas
                 )
             })
@@ -85,17 +85,17 @@ impl Replicator {
 
         let executor = self.settings.executor.name();
         let to = request.replicas;
-        let answer = Replicas {
+        let response = Replicas {
             executor: executor.to_owned(),
             from,
             to,
             dry_run: request.dry_run,
         };
         if request.dry_run || from == Some(to) {
-            return Ok((StatusCode::OK, answer));
+            return Ok((StatusCode::OK, response));
         }
         tracing::info!(target: "management", executor, from, to, reason = request.reason, "asked for another number of replicas");
-        Ok((StatusCode::ACCEPTED, answer))
+        Ok((StatusCode::ACCEPTED, response))
     }
 
     /// Carries out a request. Returns the previous number of replicas, if the platform tells it.

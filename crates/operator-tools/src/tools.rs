@@ -3,7 +3,7 @@
 //!
 //! `ctl` may be newer or older than the process, so the types that both use follow these rules:
 //!
-//! - An answer has `#[serde(default)]`, ignores unknown members, and has texts instead of enums that may grow. The
+//! - A response has `#[serde(default)]`, ignores unknown members, and has texts instead of enums that may grow. The
 //!   scripts of the page read the same members, so a member is never renamed.
 //! - The server refuses unknown members in a request body. So `ctl` leaves out a member that has no value.
 
@@ -92,9 +92,9 @@ fn capabilities() -> Vec<&'static str> {
     names
 }
 
-/// Turns a typed answer into JSON, with its members in alphabetical order.
-fn json_answer(answer: &impl Serialize) -> Json<Value> {
-    Json(json!(answer))
+/// Turns a typed response into JSON, with its members in alphabetical order.
+fn json_response(response: &impl Serialize) -> Json<Value> {
+    Json(json!(response))
 }
 
 /// Reads the JSON body of a request. An empty body counts as `{}`. `example` shows a valid body in the error.

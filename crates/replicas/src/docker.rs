@@ -26,7 +26,7 @@ pub struct CopyRules {
     pub word: &'static str,
     /// Whether a copy writes to the volumes of its original. If not, it gets empty volumes in their places.
     pub shares_volumes: bool,
-    /// Variable with a folder. Each copy gets a folder of its own below that one.
+    /// Variable with a directory. Each copy gets a directory of its own below that one.
     pub dir_variable: Option<String>,
     /// Variables with addresses. A copy takes free ports for them if it shares a network with other containers.
     /// Without such variables, a container that shares its network cannot be copied.
@@ -103,7 +103,7 @@ impl Copies {
     /// Number of containers that take new work, including the original if it runs.
     ///
     /// # Errors
-    /// The engine does not answer, or does not know the container.
+    /// The engine does not respond, or does not know the container.
     pub async fn count(&mut self) -> Result<u64> {
         let mut original = self.inspect(&self.container).await?;
         // A copy that names itself, as by its host name, must not make copies of a copy.
@@ -197,7 +197,7 @@ impl Copies {
     /// Starts or stops copies, and returns the number of containers afterwards. [`Copies::count`] must have been called.
     ///
     /// # Errors
-    /// The engine does not answer, or a copy cannot be started.
+    /// The engine does not respond, or a copy cannot be started.
     pub async fn set_count(&mut self, count: u64) -> Result<u64> {
         for id in std::mem::take(&mut self.unstarted) {
             let path = format!("containers/{id}");

@@ -14,7 +14,7 @@ use crate::has_status;
 pub struct ApiServer {
     /// URL of the server. With `http:`, as for `kubectl proxy`, no token is sent, because others could read it.
     pub url: String,
-    /// Folder with the files `token`, `ca.crt` and `namespace`.
+    /// Directory with the files `token`, `ca.crt` and `namespace`.
     pub service_account: PathBuf,
 }
 
@@ -91,7 +91,7 @@ impl Workload {
     /// The number of replicas that the object should have.
     ///
     /// # Errors
-    /// The API server does not answer, or refuses the request.
+    /// The API server does not respond, or refuses the request.
     pub async fn replicas(&self) -> Result<u64> {
         let scale = self.call(Method::GET, &self.scale_path(), None).await;
         let scale = scale.with_context(|| {
@@ -104,7 +104,7 @@ impl Workload {
     /// Sets the number of replicas.
     ///
     /// # Errors
-    /// The API server does not answer, or refuses the request.
+    /// The API server does not respond, or refuses the request.
     pub async fn set_replicas(&self, replicas: u64) -> Result<()> {
         let patch = json!({"spec": {"replicas": replicas}});
         let path = self.scale_path();
@@ -119,7 +119,7 @@ impl Workload {
     /// if the service account may not list autoscalers.
     ///
     /// # Errors
-    /// The API server does not answer.
+    /// The API server does not respond.
     pub async fn autoscaler(&self) -> Result<Option<String>> {
         let namespace = &self.namespace;
         let path = format!("/apis/autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers");

@@ -16,13 +16,13 @@ pub use webhook::Webhook;
 
 /// Time limit for one request to a platform.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// Longest answer of a platform.
+/// Longest response of a platform.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Longest part of a platform's error that is shown.
 const MESSAGE_CHARS_MAX: usize = 500;
 
-/// Error: the platform has answered with this status and message.
+/// Error: the platform has responded with this status and message.
 #[derive(Debug, thiserror::Error)]
 #[error("status {status}: {message}")]
 struct Refused {
@@ -36,12 +36,12 @@ fn has_status(error: &anyhow::Error, statuses: &[u16]) -> bool {
     refusal.is_some_and(|refusal| statuses.contains(&refusal.status))
 }
 
-/// Sends a request, and returns the body of a successful answer.
+/// Sends a request, and returns the body of a successful response.
 async fn send(request: RequestBuilder) -> Result<Vec<u8>> {
-    let answer = request.timeout(ANSWER_WITHIN).send().await;
-    let answer = answer.map_err(http_client::Error::from)?;
-    let status = answer.status();
-    let body = http_client::body(answer, ANSWER_BYTES_MAX).await?;
+    let response = request.timeout(ANSWER_WITHIN).send().await;
+    let response = response.map_err(http_client::Error::from)?;
+    let status = response.status();
+    let body = http_client::body(response, ANSWER_BYTES_MAX).await?;
     if status.is_success() {
         return Ok(body);
     }
@@ -60,13 +60,14 @@ async fn send(request: RequestBuilder) -> Result<Vec<u8>> {
     })
 }
 
-/// Sends a request, and returns its answer in JSON. An empty answer is `null`.
+/// Sends a request, and returns its response in JSON. An empty response is `null`.
 async fn call(request: RequestBuilder) -> Result<Value> {
     let body = send(request).await?;
     if body.is_empty() {
         return Ok(Value::Null);
     }
-    serde_json::from_slice(&body).context("the answer of the Docker or Kubernetes API is not JSON")
+    serde_json::from_slice(&body)
+        .context("the response from the Docker or Kubernetes API is not JSON")
 }
 
 /// Whether a text can be the name of a container or of a Kubernetes object. Such a name cannot change the meaning of

@@ -32,7 +32,7 @@ impl Webhook {
     /// Posts a request once. With a secret, the body is signed with HMAC-SHA256.
     ///
     /// # Errors
-    /// The webhook does not answer, or its status is not 2xx.
+    /// The webhook does not respond, or its status is not 2xx.
     pub async fn post(&self, body: &Value, secret: Option<&str>) -> Result<()> {
         let body = body.to_string();
         let mut request = self.http.post(&self.url);

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// server without keep-alive needs no lookup per request.
 const TRUSTED_FOR: Duration = Duration::from_millis(100);
 
-/// Known addresses keep their order and come before new ones, although DNS servers rotate their answers.
+/// Known addresses keep their order and come before new ones, although DNS servers rotate their responses.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses(Vec<(SocketAddr, Trust)>);
 

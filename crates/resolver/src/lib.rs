@@ -3,7 +3,7 @@
 //! Docker and Kubernetes reuse addresses, so an old address may lead to another server. The rule for all images:
 //!
 //! - After a server was lost or out of contact, its name is resolved again before a new connection is used.
-//! - If DNS does not answer, the last address stays in use, unless another [`Name`] of the process has moved to it.
+//! - If DNS does not respond, the last address stays in use, unless another [`Name`] of the process has moved to it.
 //!
 //! The system's resolver reports no TTL, so the caller sets the interval of periodic lookups.
 

@@ -83,13 +83,13 @@ pub fn spawn_thread<T: Send + 'static>(
 /// Starts a thread as a trial, and waits until it has stopped counting towards the limit of processes.
 fn ensure_free_thread() -> io::Result<()> {
     let trial = spawn_thread("blocking", || std::fs::read_link("/proc/thread-self"))?;
-    let Ok(Ok(folder)) = trial.join() else {
+    let Ok(Ok(dir)) = trial.join() else {
         return Ok(());
     };
 
-    let folder = Path::new("/proc").join(folder);
+    let dir = Path::new("/proc").join(dir);
     let deadline = Instant::now() + THREAD_REMOVED_WITHIN;
-    while folder.exists() && Instant::now() < deadline {
+    while dir.exists() && Instant::now() < deadline {
         thread::yield_now();
     }
     Ok(())

@@ -49,7 +49,7 @@ pub struct Effective {
     locations: BTreeMap<String, Location>,
 }
 
-/// The answer of `/mgmt/v1/config`. It has no secrets.
+/// The response of `/mgmt/v1/config`. It has no secrets.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct ConfigReport {

@@ -370,7 +370,7 @@ impl<'a> Field<'a> {
         self.parse(|text| number::within(text, range))
     }
 
-    /// Reads a path. `~/` is the home directory, and other relative paths begin at the folder of the configuration
+    /// Reads a path. `~/` is the home directory, and other relative paths begin at the directory of the configuration
     /// file.
     ///
     /// # Errors
@@ -378,9 +378,9 @@ impl<'a> Field<'a> {
     pub fn path(&self) -> Result<PathBuf, ConfigError> {
         let text = self.exact_text()?;
         let home = ProcessEnvironment.get("HOME");
-        let folder = self.file.parent().unwrap_or(Path::new(""));
-        let path = path::parse(&text, home.as_deref(), folder);
-        Ok(folder.join(path.map_err(|expected| self.invalid_value(expected))?))
+        let dir = self.file.parent().unwrap_or(Path::new(""));
+        let path = path::parse(&text, home.as_deref(), dir);
+        Ok(dir.join(path.map_err(|expected| self.invalid_value(expected))?))
     }
 
     /// Returns the secret of this mapping. `text` is the value of the key `name`: the secret itself or `${VARIABLE}`.

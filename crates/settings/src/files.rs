@@ -1,4 +1,5 @@
-//! Reads text files that other programs may replace while the process runs, and checks folders before they are used.
+//! Reads text files that other programs may replace while the process runs, and checks directories before they are
+//! used.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -33,24 +34,24 @@ pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
     decode(bytes)
 }
 
-/// Finds the file that makes it impossible to create a folder: one that has the folder's name, or the name of
-/// a folder above it.
+/// Finds the file that makes it impossible to create a directory: one that has the directory's name, or the name of
+/// a directory above it.
 #[must_use]
-pub fn file_in_place_of_dir(folder: &Path) -> Option<&Path> {
-    folder.ancestors().find(|ancestor| ancestor.is_file())
+pub fn file_in_place_of_dir(dir: &Path) -> Option<&Path> {
+    dir.ancestors().find(|ancestor| ancestor.is_file())
 }
 
-/// Checks that this process may write to a folder, or may create the folder if it is missing.
+/// Checks that this process may write to a directory, or may create the directory if it is missing.
 ///
 /// # Errors
-/// The process lacks the permission, the file system is read-only, or a file has the folder's name, for example.
-pub fn ensure_writable(folder: &Path) -> io::Result<()> {
-    if let Some(file) = file_in_place_of_dir(folder) {
-        let message = format!("{} is a file, not a folder", file.display());
+/// The process lacks the permission, the file system is read-only, or a file has the directory's name, for example.
+pub fn ensure_writable(dir: &Path) -> io::Result<()> {
+    if let Some(file) = file_in_place_of_dir(dir) {
+        let message = format!("{} is a file, not a directory", file.display());
         return Err(io::Error::new(ErrorKind::NotADirectory, message));
     }
 
-    let existing = folder.ancestors().find(|ancestor| ancestor.exists());
+    let existing = dir.ancestors().find(|ancestor| ancestor.exists());
     // A relative path without an existing part begins in the working directory.
     let existing = existing
         .filter(|path| !path.as_os_str().is_empty())
@@ -95,11 +96,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_not_a_writable_folder() {
-        // This file can be written and executed, as a writable folder can.
+    fn a_file_is_not_a_writable_directory() {
+        // This file can be written and executed, as a writable directory can.
         let program = std::env::current_exe().unwrap();
-        for folder in [program.clone(), program.join("below")] {
-            let error = ensure_writable(&folder).unwrap_err();
+        for dir in [program.clone(), program.join("below")] {
+            let error = ensure_writable(&dir).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::NotADirectory);
         }
     }

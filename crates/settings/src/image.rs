@@ -3,7 +3,8 @@
 /// The constants of an image.
 #[derive(Clone, Copy, Debug)]
 pub struct Image {
-    /// The name of the folder, crate, binary and image. In upper case, it is the prefix of the environment variables.
+    /// The name of the directory, crate, binary and image. In upper case, it is the prefix of the environment
+    /// variables.
     pub name: &'static str,
     /// The version of the image, usually `env!("CARGO_PKG_VERSION")`.
     pub version: &'static str,

@@ -1,7 +1,7 @@
 //! Reads paths as people write them in flags, variables and configuration files.
 //!
-//! No shell expands these texts. Without this module, `~/results` would be in a folder named `~`, and `s3://bucket`
-//! in a folder named `s3:`. Earlier versions took every path as it was written, and the data that they stored under
+//! No shell expands these texts. Without this module, `~/results` would be in a directory named `~`, and `s3://bucket`
+//! in a directory named `s3:`. Earlier versions took every path as it was written, and the data that they stored under
 //! such names must still be found.
 
 use std::collections::BTreeMap;
@@ -20,11 +20,11 @@ struct Reading {
     warning: Option<String>,
 }
 
-/// Reads a path in which `~/` stands for the home directory `home`. Relative paths begin in the folder `base`.
+/// Reads a path in which `~/` stands for the home directory `home`. Relative paths begin in the directory `base`.
 /// A path that begins with `./`, or has `/./` in it, is taken as written.
 ///
 /// # Errors
-/// The text is a URL or a path of Windows, or two folders with data fit it. The error says what was expected.
+/// The text is a URL or a path of Windows, or two directories with data fit it. The error says what was expected.
 pub(crate) fn parse(text: &str, home: Option<&str>, base: &Path) -> Result<PathBuf, String> {
     let reading = read(text, home, &|path| holds_data(&base.join(path)))?;
     if let Some(warning) = reading.warning {
@@ -58,7 +58,7 @@ pub fn take_warnings() -> Vec<String> {
     new
 }
 
-/// Whether the path is a file, or a folder that is not known to be empty.
+/// Whether the path is a file, or a directory that is not known to be empty.
 fn holds_data(path: &Path) -> bool {
     match path.read_dir() {
         Ok(mut entries) => entries.next().is_some(),
@@ -90,14 +90,14 @@ fn read(
     match expected_in_place_of(text) {
         None => Ok(Reading::plain(text)),
         Some(_) if holds_data(Path::new(text)) => {
-            let reason = "a folder of this name on this machine holds data";
+            let reason = "a local directory of this name holds data";
             Ok(Reading::as_written(text, reason))
         }
         Some(expected) => Err(expected),
     }
 }
 
-/// Reads a path that begins with `~`. A folder named `~` is used only if it holds data.
+/// Reads a path that begins with `~`. A directory named `~` is used only if it holds data.
 fn read_in_home(
     text: &str,
     home: Option<&str>,
@@ -115,7 +115,7 @@ fn read_in_home(
             "either ./{text} or {in_home}, because both hold data; write the one that you mean"
         ));
     }
-    let reason = "the folder named ~ holds data, and the home directory does not";
+    let reason = "the directory named ~ holds data, and the home directory does not";
     Ok(Reading::as_written(text, reason))
 }
 

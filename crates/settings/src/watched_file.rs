@@ -161,8 +161,8 @@ mod tests {
 
     #[test]
     fn each_change_is_seen_at_once_and_a_missing_file_has_no_content() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("token");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
         fs::write(&path, "0").unwrap();
         let file = WatchedFile::open(&path, |path| fs::read_to_string(path)).unwrap();
 

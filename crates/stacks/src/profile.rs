@@ -59,7 +59,7 @@ struct Recording {
     in_own_code: Samples,
     /// The samples in which the thread was in a system call.
     in_calls: Samples,
-    /// How many samples were left out, because the thread had only woken up and waited for a processor.
+    /// How many samples were left out, because the thread had only woken up and waited for a CPU.
     wake_ups: u64,
 }
 
@@ -239,7 +239,7 @@ fn stacks(process: &Process, recordings: &BTreeMap<u32, Recording>) -> Vec<Stack
 }
 
 impl Recording {
-    /// Whether the thread runs or waits for a processor. Also updates the name, which a new thread sets late.
+    /// Whether the thread runs or waits for a CPU. Also updates the name, which a new thread sets late.
     fn is_running(&mut self) -> bool {
         let Some(stat) = self.stat.as_ref().and_then(Stat::read_open) else {
             self.stat = None;
@@ -261,7 +261,7 @@ impl Recording {
 
     /// Divides the CPU time between the thread's own code and its system calls, in nanoseconds.
     ///
-    /// A thread that waits for a processor in a call such as `read` may have slept or worked there. So the calls get at
+    /// A thread that waits for a CPU in a call such as `read` may have slept or worked there. So the calls get at
     /// most the share that the kernel has counted as its own time.
     fn divide_cpu_time(&self) -> [(&Samples, u64); 2] {
         let cpu_ns = self.cpu_ns_last.saturating_sub(self.cpu_ns_at_start);
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn system_calls_get_no_more_time_than_the_kernel_has_used() {
         for (own_samples, call_samples, user, kernel, expected) in [
-            // The thread has mostly waited for a processor after its sleep.
+            // The thread has mostly waited for a CPU after its sleep.
             (4, 96, 90, 10, [900, 100]),
             // Page faults are time of the kernel, but belong to the code that has caused them.
             (95, 5, 50, 50, [950, 50]),

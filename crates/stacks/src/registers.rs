@@ -1,4 +1,4 @@
-//! Reads the registers of a thread with which unwinding begins. All code that depends on the processor is here.
+//! Reads the registers of a thread with which unwinding begins. All code that depends on the CPU is here.
 
 use framehop::UnwindRegsNative;
 use nix::errno::Errno;
@@ -18,7 +18,7 @@ pub(crate) struct Registers {
     pub(crate) call: i64,
 }
 
-/// System calls that do little else than wait, and that all processors have.
+/// System calls that do little else than wait, and that all CPUs have.
 const WAITING_CALLS: [i64; 10] = [
     libc::SYS_clock_nanosleep,
     libc::SYS_epoll_pwait,

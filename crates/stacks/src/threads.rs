@@ -59,8 +59,8 @@ pub fn threads(pid: u32) -> Result<Vec<Thread>, Error> {
 }
 
 pub(crate) fn thread_ids(pid: u32) -> Result<Vec<u32>, Error> {
-    let folder = format!("/proc/{pid}/task");
-    let entries = fs::read_dir(&folder).map_err(Error::proc(folder))?;
+    let dir = format!("/proc/{pid}/task");
+    let entries = fs::read_dir(&dir).map_err(Error::proc(dir))?;
     let mut ids: Vec<u32> = entries
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .collect();
@@ -115,7 +115,7 @@ pub(crate) fn cpu_ns(pid: u32, tid: u32) -> Option<u64> {
     Some((user + kernel) * (1_000_000_000 / rustix::param::clock_ticks_per_second().max(1)))
 }
 
-/// How long a thread has waited for a processor since its start, in nanoseconds. A wait counts when it has ended.
+/// How long a thread has waited for a CPU since its start, in nanoseconds. A wait counts when it has ended.
 pub(crate) fn run_delay_ns(pid: u32, tid: u32) -> Option<u64> {
     read_file(pid, tid, "schedstat")?
         .split(' ')

@@ -24,7 +24,7 @@ pub struct NamedMutex<T> {
     counters: Arc<Counters>,
 }
 
-/// The answer of `/mgmt/v1/locks`.
+/// The response of `/mgmt/v1/locks`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct LocksReport {
@@ -178,20 +178,20 @@ pub fn add_metrics(families: &mut Families) {
     families.counters(
         "lock_acquisitions_total",
         &["name"],
-        "How often a thread has taken the lock of this name",
+        "Lock acquisitions",
         all.iter()
             .map(|it| ([it.name], it.acquisitions.load(Relaxed))),
     );
     families.counters(
         "lock_waits_total",
         &["name"],
-        "How often a thread had to wait for the lock of this name",
+        "Lock acquisitions that had to wait",
         all.iter().map(|it| ([it.name], it.waits())),
     );
     families.counters(
         "lock_wait_seconds_total",
         &["name"],
-        "Time that threads have waited for the lock of this name, in seconds",
+        "Time spent waiting for the lock, in seconds",
         all.iter()
             .map(|it| ([it.name], it.wait_us.load(Relaxed) as f64 / 1e6)),
     );

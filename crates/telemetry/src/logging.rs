@@ -30,7 +30,7 @@ pub mod ring;
 mod tests;
 
 /// Log line of a failed attempt to open the log file again after a rotation.
-pub const REOPEN_FAILED: &str = "opening the log file again failed; lines go on into the old file";
+pub const REOPEN_FAILED: &str = "failed to reopen the log file; still writing to the old file";
 
 /// The log levels, from the quietest to the most verbose.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -93,7 +93,7 @@ pub enum LevelError {
     #[error("`for` is too long: a log level can be changed for at most 24h")]
     TooLong,
     /// The process is ending.
-    #[error("the log level cannot be changed, because the process is ending")]
+    #[error("the log level cannot be changed because the process is exiting")]
     Gone,
 }
 
@@ -248,7 +248,7 @@ impl Logging {
                         tracing::info!(
                             target: "management",
                             filter,
-                            "the log level is the configured one again"
+                            "log level reset to the configured value"
                         );
                     }
                     // This fails only if the log is closed, so there is no level left to restore.
@@ -307,7 +307,7 @@ pub fn last_words(image: &str, error: &anyhow::Error) {
         tracing::error!(
             target: "management",
             error = format!("{error:#}"),
-            "the process ends because of an error"
+            "exiting because of an error"
         );
     } else {
         // If standard error is closed, there is no other place to report the error.

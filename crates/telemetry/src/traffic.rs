@@ -8,7 +8,8 @@ use serde::Serialize;
 mod report;
 mod tcp;
 
-pub use report::{HostCounters, NetworkReport, TcpReport, TrafficReport, report};
+pub use report::{HostCounters, NetworkReport, TrafficReport, report};
+pub use tcp::TcpReport;
 
 /// Provides an image's traffic counters for `/mgmt/v1/network` and `/metrics`. The management interface calls it from
 /// its own threads.
@@ -59,7 +60,7 @@ pub struct Traffic {
 }
 
 impl TrafficKind {
-    /// The name of the kind in answers and metrics.
+    /// The name of the kind in responses and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

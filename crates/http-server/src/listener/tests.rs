@@ -24,7 +24,7 @@ impl Accepted for FakeConnection {
     fn refuse(&self, _: &[u8]) {}
 }
 
-/// Opens a connection in memory to a server whose answer is much larger than the buffer, and ends with `!`.
+/// Opens a connection in memory to a server whose response is much larger than the buffer, and ends with `!`.
 fn connect(slots: &Slots) -> DuplexStream {
     let slot = slots.take(&FakeConnection).unwrap();
     let (client, server) = tokio::io::duplex(BUFFER_BYTES);
@@ -39,7 +39,7 @@ async fn a_connection_is_kept_until_its_answer_is_sent() {
     let mut client = connect(&slots);
     client.write_all(REQUEST).await.unwrap();
 
-    // The whole answer takes longer than `STALL_TIME`, but the client keeps reading.
+    // The whole response takes longer than `STALL_TIME`, but the client keeps reading.
     let mut buffer = [0; BUFFER_BYTES];
     for _ in 0..4 {
         client.read_exact(&mut buffer).await.unwrap();

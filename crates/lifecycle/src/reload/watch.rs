@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::{Reloader, Trigger};
 use crate::health::moment;
 
-/// A shorter interval would only cost processor time.
+/// A shorter interval would only cost CPU time.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 impl Reloader {

@@ -150,7 +150,7 @@ pub(super) fn verify(file: &mut File, image: &Image, version_max: u32) -> Result
     );
     ensure!(
         header.version <= version_max,
-        "the saved state has format version {}, and this program reads versions up to {version_max}; use {} {} or newer",
+        "the saved state has format version {}, and this binary reads versions up to {version_max}; use {} {} or newer",
         header.version,
         image.name,
         header.image_version
@@ -208,7 +208,7 @@ impl<W: Write> Write for HashingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.bytes + bytes.len() as u64 > self.bytes_max {
             return Err(io::Error::other(format!(
-                "the state has more than {} bytes; set --save-dir to a folder with enough room",
+                "the state has more than {} bytes; set --save-dir to a directory with enough free space",
                 self.bytes_max
             )));
         }

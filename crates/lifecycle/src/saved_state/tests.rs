@@ -43,9 +43,9 @@ impl SavedState for Text {
     }
 }
 
-/// Starts with a folder, and returns the state afterwards and the error that is reported.
-fn start(folder: &Path, version: u32) -> (String, Value) {
-    let store = StateStore::new(IMAGE, Some(folder.to_owned()));
+/// Starts with a directory, and returns the state afterwards and the error that is reported.
+fn start(dir: &Path, version: u32) -> (String, Value) {
+    let store = StateStore::new(IMAGE, Some(dir.to_owned()));
     let state = text(version, "empty");
     store.keep(Arc::<Text>::clone(&state));
     let text = lock(&state.text).clone();
@@ -54,40 +54,40 @@ fn start(folder: &Path, version: u32) -> (String, Value) {
 
 #[test]
 fn a_newer_program_reads_an_older_state_and_an_older_program_refuses_a_newer_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("example.state");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("example.state");
     replace(&path, &IMAGE, &*text(2, "a\nb")).unwrap();
     assert_eq!(
-        start(folder.path(), 3),
+        start(dir.path(), 3),
         ("a\nb from version 2".to_owned(), Value::Null)
     );
 
-    let (state, error) = start(folder.path(), 1);
+    let (state, error) = start(dir.path(), 1);
     assert_eq!(state, "empty");
     assert!(
         error.to_string().contains("use example 1.2.3 or newer"),
         "{error}"
     );
-    assert!(folder.path().join("example.state.refused").exists());
+    assert!(dir.path().join("example.state.refused").exists());
 }
 
 #[test]
 fn a_second_refusal_keeps_the_first_refused_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for content in ["first", "second"] {
-        fs::write(folder.path().join("example.state"), content).unwrap();
-        start(folder.path(), 1);
+        fs::write(dir.path().join("example.state"), content).unwrap();
+        start(dir.path(), 1);
     }
 
-    let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
+    let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
     assert_eq!(read("example.state.refused"), "first");
     assert_eq!(read("example.state.refused.2"), "second");
 }
 
 #[test]
 fn every_corrupted_byte_and_every_truncation_is_detected() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("example.state");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("example.state");
     replace(&path, &IMAGE, &*text(1, "some state")).unwrap();
     let whole = fs::read(&path).unwrap();
 
@@ -96,7 +96,7 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
         changed[position] ^= 1;
         for damaged in [&changed, &whole[..position]] {
             fs::write(&path, damaged).unwrap();
-            let (state, error) = start(folder.path(), 1);
+            let (state, error) = start(dir.path(), 1);
             assert_eq!(state, "empty", "at byte {position}");
             assert!(
                 error
@@ -110,24 +110,24 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
 
 #[test]
 fn a_failed_save_leaves_the_old_file_and_nothing_else() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("example.state");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("example.state");
     replace(&path, &IMAGE, &*text(1, "old")).unwrap();
     replace(&path, &IMAGE, &*text(1, "fails")).unwrap_err();
 
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
-    assert_eq!(start(folder.path(), 1).0, "old from version 1");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    assert_eq!(start(dir.path(), 1).0, "old from version 1");
 }
 
 #[test]
 fn a_state_is_backed_up_before_an_empty_one_replaces_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("example.state");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("example.state");
     for state in ["old", "x", "", ""] {
         replace(&path, &IMAGE, &*text(1, state)).unwrap();
     }
-    assert_eq!(start(folder.path(), 1).0, " from version 1");
+    assert_eq!(start(dir.path(), 1).0, " from version 1");
 
-    fs::rename(folder.path().join("example.state.before-empty"), &path).unwrap();
-    assert_eq!(start(folder.path(), 1).0, "x from version 1");
+    fs::rename(dir.path().join("example.state.before-empty"), &path).unwrap();
+    assert_eq!(start(dir.path(), 1).0, "x from version 1");
 }

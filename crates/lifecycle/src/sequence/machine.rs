@@ -1,4 +1,4 @@
-//! Decides the next step in the life of a process, from requests, the time and the work under way.
+//! Decides the next step in the life of a process, from requests, the time and the work in flight.
 
 use std::time::Duration;
 
@@ -415,7 +415,7 @@ impl Machine {
     fn shutdown(&mut self, now: Duration) -> Applied {
         let by_grace = self.plan.deadlines(now);
         if let Some(deadlines) = self.deadlines.filter(|it| it.end > by_grace.end) {
-            // The engine kills the process after the grace, even if a preemption has allowed more time.
+            // The engine kills the process after the grace period, even if a preemption has allowed more time.
             self.deadlines = Some(deadlines.earliest(by_grace));
             return Applied::Now;
         }

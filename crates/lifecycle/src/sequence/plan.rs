@@ -9,7 +9,7 @@ use serde::Serialize;
 pub struct Plan {
     /// Seconds for which work is still accepted after readiness fails, because load balancers notice that late.
     pub pre_drain_s: f64,
-    /// The most seconds to wait for work under way.
+    /// The most seconds to wait for work in flight.
     pub drain_s: f64,
     /// Seconds reserved for saving the state after the drain.
     pub save_s: f64,
@@ -37,8 +37,8 @@ pub(super) struct Deadlines {
 // === impl Plan ===
 
 impl Plan {
-    /// Divides the grace. In Kubernetes, the pre-drain lasts 5 seconds by default, because requests still arrive for
-    /// some seconds after a pod was removed from its service. Elsewhere, there is no pre-drain by default.
+    /// Divides the grace period. In Kubernetes, the pre-drain lasts 5 seconds by default, because requests still arrive
+    /// for some seconds after a pod was removed from its service. Elsewhere, there is no pre-drain by default.
     #[must_use]
     pub fn new(grace: Duration, pre_drain: Option<Duration>, kubernetes: bool) -> Self {
         let pre_drain = match pre_drain {
@@ -81,12 +81,12 @@ impl Plan {
         self.pre_drain
     }
 
-    /// The same plan with a fifth of the grace reserved for saving the state.
+    /// The same plan with a fifth of the grace period reserved for saving the state.
     pub(super) fn with_time_to_save(&self) -> Self {
         Self::divide(self.grace, self.pre_drain, true)
     }
 
-    /// The plan for a preemption, which has this time instead of the grace.
+    /// The plan for a preemption, which has this time instead of the grace period.
     pub(super) fn within(&self, time: Duration) -> Self {
         Self::divide(time, self.pre_drain.min(time / 4), !self.save.is_zero())
     }

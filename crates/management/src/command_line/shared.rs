@@ -36,7 +36,7 @@ pub struct SharedArgs {
     pub operate_token_file: Option<PathBuf>,
     /// The file with a bearer token that has the scope `read`.
     pub read_token_file: Option<PathBuf>,
-    /// The folder in which the image saves its state.
+    /// The directory in which the image saves its state.
     pub save_dir: Option<PathBuf>,
     /// The platform that starts replicas, if the image may ask for them.
     pub replicate: Option<replicate::Settings>,
@@ -70,70 +70,67 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
             .help_heading(HEADING)
     };
     let mut arguments = vec![
-        flag("config", "FILE", "YAML file with the configuration")
+        flag("config", "FILE", "YAML configuration file")
             .value_parser(clap::value_parser!(PathBuf))
             .value_hint(ValueHint::FilePath),
         flag(
             "watch-interval",
             "DURATION",
-            "How often to check whether the configuration file, or a file that it or a flag names, has \
-             changed. A change is loaded, or reported if it needs a restart. 0s turns the check off",
+            "How often to poll the configuration and referenced files. Changes are reloaded, or reported if they need \
+             a restart. 0s disables polling",
         )
         .value_parser(duration::parse)
         .default_value("0s"),
         flag(
             "probe-addr",
             "ADDR",
-            "Address for health checks and metrics. Everyone may read them, and nothing can be \
-             changed here",
+            "Listen address for health checks and metrics (read-only, unauthenticated)",
         )
         .value_parser(address)
         .default_value(format!("[::]:{}", image.probe_port)),
         flag(
             "admin-addr",
             "ADDR",
-            "Address of the admin interface, which can stop and change the process. It cannot be \
-             turned off. An address that other machines reach needs --admin-token-file",
+            "Listen address of the admin interface, which cannot be disabled. A non-loopback address requires \
+             --admin-token-file",
         )
         .value_parser(address)
         .default_value(format!("127.0.0.1:{}", image.admin_port)),
         flag(
             "admin-socket",
             "PATH",
-            "Unix socket on which the admin interface is served too, without a token. Only the user of \
-             the process can connect (mode 0600)",
+            "Also serve the admin interface on this Unix socket (mode 0600, no token required)",
         )
         .value_parser(clap::value_parser!(PathBuf)),
         flag(
             "admin-token-file",
             "FILE",
-            "File with the bearer token that clients of --admin-addr must send. This token allows everything",
+            "File with the bearer token for full access to --admin-addr",
         )
         .value_parser(clap::value_parser!(PathBuf)),
         flag(
             "operate-token-file",
             "FILE",
-            "File with a token for --admin-addr that may read, drain, pause, reload and stop the process",
+            "File with a token that may read, drain, pause, reload and shut down",
         )
         .value_parser(clap::value_parser!(PathBuf)),
         flag(
             "read-token-file",
             "FILE",
-            "File with a token for --admin-addr that may only read",
+            "File with a read-only token",
         )
         .value_parser(clap::value_parser!(PathBuf)),
         flag(
             "log",
             "FILTER",
-            "Least severe level to log: off, error, warn, info, debug or trace. Parts of the program \
-             can have their own level, as in info,hyper=warn",
+            "Log level: off, error, warn, info, debug or trace. Accepts per-target levels, as in info,hyper=warn",
         )
         .value_parser(filter)
         .default_value("info"),
         flag(
             "log-format",
             "FORMAT",
-            "Format of log lines: plain text, or one JSON object a line",
+            "Log format: plain or json",
         )
         .value_parser(clap::value_parser!(LogFormat))
         .default_value("plain"),
@@ -141,23 +138,21 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
         flag(
             "grace",
             "DURATION",
-            "Longest time that a shutdown may take, from the request to stop to the end of the \
-             process. Work that is not finished by then is cut off",
+            "Grace period: maximum time from a stop request to exit. Unfinished work is then abandoned",
         )
         .value_parser(grace)
         .default_value("25s"),
         flag(
             "pre-drain",
             "DURATION",
-            "How long to keep accepting work after a stop request, so that load balancers can notice \
-             that the process is not ready. Part of --grace. Default in Kubernetes: 5s, elsewhere 0s",
+            "How long to keep accepting work after a stop request, while load balancers catch up. Part of --grace. \
+             Default in Kubernetes: 5s, elsewhere 0s",
         )
         .value_parser(duration::parse),
         flag(
             "save-dir",
-            "FOLDER",
-            "Folder in which the process saves its state when it ends, and from which it restores the state when it \
-             starts. Only for images that support `ctl state`",
+            "DIR",
+            "Directory where state is saved on exit and restored from at startup, in images that support `ctl state`",
         )
         .value_parser(clap::value_parser!(PathBuf)),
         Arg::new("exit-on-network-loss")
@@ -165,8 +160,8 @@ pub(super) fn arguments(image: &Image) -> Vec<Arg> {
             .action(ArgAction::SetTrue)
             .help_heading(HEADING)
             .help(
-                "Shut down with exit code 1 when the container whose network this one uses was restarted, so that \
-                 a restart policy connects this one again",
+                "Exit with code 1 when the container whose network this one shares is restarted, so that a restart \
+                 policy reconnects it",
             ),
     ];
     arguments.extend(replicate::arguments(flag));
@@ -249,7 +244,7 @@ impl SharedArgs {
         Ok(shared)
     }
 
-    /// The token files that are set, with their flags and scopes. The token with the most rights is the first.
+    /// The token files that are set, with their flags and scopes. The token with the most permissions is the first.
     pub(crate) fn token_files(&self) -> impl Iterator<Item = (&'static str, Scope, &PathBuf)> {
         let all = [
             ("admin-token-file", Scope::Admin, &self.admin_token_file),

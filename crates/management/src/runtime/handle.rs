@@ -109,7 +109,7 @@ impl Handle {
         self.parts.image_calls.add(calls, state);
     }
 
-    /// Chooses the metrics that the page for people shows as charts, beside CPU time and memory.
+    /// Chooses the metrics that the web UI shows as charts, beside CPU time and memory.
     pub fn set_charts(&self, charts: &'static [Chart]) {
         self.parts.image_calls.set_charts(charts);
     }
@@ -294,15 +294,15 @@ impl Handle {
         self.parts.logs.reopen()
     }
 
-    /// Adds an entry `name` to `/mgmt/v1/config`, for settings that are not flags. `read` is called for each answer, so
-    /// the entry stays correct after a reload.
+    /// Adds an entry `name` to `/mgmt/v1/config`, for settings that are not flags. `read` is called for each response,
+    /// so the entry stays correct after a reload.
     pub fn show(&self, name: &'static str, read: impl Fn() -> Value + Send + Sync + 'static) {
         self.parts.config.add(name, read);
     }
 
-    /// Registers a listener on which the image serves HTTP. A shutdown waits until the last byte of each answer is
+    /// Registers a listener on which the image serves HTTP. A shutdown waits until the last byte of each response is
     /// written, except for event streams and requests that called [`http_server::Slot::wait_for_news`]. While the process
-    /// drains, each answer asks the client to close its connection.
+    /// drains, each response asks the client to close its connection.
     pub fn add_listener(&self, listener: &Listener) {
         self.parts.lifecycle.add_listener(listener.requests());
     }

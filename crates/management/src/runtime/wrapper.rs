@@ -74,7 +74,7 @@ impl Handle {
         self.parts.lifecycle.is_ending()
     }
 
-    /// Shuts down because the program has ended: without a pre-drain and without a save. Only answers that are being
+    /// Shuts down because the program has ended: without a pre-drain and without a save. Only responses that are being
     /// sent are waited for.
     pub fn finish_now(&self) {
         // This request is allowed in every state.

@@ -79,10 +79,10 @@ fn no_endpoint_shows_a_secret_and_every_value_has_its_source() {
     for endpoint in list["endpoints"].as_array().unwrap() {
         let path = endpoint["path"].as_str().unwrap();
         for addr in [addr, handle.probe_addr()] {
-            let answer = get(addr, path);
+            let response = get(addr, path);
             assert!(
-                !format!("{answer:?}").contains(CANARY),
-                "{path}: {answer:?}"
+                !format!("{response:?}").contains(CANARY),
+                "{path}: {response:?}"
             );
         }
     }

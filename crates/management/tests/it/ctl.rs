@@ -26,7 +26,7 @@ fn ctl(admin: &str, words: &[&str]) -> Command {
 }
 
 #[test]
-fn an_unexpected_answer_does_not_overwrite_the_output_file() {
+fn an_unexpected_response_does_not_overwrite_the_output_file() {
     let proxy = Server::start(|_| (200, "<html>please log in</html>".to_owned()));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "a good backup").unwrap();
@@ -41,8 +41,8 @@ fn an_unexpected_answer_does_not_overwrite_the_output_file() {
 #[test]
 fn an_interrupted_command_leaves_no_file_and_no_pause() {
     let (_image, admin) = start();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cpu");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cpu");
     let mut profile = Child::start(ctl(
         &admin,
         &["profile", "--seconds=60", "-o", file.to_str().unwrap()],
@@ -50,7 +50,7 @@ fn an_interrupted_command_leaves_no_file_and_no_pause() {
     until("the profile has begun", || !profile.log().is_empty());
     profile.signal(Signal::SIGINT);
     assert_eq!(profile.end().code(), Some(130));
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
 
     // The standard input of this command stays open and empty.
     let _restore = Child::start(ctl(&admin, &["state", "restore", "-"]));
@@ -162,14 +162,14 @@ fn a_log_level_in_json_needs_no_content_type() {
     ];
     let body = r#"{"filter":"debug","for":"10m"}"#;
 
-    let answer = http::call(
+    let response = http::call(
         admin.parse().unwrap(),
         "PUT",
         "/mgmt/v1/log-level",
         &headers,
         body,
     );
-    assert_eq!(answer.unwrap().json()["filter"], "debug");
+    assert_eq!(response.unwrap().json()["filter"], "debug");
 }
 
 /// A save has no time limit of its own.

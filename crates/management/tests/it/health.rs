@@ -34,10 +34,10 @@ fn liveness_fails_while_a_heartbeat_is_stalled() {
     until("live", || get(addr, "/livez").status == 200);
     beating.store(false, Ordering::SeqCst);
     until("stalled", || get(addr, "/livez").status == 503);
-    let answer = get(addr, "/healthz");
+    let response = get(addr, "/healthz");
     assert!(
-        answer.text().contains("no heartbeat of worker-0 for"),
-        "{answer:?}"
+        response.text().contains("no heartbeat of worker-0 for"),
+        "{response:?}"
     );
     assert!(get(addr, "/metrics").text().contains("\nmgmt_live 0\n"));
     beating.store(true, Ordering::SeqCst);
@@ -82,13 +82,13 @@ fn readiness_follows_the_image_and_its_critical_checks() {
     assert_eq!(get(addr, "/startupz").status, 200);
     cache.store(false, Ordering::SeqCst);
     until("warns", || get(addr, "/readyz").json()["status"] == "warn");
-    let answer = get(addr, "/readyz");
-    assert_eq!(answer.status, 200);
+    let response = get(addr, "/readyz");
+    assert_eq!(response.status, 200);
     assert_eq!(
-        answer.json()["checks"]["cache"]["error"],
+        response.json()["checks"]["cache"]["error"],
         "redis://***@h refused"
     );
-    assert_eq!(answer.json()["checks"]["hangs"]["status"], "unknown");
+    assert_eq!(response.json()["checks"]["hangs"]["status"], "unknown");
     upstream.store(false, Ordering::SeqCst);
     until("fails", || get(addr, "/readyz").status == 503);
     assert_eq!(
@@ -112,16 +112,16 @@ fn the_probe_listener_serves_probes_only() {
     let (handle, _signals) = start(builder(&shared()));
     let addr = handle.probe_addr();
     for path in ["/mgmt/v1", "/mgmt/v1/config", "/quitquitquit", "/"] {
-        let answer = get(addr, path);
-        assert_eq!(answer.status, 404, "{path}");
+        let response = get(addr, path);
+        assert_eq!(response.status, 404, "{path}");
         assert_eq!(
-            answer.header("content-type").unwrap(),
+            response.header("content-type").unwrap(),
             "application/problem+json"
         );
     }
-    let answer = ask(addr, "POST", "/livez", &[("X-Mgmt", "1")], "");
-    assert_eq!(answer.status, 405);
-    assert_eq!(answer.header("allow").unwrap(), "GET,HEAD,OPTIONS");
+    let response = ask(addr, "POST", "/livez", &[("X-Mgmt", "1")], "");
+    assert_eq!(response.status, 405);
+    assert_eq!(response.header("allow").unwrap(), "GET,HEAD,OPTIONS");
 }
 
 struct Counters;
@@ -149,12 +149,12 @@ fn the_metrics_page_has_the_images_metrics_and_all_shared_ones() {
     handle.set_metrics(|all| all.counter("example_things_total", "Things", 7_u64));
     handle.set_network(Arc::new(Counters));
     let _beat = handle.heartbeat("worker");
-    let answer = get(handle.probe_addr(), "/metrics");
+    let response = get(handle.probe_addr(), "/metrics");
     assert_eq!(
-        answer.header("content-type").unwrap(),
+        response.header("content-type").unwrap(),
         "text/plain; version=0.0.4; charset=utf-8"
     );
-    let page = answer.text();
+    let page = response.text();
     for line in [
         "example_things_total 7",
         "net_bytes_total{kind=\"listener\",name=\"alpha\",direction=\"out\"} 200",

@@ -18,9 +18,9 @@ fn a_drain_is_undone() {
     let main = run_aside(&handle, &work);
     assert_eq!(get(probe, "/readyz").status, 200);
     assert_eq!(post(admin, "/mgmt/v1/lifecycle/undrain", "").status, 409);
-    let answer = post(admin, "/mgmt/v1/lifecycle/drain", "");
+    let response = post(admin, "/mgmt/v1/lifecycle/drain", "");
     assert_eq!(
-        (answer.status, answer.json()["state"].as_str()),
+        (response.status, response.json()["state"].as_str()),
         (202, Some("draining"))
     );
     assert_eq!(get(probe, "/readyz").status, 503, "not ready at once");
@@ -73,9 +73,9 @@ fn an_undrained_process_is_not_ready_until_it_accepts_again() {
             .text()
             .contains("the port is taken")
     });
-    let answer = get(probe, "/readyz");
+    let response = get(probe, "/readyz");
     assert_eq!(
-        (answer.status, &answer.json()["accepting"]),
+        (response.status, &response.json()["accepting"]),
         (503, &serde_json::json!(false))
     );
     work.taken_over.store(false, Ordering::SeqCst);
@@ -98,7 +98,7 @@ fn work_that_never_ends_is_abandoned_within_the_grace() {
     let logs = get(handle.admin_addr(), "/mgmt/v1/logs").text();
     let line = logs
         .lines()
-        .find(|line| line.contains("unfinished work is given up"))
+        .find(|line| line.contains("abandoning unfinished work"))
         .unwrap();
     assert!(line.contains("\"in_flight\":3"), "{line}");
 }

@@ -17,12 +17,12 @@ fn tail_and_filter_choose_lines() {
         }
         tracing::warn!(target: "test", "warned");
     });
-    let answer = get(handle.admin_addr(), "/mgmt/v1/logs?tail=2&filter=test=info");
+    let response = get(handle.admin_addr(), "/mgmt/v1/logs?tail=2&filter=test=info");
     assert_eq!(
-        answer.header("content-type").unwrap(),
+        response.header("content-type").unwrap(),
         "application/x-ndjson"
     );
-    let lines: Vec<serde_json::Value> = answer
+    let lines: Vec<serde_json::Value> = response
         .text()
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
@@ -30,8 +30,8 @@ fn tail_and_filter_choose_lines() {
     assert_eq!(lines.len(), 2);
     assert_eq!(lines[0]["number"], 4);
     assert_eq!(lines[1]["message"], "warned");
-    let answer = get(handle.admin_addr(), "/mgmt/v1/logs?filter=warn");
-    assert_eq!(answer.text().lines().count(), 1);
+    let response = get(handle.admin_addr(), "/mgmt/v1/logs?filter=warn");
+    assert_eq!(response.text().lines().count(), 1);
     for bad in ["filter=a=loud", "follow=maybe", "tail=x"] {
         assert_eq!(
             get(handle.admin_addr(), &format!("/mgmt/v1/logs?{bad}")).status,
@@ -130,10 +130,10 @@ fn the_level_is_set_for_a_time_and_reset() {
     assert_eq!(level()["filter"], "info");
     assert!(!debugged());
     let set = |body: &str| ask(addr, "PUT", "/mgmt/v1/log-level", JSON, body);
-    let answer = set(r#"{"filter":"debug","for":"10m"}"#);
-    assert_eq!(answer.status, 200, "{answer:?}");
-    assert_eq!(answer.json()["filter"], "debug");
-    assert!(answer.json()["expires_in"].is_string());
+    let response = set(r#"{"filter":"debug","for":"10m"}"#);
+    assert_eq!(response.status, 200, "{response:?}");
+    assert_eq!(response.json()["filter"], "debug");
+    assert!(response.json()["expires_in"].is_string());
     assert!(debugged());
     assert_eq!(set(r#"{"filter":"trace","for":"50ms"}"#).status, 200);
     until("reverted", || {
@@ -156,10 +156,10 @@ fn the_level_is_set_for_a_time_and_reset() {
         r#"{"filter":"debug","until":"x"}"#,
         "{",
     ] {
-        let answer = set(bad);
-        assert_eq!(answer.status, 400, "{bad}");
+        let response = set(bad);
+        assert_eq!(response.status, 400, "{bad}");
         assert_eq!(
-            answer.header("content-type").unwrap(),
+            response.header("content-type").unwrap(),
             "application/problem+json"
         );
     }

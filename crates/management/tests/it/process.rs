@@ -10,7 +10,7 @@ use testing::{Child, Signal, child};
 
 use crate::support::{get, post};
 
-/// Returns the path of the example image. Cargo builds it with the tests, in the folder `examples` beside theirs.
+/// Returns the path of the example image. Cargo builds it with the tests, in the directory `examples` beside theirs.
 pub(crate) fn program() -> PathBuf {
     let here = std::env::current_exe().unwrap();
     let path = here

@@ -16,9 +16,9 @@ use crate::support::{IMAGE, Work, builder, get, post, run_aside, shared, start};
 
 #[test]
 fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("example.yml");
-    mount(folder.path(), &[("example.yml", "grace: 20s\n")]);
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("example.yml");
+    mount(dir.path(), &[("example.yml", "grace: 20s\n")]);
     let [probe, admin] = std::array::from_fn(|_| free_address());
     let addresses = [probe, admin].map(|address| address.to_string());
     let args = [
@@ -50,11 +50,11 @@ fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
     };
     assert_eq!((grace(), reloads("success")), (in_force(1), 0));
 
-    mount(folder.path(), &[("example.yml", "# moved\ngrace: 20s\n")]);
+    mount(dir.path(), &[("example.yml", "# moved\ngrace: 20s\n")]);
     wait::until("it is read again", || reloads("success") == 1);
     assert_eq!(grace(), in_force(2));
 
-    mount(folder.path(), &[("example.yml", "grace: soon\n")]);
+    mount(dir.path(), &[("example.yml", "grace: soon\n")]);
     wait::until("it is refused", || reloads("failure") == 1);
     assert_eq!(grace(), in_force(2));
     let refused: Value =
@@ -67,7 +67,7 @@ fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
         "{refused}"
     );
 
-    mount(folder.path(), &[("example.yml", "grace: 21s\n")]);
+    mount(dir.path(), &[("example.yml", "grace: 21s\n")]);
     let warning = child.logged("changed settings are not in use yet: they need a restart");
     assert_eq!(
         (warning["changed"].as_str(), grace()),
@@ -115,8 +115,8 @@ fn until_shown(handle: &Handle, error: Option<&str>) {
 
 #[test]
 fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let [rules, key] = ["rules", "key"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir().unwrap();
+    let [rules, key] = ["rules", "key"].map(|name| dir.path().join(name));
     fs::write(&rules, "1").unwrap();
     fs::write(&key, "old").unwrap();
     management::needs_restart_on_change(&key);
@@ -156,8 +156,8 @@ fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
 
 #[test]
 fn a_process_that_cannot_reload_asks_for_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("example.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("example.yml");
     fs::write(&file, "grace: 20s").unwrap();
     yaml_settings_file(&file).unwrap();
     let handle = watching();

@@ -28,7 +28,7 @@ struct Serving {
     listener: Arc<Listener>,
 }
 
-/// The body of an answer that never ends.
+/// The body of a response that never ends.
 struct Endless;
 
 impl HttpBody for Endless {

@@ -54,14 +54,14 @@ fn a_change_needs_a_header_that_web_forms_cannot_send() {
         drain(&[("Content-Type", "application/json; charset=utf-8")]).status,
         202
     );
-    let answer = ask(addr, "GET", "/mgmt/v1/lifecycle/drain", &[], "");
-    assert_eq!(answer.status, 405);
-    assert_eq!(answer.header("allow").unwrap(), "POST");
+    let response = ask(addr, "GET", "/mgmt/v1/lifecycle/drain", &[], "");
+    assert_eq!(response.status, 405);
+    assert_eq!(response.header("allow").unwrap(), "POST");
     assert_eq!(
-        answer.header("content-type").unwrap(),
+        response.header("content-type").unwrap(),
         "application/problem+json"
     );
-    assert_eq!(answer.json()["status"], 405);
+    assert_eq!(response.json()["status"], 405);
 }
 
 #[test]
@@ -188,8 +188,8 @@ fn only_the_owner_may_use_the_admin_socket() {
         0o600
     );
     let stream = UnixStream::connect(&path).unwrap();
-    let answer = exchange(stream, &request("GET", "/mgmt/v1/info", &[], "")).unwrap();
-    assert_eq!(answer.json()["admin"], handle.admin_addr().to_string());
+    let response = exchange(stream, &request("GET", "/mgmt/v1/info", &[], "")).unwrap();
+    assert_eq!(response.json()["admin"], handle.admin_addr().to_string());
     let taken = builder(&shared).start().err().unwrap();
     assert!(
         taken

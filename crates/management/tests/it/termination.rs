@@ -8,26 +8,26 @@ use testing::{Signal, wait};
 
 use crate::process::{Running, finished};
 
-/// The file that the kubelet mounts, in a folder that also serves as `--save-dir`.
+/// The file that the kubelet mounts, in a directory that also serves as `--save-dir`.
 struct Pod {
-    folder: TempDir,
+    dir: TempDir,
     file: PathBuf,
 }
 
 impl Pod {
     fn new(message: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("termination-log");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("termination-log");
         fs::write(&file, message).unwrap();
-        Self { folder, file }
+        Self { dir, file }
     }
 
     fn variables(&self) -> [(&str, &str); 3] {
-        let folder = self.folder.path().to_str().unwrap();
+        let dir = self.dir.path().to_str().unwrap();
         [
             ("KUBERNETES_SERVICE_HOST", "127.0.0.1"),
             ("TEST_TERMINATION_LOG", self.file.to_str().unwrap()),
-            ("EXAMPLE_IMAGE_SAVE_DIR", folder),
+            ("EXAMPLE_IMAGE_SAVE_DIR", dir),
         ]
     }
 
@@ -51,7 +51,7 @@ fn a_sidecar_has_saved_and_written_its_message_before_it_is_killed() {
     wait::until("the message tells of the first save", || {
         pod.message().contains("saved its state when it was asked")
     });
-    assert!(pod.folder.path().join("example-image.state").exists());
+    assert!(pod.dir.path().join("example-image.state").exists());
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn an_orderly_stop_leaves_only_the_message_of_the_application() {
 fn a_failed_save_appears_in_the_termination_message() {
     let pod = Pod::new("");
     let running = pod.start(&["--pre-drain=0s"]);
-    fs::create_dir(pod.folder.path().join("example-image.state.new")).unwrap();
+    fs::create_dir(pod.dir.path().join("example-image.state.new")).unwrap();
 
     running.child.signal(Signal::SIGTERM);
     running.end();

@@ -1,4 +1,4 @@
-//! Tests the messages for error answers, and for servers that do not answer.
+//! Tests the messages for error responses, and for servers that do not respond.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -92,7 +92,10 @@ async fn a_permission_that_the_store_names_is_reported() {
     let server = Server::start(move |_| (403, body.clone()));
     let problem = problem(&s3_at(&server)).await;
     assert_eq!(problem.kind, ProblemKind::Refused);
-    assert!(problem.reason.ends_with("grant this right"), "{problem:?}");
+    assert!(
+        problem.reason.ends_with("grant this permission"),
+        "{problem:?}"
+    );
 }
 
 /// Amazon answers requests to another region with a redirect that leads nowhere.
@@ -118,12 +121,12 @@ async fn a_request_to_a_silent_store_times_out() {
     let start = Instant::now();
     let problem = problem(&config).await;
     assert_eq!(problem.kind, ProblemKind::Silent, "{problem:?}");
-    let expected = format!("http://{} has not answered for 0.3 s", server.address);
+    let expected = format!("http://{} has not responded for 0.3 s", server.address);
     assert_eq!(problem.reason, expected);
     assert!(start.elapsed() >= Duration::from_millis(300));
 }
 
-/// A host that drops packets, as behind a firewall, is as silent as one that does not answer. An error of
+/// A host that drops packets, as behind a firewall, is as silent as one that does not respond. An error of
 /// the connection would be repeated, for minutes.
 #[tokio::test]
 async fn a_connection_that_is_never_made_times_out() {
@@ -197,7 +200,7 @@ async fn missing_credentials_are_named() {
     }
 }
 
-/// In some containers on Amazon's machines, answers of the metadata service do not arrive.
+/// In some containers on Amazon's machines, responses of the metadata service do not arrive.
 #[tokio::test]
 async fn a_silent_metadata_service_times_out_soon() {
     let metadata = Server::start(|_| (200, String::new()));
@@ -206,7 +209,7 @@ async fn a_silent_metadata_service_times_out_soon() {
     let environment = [("AWS_METADATA_ENDPOINT", address.as_str())];
     let endpoint = "http://127.0.0.1:1".to_owned();
     let problem = problem(&config("s3", Some(endpoint), &environment)).await;
-    let reason = format!("({address} has not answered for 2 s)");
+    let reason = format!("({address} has not responded for 2 s)");
     assert!(problem.reason.ends_with(&reason), "{problem:?}");
 }
 
@@ -214,7 +217,7 @@ async fn a_silent_metadata_service_times_out_soon() {
 #[tokio::test]
 async fn credentials_come_from_the_metadata_service() {
     let metadata = Server::start(|request| {
-        let answer = match request.path.as_str() {
+        let response = match request.path.as_str() {
             "/latest/api/token" => "token",
             "/latest/meta-data/iam/security-credentials/" => "role",
             _ => {
@@ -222,7 +225,7 @@ async fn credentials_come_from_the_metadata_service() {
                     "Expiration": "2100-01-01T00:00:00Z"}"#
             }
         };
-        (200, answer.to_owned())
+        (200, response.to_owned())
     });
     let (server, requests) = recorder();
     let address = format!("http://{}", metadata.address);
@@ -245,8 +248,8 @@ async fn credentials_come_from_the_metadata_service() {
 /// The store needs no TLS, but the service that gives the credentials does.
 #[tokio::test]
 async fn a_login_uses_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let token = folder.path().join("token");
+    let dir = tempfile::tempdir().unwrap();
+    let token = dir.path().join("token");
     std::fs::write(&token, "token").unwrap();
     let environment = [
         ("AWS_ENDPOINT_URL_STS", "https://127.0.0.1:1"),
@@ -262,8 +265,8 @@ async fn a_login_uses_tls() {
 /// Credentials in a file can be replaced while the program runs.
 #[tokio::test]
 async fn credentials_come_from_a_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("credentials");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("credentials");
     let write = |key: &str| {
         let of = |key: &str| format!("aws_access_key_id = {key}\naws_secret_access_key=any\n");
         let text = format!("[logs]\n{}\n[default]\n{}", of(key), of("other"));
@@ -303,7 +306,7 @@ async fn credentials_come_from_a_file() {
 async fn refused_credentials_are_renewed() {
     let given = AtomicUsize::new(0);
     let metadata = Server::start(move |request| {
-        let answer = match request.path.as_str() {
+        let response = match request.path.as_str() {
             "/latest/api/token" => "token".to_owned(),
             "/latest/meta-data/iam/security-credentials/" => "role".to_owned(),
             _ => format!(
@@ -312,7 +315,7 @@ async fn refused_credentials_are_renewed() {
                 given.fetch_add(1, Ordering::Relaxed)
             ),
         };
-        (200, answer)
+        (200, response)
     });
     let server = Server::streaming(|request, client| {
         let authorization = request.header("authorization").unwrap_or_default();

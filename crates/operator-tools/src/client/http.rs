@@ -83,7 +83,7 @@ impl Client {
         }
     }
 
-    /// Sends a request, and returns its answer if that is a success.
+    /// Sends a request, and returns its response if that is a success.
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
         let answer = request
             .send()
@@ -117,11 +117,11 @@ impl Client {
                 self.place
             )),
             (_, Some(detail)) => Failure::Refused(detail.to_owned()),
-            (_, None) => self.unexpected_answer(&format!("status {status}")),
+            (_, None) => self.unexpected_response(&format!("status {status}")),
         })
     }
 
-    /// Sends a request with the usual time limit, and returns its answer in JSON.
+    /// Sends a request with the usual time limit, and returns its response in JSON.
     pub(crate) async fn json(
         &self,
         method: Method,
@@ -148,20 +148,21 @@ impl Client {
     pub(crate) async fn read_json(&self, answer: Response) -> Result<Value, Failure> {
         let body = self.read(answer).await?;
         serde_json::from_slice(&body)
-            .map_err(|_| self.unexpected_answer("something other than JSON"))
+            .map_err(|_| self.unexpected_response("something other than JSON"))
     }
 
     pub(crate) fn unreachable(&self, error: impl Into<http_client::Error>) -> Failure {
         Failure::Unreachable(format!(
-            "no answer from the admin interface at {}: {}; check that the process runs and that this user may connect, or set --url or --socket",
+            "no response from the admin interface at {}: {}; check that the process is running and that this user may \
+             connect, or set --url or --socket",
             self.place,
             error.into()
         ))
     }
 
-    pub(crate) fn unexpected_answer(&self, answer: &str) -> Failure {
+    pub(crate) fn unexpected_response(&self, answer: &str) -> Failure {
         Failure::Unreachable(format!(
-            "{} has answered with {answer}, so it does not seem to be the admin interface; check --url",
+            "{} responded with {answer}, so it does not seem to be the admin interface; check --url",
             self.place
         ))
     }

@@ -21,7 +21,7 @@ pub(crate) struct Options {
 
 #[derive(Args, Debug)]
 pub(crate) struct CtlArgs {
-    /// Address of the admin interface, such as 127.0.0.1:9612 or a URL. Default: that of the running process
+    /// Address of the admin interface, such as 127.0.0.1:9612 or a URL. Default: auto-detected
     #[arg(long, global = true, alias = "admin-addr", value_name = "URL")]
     pub(crate) url: Option<String>,
     /// Unix socket of the admin interface, instead of --url
@@ -30,7 +30,7 @@ pub(crate) struct CtlArgs {
     /// File with the token. Default: the file that the running process uses
     #[arg(long, global = true, alias = "admin-token-file", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Print the answer of the endpoint as JSON
+    /// Print the response as JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
 }

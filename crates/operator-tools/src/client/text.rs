@@ -1,8 +1,8 @@
-//! Helps to write the answers of the admin interface as text for people.
+//! Helps to write the responses of the admin interface as text for people.
 
 use serde_json::Value;
 
-/// Stands for a value that the answer lacks.
+/// Stands for a value that the response lacks.
 pub(crate) const MISSING: &str = "-";
 
 /// Replaces the characters with which a text could control a terminal. Line breaks and tabs stay.
@@ -27,7 +27,7 @@ pub(crate) fn plain(value: &Value) -> String {
     }
 }
 
-/// A member that the answer lacks is read as an empty text, and shown as a dash.
+/// A member that the response lacks is read as an empty text, and shown as a dash.
 pub(crate) fn or_dash(text: &str) -> &str {
     if text.is_empty() { MISSING } else { text }
 }

@@ -11,9 +11,9 @@ use crate::client::options::{CtlArgs, Options};
 use crate::tools::TOOLS;
 
 const ABOUT: &str =
-    "Operate the running process: status, logs, threads, profile, drain, pause and more";
-const EXIT_CODES: &str = "Exit codes: 0 done; 1 refused; 2 wrong command line; 69 the process cannot be reached; \
-                          77 the token is missing, wrong or has too few rights.";
+    "Manage the running process: status, logs, threads, profile, drain, pause and more";
+const EXIT_CODES: &str = "Exit codes: 0 success; 1 request refused; 2 usage error; 69 process unreachable; \
+                          77 token missing, invalid or without the required scope.";
 
 /// What `ctl` is asked to do, and how it may reach the process.
 #[derive(Debug)]

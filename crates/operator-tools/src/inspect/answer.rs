@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The answer of `/mgmt/v1/profile?format=json`.
+/// The response of `/mgmt/v1/profile?format=json`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct Profile {

@@ -8,14 +8,14 @@ const TIMEOUT_MS = 8000;
 /** There was no answer. */
 export class Unreachable extends Error {
   constructor() {
-    super('The process does not answer.');
+    super('The process is not responding.');
   }
 }
 
 /** The answer has an error status. The message is the reason that the process gave. */
 export class Refused extends Error {
   constructor(status, detail) {
-    super(detail ?? `the answer has the status ${status}`);
+    super(detail ?? `the response has status ${status}`);
     this.status = status;
   }
 }
@@ -50,7 +50,7 @@ export async function change(method, path, body) {
 
 /** A sentence that says what has failed and why. */
 export function explain(action, error) {
-  if (error instanceof Unreachable) return `${action} failed, because the process does not answer.`;
+  if (error instanceof Unreachable) return `${action} failed because the process is not responding.`;
   if (error.status === 401) return `${action} failed, because your token is no longer valid.`;
   return `${action} failed: ${error.message}`;
 }

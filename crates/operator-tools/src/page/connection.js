@@ -22,7 +22,7 @@ export function showDisconnected(error) {
     const reload = button('Reload', () => location.reload());
     showTrouble('Your token is no longer valid. Reload the page to enter a new one.', reload);
   } else if (error instanceof Unreachable) {
-    showTrouble('The process does not answer. It may have ended, or the network may be down. This page keeps trying.');
+    showTrouble('The process is not responding. It may have exited, or the network may be down. This page keeps trying.');
   } else {
     showTrouble(explain('Reading the status', error));
   }

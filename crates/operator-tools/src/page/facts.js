@@ -49,5 +49,5 @@ function updateTable(section, { columns, rows, omitted }) {
     text: (row) => row.cells[index],
   }));
   showLevelTable(frame, shownColumns, rows, (row) => String(rows.indexOf(row)));
-  setText(note, omitted > 0 ? `Rows with trouble come first. Further rows that are not shown: ${number(omitted)}.` : '');
+  setText(note, omitted > 0 ? `Failing rows are listed first. Rows not shown: ${number(omitted)}.` : '');
 }

@@ -5,11 +5,11 @@ import { showFacts } from './facts.js';
 import { duration, number, time } from './format.js';
 
 const STATES = {
-  starting: { name: 'Starting', tone: 'caution', note: 'The process is not ready for work yet.' },
-  running: { name: 'Running', tone: 'good', note: 'The process accepts work.' },
+  starting: { name: 'Starting', tone: 'caution', note: 'The process is not ready yet.' },
+  running: { name: 'Running', tone: 'good', note: 'The process is accepting work.' },
   paused: { name: 'Paused', tone: 'caution', note: 'The process starts no new work.' },
-  draining: { name: 'Draining', tone: 'caution', note: 'The process finishes its work and accepts no more.' },
-  saving: { name: 'Saving', tone: 'caution', note: 'The process saves its state.' },
+  draining: { name: 'Draining', tone: 'caution', note: 'The process is finishing in-flight work and rejects new work.' },
+  saving: { name: 'Saving', tone: 'caution', note: 'The process is saving its state.' },
   stopped: { name: 'Stopped', tone: 'bad', note: 'The process has finished its shutdown.' },
   failed: { name: 'Failed', tone: 'bad', note: 'A part of the process has failed. The log says which one.' },
 };
@@ -55,9 +55,9 @@ function stateOf({ service, lifecycle, live, ready }) {
   const isOnlyDraining = lifecycle.state === 'draining' && !lifecycle.exiting;
   if (isOnlyDraining && lifecycle.drain_effect) return { ...state, note: sentence(lifecycle.drain_effect) };
   if (lifecycle.state !== 'running') return service.level === 'trouble' ? { ...state, tone: 'bad' } : state;
-  if (live.status === 'fail') return { name: 'Running, but stuck', tone: 'bad', note: 'The stacks of the threads show where.' };
+  if (live.status === 'fail') return { name: 'Running, but stuck', tone: 'bad', note: 'The thread stacks show where.' };
   if (ready.status === 'fail') return { name: 'Running, but not ready', tone: 'bad', note: 'Load balancers send no work to the process.' };
-  if (service.level === 'trouble') return { name: 'Running, but in trouble', tone: 'bad', note: 'The process accepts work, but the service has failures.' };
+  if (service.level === 'trouble') return { name: 'Running, with failures', tone: 'bad', note: 'The process accepts work, but the service has failures.' };
   if (service.level === 'warning') return { name: 'Running, with a warning', tone: 'caution', note: state.note };
   const hasFailingCheck = Object.values(ready.checks).some((check) => check.status === 'fail');
   if (hasFailingCheck) return { ...state, tone: 'caution', note: 'The process accepts work, but a health check fails.' };
@@ -70,7 +70,7 @@ export function sentence(text) {
 }
 
 function nextChange({ resumes_in_s: resumesIn, ends_within_s: endsWithin }) {
-  if (endsWithin !== null) return ` It ends within ${duration(endsWithin * 1000)}.`;
+  if (endsWithin !== null) return ` It exits within ${duration(endsWithin * 1000)}.`;
   if (resumesIn !== null) return ` It resumes by itself in ${duration(resumesIn * 1000)}.`;
   return '';
 }

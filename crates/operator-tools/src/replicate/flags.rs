@@ -45,26 +45,25 @@ pub fn arguments(flag: impl Fn(&'static str, &'static str, &'static str) -> Arg)
         flag(
             "replicate",
             "PLATFORM",
-            "Platform that `ctl replicate` asks for replicas: the URL of a webhook, docker:CONTAINER, or \
-             kubernetes:deployment/NAME. Without this flag, the process never starts replicas",
+            "Enable `ctl replicate` with this target: a webhook URL, docker:CONTAINER or kubernetes:deployment/NAME",
         ),
         flag(
             "replicate-max",
             "COUNT",
-            "Highest number of replicas that `ctl replicate` may ask for",
+            "Maximum number of replicas for `ctl replicate`",
         )
         .value_parser(value_parser!(u64).range(1..))
         .default_value("10"),
         flag(
             "replicate-api",
             "ADDRESS",
-            "Socket of the Docker Engine, or URL of the Kubernetes API server, for --replicate. Default: \
-             /var/run/docker.sock, or the server of the pod",
+            "Docker socket or Kubernetes API URL for --replicate. Default: /var/run/docker.sock, or the in-cluster \
+             API server",
         ),
         flag(
             "replicate-secret-file",
             "FILE",
-            "File with the secret that signs requests to the webhook of --replicate",
+            "File with the secret that signs --replicate webhook requests",
         )
         .value_parser(value_parser!(PathBuf)),
     ]

@@ -1,4 +1,4 @@
-//! The request for replicas and its answer, which the server and `ctl` share.
+//! The request for replicas and its response, which the server and `ctl` share.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ pub(crate) struct Replicate {
     pub(crate) dry_run: bool,
 }
 
-/// The answer of `/mgmt/v1/replicate`.
+/// The response of `/mgmt/v1/replicate`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct Replicas {

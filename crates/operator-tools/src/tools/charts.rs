@@ -1,4 +1,4 @@
-//! Chooses the metrics that the page for people shows as charts.
+//! Chooses the metrics that the web UI shows as charts.
 
 use axum::Json;
 use axum::extract::State;
@@ -13,7 +13,7 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::get(
         "/mgmt/v1/charts",
         Read,
-        "The metrics that the page for people shows as charts",
+        "The metrics charted in the web UI",
         |method| on(method, charts),
     )],
     capabilities: &["metrics"],
@@ -21,7 +21,7 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 /// Lists the image's own charts, and then those of the process. These name the image, because the charts of
-/// container-init also show the processors and the memory of its program.
+/// container-init also show the CPUs and the memory of its program.
 async fn charts(State(parts): State<ApiParts>) -> Json<Value> {
     let entry = |title: &str, metric: &str, is_trouble: bool| json!({"title": title, "metric": metric, "is_trouble": is_trouble});
     let mut charts = Vec::new();
@@ -33,8 +33,8 @@ async fn charts(State(parts): State<ApiParts>) -> Json<Value> {
     }
 
     let image = parts.process.image.name;
-    let processors = format!("Processors that {image} uses");
-    charts.push(entry(&processors, "process_cpu_seconds_total", false));
+    let cpu_title = format!("CPU usage of {image} (cores)");
+    charts.push(entry(&cpu_title, "process_cpu_seconds_total", false));
     let memory = format!("Memory of {image}");
     charts.push(entry(&memory, "process_resident_memory_bytes", false));
     Json(json!({ "charts": charts }))

@@ -15,7 +15,7 @@ addSection({
   id: 'config',
   title: 'Configuration',
   content: [
-    element('p', { className: 'note' }, 'Settings that were set come before the defaults. Secrets are hidden.'),
+    element('p', { className: 'note' }, 'Explicit settings are listed before defaults. Secrets are redacted.'),
     tableFrame('config-table', 'Settings'),
   ],
   path: 'config',

@@ -20,13 +20,13 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::get(
         "/mgmt/v1/config",
         Read,
-        "Every setting in use and where it was set. Secrets are hidden",
+        "Effective settings and their sources, with secrets redacted",
         |method| on(method, config),
     )],
     commands: &[CtlCommand {
         name: "config",
         describe: |command| {
-            command.about("Show every setting and where it was set. Secrets are hidden")
+            command.about("Show the effective settings and their sources, with secrets redacted")
         },
         run: |ctl, _| Box::pin(ctl.show("config", config_text)),
     }],

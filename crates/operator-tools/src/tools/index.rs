@@ -1,4 +1,4 @@
-//! Leads to all other tools: the list of endpoints for programs, and the page for people.
+//! Leads to all other tools: the list of endpoints for programs, and the web UI.
 
 use axum::Json;
 use axum::extract::State;
@@ -17,16 +17,13 @@ use crate::process_info::API_VERSION;
 
 pub(super) const TOOL: Tool = Tool {
     calls: &[
-        Call::get(
-            "/mgmt/v1",
-            Read,
-            "List of all endpoints of this image",
-            |method| on(method, list),
-        ),
+        Call::get("/mgmt/v1", Read, "List all endpoints", |method| {
+            on(method, list)
+        }),
         Call::get(
             "/mgmt/v1/ui/",
             Read,
-            "The page for people. `/` leads here",
+            "Web UI. `/` redirects here",
             |method| on(method, page::index),
         ),
     ],

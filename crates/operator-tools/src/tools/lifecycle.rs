@@ -16,7 +16,7 @@ use serde_json::Value;
 use settings::duration;
 use tokio::time::Instant;
 
-use super::{Call, Tool, json_answer, json_body};
+use super::{Call, Tool, json_body, json_response};
 use crate::parts::Part;
 
 pub(super) mod commands;
@@ -26,13 +26,13 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/mgmt/v1/lifecycle",
             Read,
-            "State of the process, how a shutdown would use its time, and requests under way",
+            "Lifecycle state, shutdown timing and in-flight requests",
             |method| on(method, show),
         ),
         Call::post(
             "/mgmt/v1/lifecycle/drain",
             Operate,
-            "Report not ready and accept no new work. The process keeps running",
+            "Fail readiness and stop accepting work, without exiting",
             |method| on(method, drain),
         ),
         Call::post(
@@ -44,7 +44,7 @@ pub(super) const TOOL: Tool = Tool {
         Call::post(
             "/mgmt/v1/lifecycle/pause",
             Operate,
-            "Report not ready and start no new work for some time: `{\"for\":\"30s\"}`. Ports stay open",
+            "Fail readiness and start no new work for a time: `{\"for\":\"30s\"}`. Ports stay open",
             |method| on(method, pause),
         ),
         Call::post(
@@ -56,15 +56,14 @@ pub(super) const TOOL: Tool = Tool {
         Call::post(
             "/mgmt/v1/lifecycle/preempt",
             Operate,
-            "Save the state, finish the work under way, and exit with code 0 before a deadline: \
+            "Save state, finish in-flight work and exit with code 0 before a deadline: \
          `{\"deadline\":\"20s\"}`",
             |method| on(method, preempt),
         ),
         Call::post(
             "/mgmt/v1/lifecycle/shutdown",
             Operate,
-            "Finish the work under way, then exit with code 0. `{\"force\":true}` exits at once with \
-         code 1",
+            "Shut down gracefully. `{\"force\":true}` exits immediately with code 1",
             |method| on(method, shutdown),
         ),
     ],
@@ -79,7 +78,7 @@ const PAUSE_DEFAULT: Duration = Duration::from_mins(1);
 pub(super) const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Longest deadline of a preemption, as for `--grace`.
 const DEADLINE_MAX: Duration = Duration::from_hours(1);
-/// Longest time for which an answer waits until the image has carried out a request.
+/// Longest time for which a response waits until the image has carried out a request.
 const OUTCOME_WITHIN: Duration = Duration::from_secs(10);
 /// Time between two questions to the image meanwhile.
 const OUTCOME_EVERY: Duration = Duration::from_millis(10);
@@ -119,7 +118,7 @@ struct Shutdown {
 pub(super) type Answer = Result<(StatusCode, Json<Value>), Problem>;
 
 async fn show(State(lifecycle): Part<Lifecycle>) -> Json<Value> {
-    json_answer(&lifecycle.report())
+    json_response(&lifecycle.report())
 }
 
 async fn drain(State(lifecycle): Part<Lifecycle>) -> Answer {
@@ -152,9 +151,9 @@ async fn pause(
     }
 
     let request = Request::Pause(time);
-    let answer = ask(&lifecycle, request.clone())?;
+    let response = ask(&lifecycle, request.clone())?;
     let reason = match outcome(&lifecycle, &request).await {
-        Poll::Ready(Ok(())) => return Ok(answer),
+        Poll::Ready(Ok(())) => return Ok(response),
         Poll::Ready(Err(reason)) => reason,
         Poll::Pending => format!(
             "the work has not stopped within {}",
@@ -191,7 +190,7 @@ async fn preempt(State(lifecycle): Part<Lifecycle>, body: Bytes) -> Answer {
         deadline = duration::format(deadline),
         reason = request.reason,
         by = request.by,
-        "preempted: the process saves its state, finishes its work and ends before the deadline"
+        "preempted: saving state, finishing in-flight work and exiting before the deadline"
     );
     ask(&lifecycle, Request::Preempt(deadline))
 }
@@ -224,16 +223,16 @@ pub(super) fn ask(lifecycle: &Lifecycle, request: Request) -> Answer {
         Ok(Applied::Already) => StatusCode::OK,
         Err(conflict) => return Err(Problem::conflict(conflict.to_string())),
     };
-    Ok((status, json_answer(&lifecycle.report())))
+    Ok((status, json_response(&lifecycle.report())))
 }
 
-/// Does the same as [`ask`], and reports a failure of the image. A request that is still under way after
+/// Does the same as [`ask`], and reports a failure of the image. A request that is still in flight after
 /// [`OUTCOME_WITHIN`] goes on, and counts as accepted.
 async fn ask_and_wait(lifecycle: &Lifecycle, request: Request) -> Answer {
     let (status, _) = ask(lifecycle, request.clone())?;
     match outcome(lifecycle, &request).await {
         Poll::Ready(Err(reason)) => Err(Problem::conflict(reason)),
-        Poll::Ready(Ok(())) | Poll::Pending => Ok((status, json_answer(&lifecycle.report()))),
+        Poll::Ready(Ok(())) | Poll::Pending => Ok((status, json_response(&lifecycle.report()))),
     }
 }
 

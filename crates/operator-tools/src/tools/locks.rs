@@ -6,7 +6,7 @@ use http_server::Scope::Read;
 use serde_json::Value;
 use telemetry::locks::LocksReport;
 
-use super::{Call, Tool, json_answer};
+use super::{Call, Tool, json_response};
 use crate::client::CtlCommand;
 use crate::client::text::{milliseconds, row, table};
 
@@ -14,14 +14,12 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::get(
         "/mgmt/v1/locks",
         Read,
-        "For each named lock: how often it was taken, and how long threads have waited for it",
+        "Lock contention: acquisitions and wait times",
         |method| on(method, locks),
     )],
     commands: &[CtlCommand {
         name: "locks",
-        describe: |command| {
-            command.about("Show how often and how long threads have waited for each lock")
-        },
+        describe: |command| command.about("Show lock contention"),
         run: |ctl, _| Box::pin(ctl.show("locks", locks_text)),
     }],
     capabilities: &["locks"],
@@ -30,7 +28,7 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 async fn locks() -> Json<Value> {
-    json_answer(&telemetry::locks::report())
+    json_response(&telemetry::locks::report())
 }
 
 fn locks_text(report: &LocksReport) -> String {

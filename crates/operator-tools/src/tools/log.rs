@@ -13,27 +13,26 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/mgmt/v1/log-level",
             Read,
-            "The log level in use, and the configured one",
+            "Current and configured log level",
             |method| on(method, level::level),
         ),
         Call::put(
             "/mgmt/v1/log-level",
             Operate,
-            "Change the log level, for some time or until the next start: \
+            "Change the log level, temporarily or until restart: \
          `{\"filter\":\"debug\",\"for\":\"10m\"}`",
             |method| on(method, level::set_level),
         ),
         Call::delete(
             "/mgmt/v1/log-level",
             Operate,
-            "Return to the configured log level",
+            "Reset the log level",
             |method| on(method, level::reset_level),
         ),
         Call::get(
             "/mgmt/v1/logs",
             Read,
-            "The last log lines, as one JSON object a line or as server-sent events. \
-         `?tail=200&follow=1&filter=info` selects lines and waits for new ones",
+            "Recent log lines, as JSON lines or server-sent events: `?tail=200&follow=1&filter=info`",
             |method| on(method, lines::logs),
         ),
     ],

@@ -10,7 +10,7 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::post(
         login::PATH,
         Read,
-        "Check the token that a person has typed into the form, and give the browser a cookie",
+        "Exchange a token for a web UI session cookie",
         |method| on(method, login::log_in),
     )],
     ..Tool::EMPTY

@@ -52,7 +52,7 @@ function showNetwork({ traffic, tcp, tcp_error: tcpError, host }) {
 }
 
 function describeHost(host) {
-  const resent = `${number(host.retransmits)} of ${count(host.segments_sent, 'segment')} were sent again`;
+  const resent = `${number(host.retransmits)} of ${count(host.segments_sent, 'segment')} were retransmitted`;
   return `All processes in this network: ${resent}, and ${count(host.listen_overflows, 'connection')} found a listen queue full.`;
 }
 

@@ -19,8 +19,7 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::get(
         "/mgmt/v1/network",
         Read,
-        "Connections, bytes, messages, errors, round-trip times and retransmissions of each listener and \
-         each upstream server",
+        "Traffic, errors, round-trip times and retransmissions per listener and upstream",
         |method| on(method, network_counters),
     )],
     commands: &[CtlCommand {

@@ -41,7 +41,7 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/debug/pprof/profile",
             Read,
-            "Same as `/mgmt/v1/profile`, at the path that `go tool pprof` asks",
+            "Alias of `/mgmt/v1/profile` for `go tool pprof`",
             |method| on(method, profile),
         ),
         Call::get(
@@ -53,7 +53,7 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/debug/pprof/{kind}",
             Read,
-            "Status 501 for the other profiles of Go, with advice on what to use instead",
+            "Status 501 for other Go profiles, with alternatives",
             |method| on(method, other_profile),
         ),
     ],
@@ -123,11 +123,12 @@ async fn profile(
         is_ok && lifecycle.is_ending()
     };
     let file = tokio::select! {
-        file = inspector.profile(pids, duration, hz, format) => file?,
-        true = has_begun => {
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the profile was given up, because the process shuts down"));
-        }
-    };
+            file = inspector.profile(pids, duration, hz, format) => file?,
+            true = has_begun => {
+                let detail = "the profile was cancelled because the process is shutting down";
+    return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+            }
+        };
     Ok((headers(format), file).into_response())
 }
 
@@ -163,14 +164,13 @@ async fn other_profile() -> Problem {
     )
 }
 
-/// Record where the process spends its CPU time, and show the busiest functions
+/// Record a CPU profile and show the hottest functions
 #[derive(Args)]
 struct ProfileArgs {
     /// How long to record, at most 60
     #[arg(long, value_name = "N", default_value = "10", value_parser = seconds)]
     seconds: f64,
-    /// Write the whole profile: as a flame graph if the name ends with .html, otherwise for `go tool pprof`. The
-    /// name - is the standard output
+    /// Write the profile to a file (- for stdout): a flame graph if the name ends in .html, otherwise pprof
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }

@@ -13,7 +13,7 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::post(
         "/quitquitquit",
         Operate,
-        "Same as `/mgmt/v1/lifecycle/shutdown`, without a header. Only this machine may ask",
+        "Alias of `/mgmt/v1/lifecycle/shutdown` that needs no header. Local clients only",
         |method| on(method, quit),
     )],
     ..Tool::EMPTY

@@ -21,14 +21,14 @@ pub const RELOAD: Endpoint = RELOAD_CALL.endpoint();
 pub const RELOAD_CALL: AdminCall<Arc<Reloader>> = AdminCall::post(
     "/mgmt/v1/reload",
     Scope::Operate,
-    "Read the configuration again, with all files that it names. `?force=true` also accepts a change that is \
-     refused as too large",
+    "Reload the configuration and the files it references. `?force=true` accepts a change that was rejected as too \
+     large",
     |method| on(method, reload),
 );
 
 pub(super) const COMMAND: CtlCommand = CtlCommand {
     name: "reload",
-    describe: |command| command.about("Read the configuration again, in images that can do that"),
+    describe: |command| command.about("Reload the configuration, if the image supports it"),
     run: |ctl, _| Box::pin(run_reload(ctl)),
 };
 
@@ -54,7 +54,7 @@ async fn reload(
 
 async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
     match ctl.client.json(Method::POST, "reload", None).await {
-        Ok(answer) => ctl.print(answer, |report: &Value| {
+        Ok(response) => ctl.print(response, |report: &Value| {
             format!("the configuration is reloaded: {report}")
         }),
         Err(Failure::Refused(_)) if lacks_endpoint(ctl, RELOAD.path).await => {

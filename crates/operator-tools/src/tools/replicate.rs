@@ -12,7 +12,7 @@ use http_server::Problem;
 use http_server::Scope::Admin;
 use serde_json::{Value, json};
 
-use super::{Call, Tool, json_answer, json_body};
+use super::{Call, Tool, json_body, json_response};
 use crate::client::text::or_dash;
 use crate::client::{Ctl, CtlCommand, Failure};
 use crate::replicate::Replicator;
@@ -22,7 +22,7 @@ pub(super) const TOOL: Tool = Tool {
     calls: &[Call::post(
         "/mgmt/v1/replicate",
         Admin,
-        "Ask the platform of `--replicate` for a number of replicas: `{\"replicas\":3}`. \
+        "Scale the `--replicate` target: `{\"replicas\":3}`. \
          `\"dry_run\":true` changes nothing",
         |method| on(method, replicate),
     )],
@@ -46,11 +46,11 @@ async fn replicate(
         ));
     };
     let request = json_body(&body, r#"{"replicas":3}"#)?;
-    let (status, answer) = replicator.replicate(request).await?;
-    Ok((status, json_answer(&answer)))
+    let (status, response) = replicator.replicate(request).await?;
+    Ok((status, json_response(&response)))
 }
 
-/// Ask the platform of --replicate for this number of containers
+/// Scale the --replicate target to this number of containers
 #[derive(Args)]
 struct ReplicateArgs {
     /// Number of containers, including this one
@@ -68,25 +68,29 @@ async fn run_replicate(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failur
         reason: None,
         dry_run
     });
-    let answer = ctl
+    let response = ctl
         .client
         .json(Method::POST, "replicate", Some(body))
         .await?;
-    ctl.print(answer, replicas_text)
+    ctl.print(response, replicas_text)
 }
 
-fn replicas_text(answer: &Replicas) -> String {
-    let verb = if answer.dry_run { "would ask" } else { "asked" };
-    let noun = if answer.to == 1 {
+fn replicas_text(response: &Replicas) -> String {
+    let verb = if response.dry_run {
+        "would ask"
+    } else {
+        "asked"
+    };
+    let noun = if response.to == 1 {
         "replica"
     } else {
         "replicas"
     };
-    let before = answer.from.map(|from| format!(" instead of {from}"));
+    let before = response.from.map(|from| format!(" instead of {from}"));
     format!(
         "{verb} {} for {} {noun}{}",
-        or_dash(&answer.executor),
-        answer.to,
+        or_dash(&response.executor),
+        response.to,
         before.unwrap_or_default()
     )
 }

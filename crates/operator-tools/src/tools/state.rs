@@ -25,7 +25,7 @@ use tokio_util::io::ReaderStream;
 use tokio_util::task::TaskTracker;
 
 use super::lifecycle::PAUSE_MAX;
-use super::{Call, Tool, json_answer};
+use super::{Call, Tool, json_response};
 use crate::client::output::{self, Output};
 use crate::client::text::{row, table};
 use crate::client::{Ctl, CtlCommand, Failure};
@@ -36,7 +36,7 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/mgmt/v1/state",
             Read,
-            "Version of the state, and the time, size and checksum of the file in `--save-dir`",
+            "State version, and the time, size and checksum of the saved file",
             |method| on(method, show),
         ),
         Call::post(
@@ -48,19 +48,19 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/mgmt/v1/state/snapshot",
             Admin,
-            "Download the present state as a file. Refused by container-init, which must run a hook for that",
+            "Download a state snapshot. container-init requires POST",
             |method| on(method, download_unchanged),
         ),
         Call::post(
             "/mgmt/v1/state/snapshot",
             Admin,
-            "Download the present state as a file, even if a hook must run for that",
+            "Download a state snapshot, running the save hook if needed",
             |method| on(method, download),
         ),
         Call::put(
             "/mgmt/v1/state/snapshot",
             Admin,
-            "Restore the state from the file in the body. The process must be paused or drained; `?pause=1` pauses it meanwhile",
+            "Restore a snapshot. The process must be paused or drained; `?pause=1` pauses it during the restore",
             |method| on(method, restore),
         ),
     ],
@@ -78,7 +78,7 @@ pub(super) const TOOL: Tool = Tool {
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 async fn show(State(store): Part<StateStore>) -> Result<Json<Value>, Problem> {
-    Ok(json_answer(&store.report()?))
+    Ok(json_response(&store.report()?))
 }
 
 async fn save(
@@ -90,10 +90,10 @@ async fn save(
     let task = tasks.spawn(async move { task_store.save().await });
     task.await
         .map_err(|error| Problem::internal(error.to_string()))??;
-    Ok(json_answer(&store.report()?))
+    Ok(json_response(&store.report()?))
 }
 
-/// Answers `GET`, which must not change anything.
+/// Handles `GET`, which must not change anything.
 async fn download_unchanged(State(store): Part<StateStore>) -> Result<Response, Problem> {
     if store.saves_by_itself() {
         let detail = "reading this state runs the hook --save, which GET must not do; use POST";
@@ -144,7 +144,7 @@ async fn restore(
         length += bytes.len() as u64;
         if length > bytes_max {
             let detail = format!(
-                "the snapshot has more than {bytes_max} bytes; set --save-dir to a folder with enough room"
+                "the snapshot has more than {bytes_max} bytes; set --save-dir to a directory with enough free space"
             );
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
         }
@@ -161,7 +161,7 @@ async fn restore(
         tasks.spawn(async move { restore_file(&task_store, &lifecycle, file, may_pause).await });
     task.await
         .map_err(|error| Problem::internal(error.to_string()))??;
-    Ok(json_answer(&store.report()?))
+    Ok(json_response(&store.report()?))
 }
 
 async fn restore_file(
@@ -189,7 +189,7 @@ async fn next_bytes(body: &mut Body) -> Result<Option<axum::body::Bytes>, Proble
         Ok(None) => Ok(None),
         Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
         _ => Err(Problem::bad_request(
-            "the upload of the snapshot broke off; nothing was restored",
+            "the snapshot upload was interrupted; nothing was restored",
         )),
     }
 }
@@ -223,14 +223,14 @@ struct StateArgs {
 
 #[derive(Debug, Subcommand)]
 enum StateAction {
-    /// Save the state in the folder --save-dir of the process, or in a file
+    /// Save the state to the process's --save-dir, or to a file
     Save {
-        /// The file to write. The name - is the standard output
+        /// Output file, or - for stdout
         file: Option<PathBuf>,
     },
     /// Restore the state from a file. The process is paused meanwhile
     Restore {
-        /// A file from `state save`, or from --save-dir. The name - is the standard input
+        /// A file from `state save`, or from --save-dir, or - for stdin
         file: PathBuf,
     },
 }
@@ -249,16 +249,16 @@ async fn run_save(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
     ctl.get("state").await?;
 
     let Some(path) = path else {
-        let answer = ctl
+        let response = ctl
             .client
             .send(ctl.client.request(Method::POST, "state"))
             .await?;
-        return ctl.print(ctl.client.read_json(answer).await?, state_text);
+        return ctl.print(ctl.client.read_json(response).await?, state_text);
     };
     let output = Output::create(path)?;
     let request = ctl.client.request(Method::POST, "state/snapshot");
-    let answer = ctl.client.send(request).await?;
-    ctl.download(answer, br#"{"image":"#, output).await
+    let response = ctl.client.send(request).await?;
+    ctl.download(response, br#"{"image":"#, output).await
 }
 
 async fn run_restore(ctl: &Ctl<'_>, path: &Path) -> Result<(), Failure> {
@@ -273,7 +273,7 @@ async fn run_restore(ctl: &Ctl<'_>, path: &Path) -> Result<(), Failure> {
         .send(request.body(reqwest::Body::wrap_stream(content)))
         .await
     {
-        Ok(answer) => ctl.print(ctl.client.read_json(answer).await?, state_text),
+        Ok(response) => ctl.print(ctl.client.read_json(response).await?, state_text),
         Err(Failure::Refused(reason)) => {
             Err(Failure::Refused(format!("{}: {reason}", path.display())))
         }

@@ -17,7 +17,7 @@ use telemetry::rfc3339;
 use super::capabilities;
 use super::lifecycle::commands::{effect, lifecycle_text};
 use super::log::level::{LogLevel, level_text, log_level};
-use super::{Call, Tool, json_answer};
+use super::{Call, Tool, json_response};
 use crate::client::output::print;
 use crate::client::text::{MISSING, count, or_dash, printable, row, table};
 use crate::client::{Ctl, CtlCommand, Failure};
@@ -30,19 +30,19 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/mgmt/v1/status",
             Read,
-            "The facts of the service, and state, health and log level of the process in one answer",
+            "Service status, lifecycle state, health and log level",
             |method| on(method, status),
         ),
         Call::get(
             "/mgmt/v1/info",
             Read,
-            "Name and version of the image, start time, host, process ID and addresses",
+            "Image name, version, start time, host, PID and addresses",
             |method| on(method, info),
         ),
     ],
     commands: &[CtlCommand {
         name: "status",
-        describe: |command| command.about("Show the state and the health of the process"),
+        describe: |command| command.about("Show status and health"),
         run: |ctl, _| Box::pin(run_status(ctl)),
     }],
     ..Tool::EMPTY
@@ -51,7 +51,7 @@ pub(super) const TOOL: Tool = Tool {
 /// Marks the facts and rows of [`Level::Trouble`].
 const TROUBLE: &str = "TROUBLE";
 
-/// The answer of `/mgmt/v1/status`.
+/// The response of `/mgmt/v1/status`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 struct Status {
@@ -65,7 +65,7 @@ struct Status {
     scope: String,
 }
 
-/// The answer of `/mgmt/v1/info`.
+/// The response of `/mgmt/v1/info`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 struct Info {
@@ -105,7 +105,7 @@ async fn status(
     let service = parts.facts.gather().await;
     let errors = parts.health.stalled(tokio::time::Instant::now());
     let live_status = if errors.is_empty() { "pass" } else { "fail" };
-    json_answer(&Status {
+    json_response(&Status {
         info: process_info(&parts),
         service,
         lifecycle: parts.lifecycle.report(),
@@ -120,7 +120,7 @@ async fn status(
 }
 
 async fn info(State(parts): State<ApiParts>) -> Json<Value> {
-    json_answer(&process_info(&parts))
+    json_response(&process_info(&parts))
 }
 
 fn process_info(parts: &ApiParts) -> Info {
@@ -149,16 +149,16 @@ fn process_info(parts: &ApiParts) -> Info {
 }
 
 async fn run_status(ctl: &Ctl<'_>) -> Result<(), Failure> {
-    let answer = ctl.get("status").await?;
+    let response = ctl.get("status").await?;
     let refuses_colour = ProcessEnvironment
         .get("NO_COLOR")
         .is_some_and(|it| !it.is_empty());
     let has_colour = !ctl.json && !refuses_colour && std::io::stdout().is_terminal();
-    if has_colour && let Ok(status) = serde_json::from_value::<Status>(answer.clone()) {
+    if has_colour && let Ok(status) = serde_json::from_value::<Status>(response.clone()) {
         let text = printable(&status_text(&status));
         return print(&with_red_trouble(&text));
     }
-    ctl.print(answer, status_text)
+    ctl.print(response, status_text)
 }
 
 /// Makes the lines red that report trouble.
@@ -251,7 +251,7 @@ fn process(status: &Status) -> String {
         };
         rows.push(row([&format!("check {name}"), &result]));
     }
-    rows.push(row(["work under way", &count(status.lifecycle.in_flight)]));
+    rows.push(row(["work in flight", &count(status.lifecycle.in_flight)]));
     rows.push(row(["log level", &level_text(&status.log_level)]));
     rows.push(row(["page", &format!("http://{}/", or_dash(&info.admin))]));
     table(&rows)
@@ -274,12 +274,12 @@ mod tests {
 
     #[test]
     fn a_status_of_another_version_may_lack_members_and_have_unknown_ones() {
-        let answer = json!({
+        let response = json!({
             "info": {"image": "example", "pid": 7, "zone": "a"},
             "lifecycle": {"state": "hibernating"},
             "ready": {"status": "fail", "checks": {"store": {"status": "fail"}}},
         });
-        let text = status_text(&serde_json::from_value(answer).unwrap());
+        let text = status_text(&serde_json::from_value(response).unwrap());
         let expected = [
             "host  -",
             "",
@@ -289,7 +289,7 @@ mod tests {
             "live            unknown",
             "ready           no",
             "check store     fails (not critical): -",
-            "work under way  -",
+            "work in flight  -",
             "log level       -",
             "page            http://-/",
         ];
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn the_status_begins_with_the_service_and_names_trouble_in_words() {
-        let answer = json!({
+        let response = json!({
             "info": {"host": "web-1"},
             "service": {
                 "facts": [{"name": "servers", "value": "1 of 9 failing", "level": "trouble"}],
@@ -310,7 +310,7 @@ mod tests {
                 }],
             },
         });
-        let text = status_text(&serde_json::from_value(answer).unwrap());
+        let text = status_text(&serde_json::from_value(response).unwrap());
         let expected = [
             "host     web-1",
             "servers  TROUBLE: 1 of 9 failing",

@@ -36,12 +36,12 @@ const FILES: [(&str, &str); 8] = [
     ("profile.pb.gz", "profile?seconds=2"),
 ];
 
-/// Collect status, configuration, metrics, log, threads and a short profile in one archive, for a bug report
+/// Archive status, configuration, metrics, logs, threads and a short profile for a bug report
 #[derive(Args)]
 // The commands of an image are listed before this one.
 #[command(display_order = 100)]
 struct SupportBundleArgs {
-    /// The archive to write. The name - is the standard output. Default: IMAGE-support-TIME.tar.gz
+    /// Output file, or - for stdout. Default: IMAGE-support-TIME.tar.gz
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -68,7 +68,7 @@ async fn write(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
     for (file, endpoint) in FILES {
         match fetch(ctl, endpoint).await {
             Ok(content) => files.push((file, content)),
-            // Without the first answer, the process cannot be asked at all.
+            // Without the first response, the process cannot be asked at all.
             Err(failure) if files.is_empty() => return Err(failure),
             Err(failure) => {
                 let error = format!("{file} is missing: {failure}\n");
@@ -91,11 +91,11 @@ async fn write(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
 
 async fn fetch(ctl: &Ctl<'_>, endpoint: &str) -> Result<Vec<u8>, Failure> {
     let request = ctl.client.request(Method::GET, endpoint);
-    let answer = ctl.client.send(request.timeout(ANSWER_WITHIN)).await?;
-    ctl.client.read(answer).await
+    let response = ctl.client.send(request.timeout(ANSWER_WITHIN)).await?;
+    ctl.client.read(response).await
 }
 
-fn pack(folder: &str, time: SystemTime, files: &[(&str, Vec<u8>)]) -> io::Result<Vec<u8>> {
+fn pack(dir: &str, time: SystemTime, files: &[(&str, Vec<u8>)]) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in files {
         let mut header = tar::Header::new_gnu();
@@ -108,7 +108,7 @@ fn pack(folder: &str, time: SystemTime, files: &[(&str, Vec<u8>)]) -> io::Result
                 .unwrap_or_default()
                 .as_secs(),
         );
-        archive.append_data(&mut header, format!("{folder}/{name}"), &content[..])?;
+        archive.append_data(&mut header, format!("{dir}/{name}"), &content[..])?;
     }
     archive.into_inner()?.finish()
 }

@@ -24,14 +24,13 @@ pub(super) const TOOL: Tool = Tool {
         Call::get(
             "/mgmt/v1/threads",
             Read,
-            "Each thread with its name, state, CPU time and stack. `?format=text` is for people, and \
-         `?stacks=0` leaves out the stacks",
+            "Thread dump with states, CPU times and stacks. Options: `?format=text`, `?stacks=0`",
             |method| on(method, threads),
         ),
         Call::get(
             "/debug/threads",
             Read,
-            "Same as `/mgmt/v1/threads`",
+            "Alias of `/mgmt/v1/threads`",
             |method| on(method, threads),
         ),
     ],
@@ -107,7 +106,7 @@ async fn dump(
 /// Show each thread with its CPU time and its stack
 #[derive(Args)]
 struct ThreadsArgs {
-    /// In container-init: also read the stacks of the program's machine code
+    /// In container-init: also read the program's native stacks
     #[arg(long)]
     native: bool,
     /// In container-init: send --dump-signal to the program, and show what it prints
@@ -118,8 +117,8 @@ struct ThreadsArgs {
 async fn run_threads(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
     let ThreadsArgs { native, dump } = ThreadsArgs::from_arg_matches(matches)?;
     if dump {
-        let answer = ctl.client.json(Method::POST, "threads/dump", None).await?;
-        return ctl.print(answer, |dump: &Value| {
+        let response = ctl.client.json(Method::POST, "threads/dump", None).await?;
+        return ctl.print(response, |dump: &Value| {
             dump["output"].as_str().unwrap_or_default().to_owned()
         });
     }

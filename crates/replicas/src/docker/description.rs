@@ -60,7 +60,7 @@ pub(super) fn shares_network(container: &Value) -> bool {
 }
 
 /// The mounts of a copy that must not write to the files of its original. Read-only mounts and single files stay. A
-/// folder that the original can write becomes an empty volume.
+/// directory that the original can write becomes an empty volume.
 fn own_mounts(original: &Value) -> Vec<Value> {
     let mut mounts = Vec::new();
     for mount in original["Mounts"].as_array().into_iter().flatten() {
@@ -79,7 +79,7 @@ fn own_mounts(original: &Value) -> Vec<Value> {
             mounts.push(json!({"Type": "volume", "Target": target}));
             continue;
         }
-        // Only the request that has created the original has options such as the subfolder of a volume.
+        // Only the request that has created the original has options such as the subdirectory of a volume.
         let mut requested = original["HostConfig"]["Mounts"]
             .as_array()
             .into_iter()

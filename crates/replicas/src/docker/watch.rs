@@ -53,9 +53,9 @@ impl Watch {
         let output = timeout(ENGINE_WITHIN, output.send()).await;
         let output = output
             .ok()
-            .and_then(|answer| answer.ok()?.error_for_status().ok());
+            .and_then(|response| response.ok()?.error_for_status().ok());
 
-        // Docker confirms this request at once. Other engines may answer only when the copy has ended.
+        // Docker confirms this request at once. Other engines may respond only when the copy has ended.
         let mut exit = Box::pin(exit.send());
         let confirmation = timeout(ENGINE_WITHIN, &mut exit).await;
 
@@ -69,7 +69,7 @@ impl Watch {
         let task = tokio::spawn(async move {
             let exit_code = async {
                 match confirmation {
-                    Ok(answer) => read_exit_code(answer.ok()?).await,
+                    Ok(response) => read_exit_code(response.ok()?).await,
                     Err(_) => read_exit_code(exit.await.ok()?).await,
                 }
             };
@@ -146,8 +146,8 @@ async fn read_until_exit(
     exit_code.await
 }
 
-async fn read_exit_code(answer: Response) -> Option<i64> {
-    let body = http_client::body(answer, ANSWER_BYTES_MAX).await.ok()?;
+async fn read_exit_code(response: Response) -> Option<i64> {
+    let body = http_client::body(response, ANSWER_BYTES_MAX).await.ok()?;
     serde_json::from_slice::<Value>(&body).ok()?["StatusCode"].as_i64()
 }
 

@@ -24,7 +24,7 @@ fn a_tilde_is_the_home_directory() {
 }
 
 #[test]
-fn data_in_a_folder_named_tilde_is_never_abandoned() {
+fn data_in_a_directory_named_tilde_is_never_abandoned() {
     let old = read_beside("~/queue", &["~/queue"]).unwrap();
     assert_eq!(old.path, Path::new("~/queue"));
     assert!(old.warning.unwrap().contains("write ./~/queue"));
@@ -51,7 +51,7 @@ fn variables_stay_as_written_and_the_advice_names_the_same_folder() {
 }
 
 #[test]
-fn urls_and_windows_paths_are_refused_unless_such_a_folder_holds_data() {
+fn urls_and_windows_paths_are_refused_unless_such_a_directory_holds_data() {
     for (text, expected) in [
         ("s3://bucket/results", "instead of a URL"),
         ("file:///data", "such as /data"),

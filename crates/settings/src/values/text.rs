@@ -13,7 +13,7 @@ use crate::field::{EXACT_TEXT, FILE_PATH};
 #[derive(Clone, Debug)]
 pub struct ExactText(pub String);
 
-/// A path that begins at the folder of the configuration file: see [`Field::path`](crate::Field::path).
+/// A path that begins at the directory of the configuration file: see [`Field::path`](crate::Field::path).
 #[derive(Clone, Debug, PartialEq)]
 pub struct FilePath(pub PathBuf);
 
@@ -65,7 +65,7 @@ impl Visitor<'_> for TextVisitor {
     }
 }
 
-/// Takes a path as bytes, because the name of the configuration file's folder need not be UTF-8.
+/// Takes a path as bytes, because the name of the configuration file's directory need not be UTF-8.
 struct PathVisitor;
 
 impl Visitor<'_> for PathVisitor {

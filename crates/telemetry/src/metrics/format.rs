@@ -1,11 +1,11 @@
-//! Chooses and writes the format of the metrics page: Prometheus' text format or OpenMetrics.
+//! Chooses and writes the format of the `/metrics` response: Prometheus' text format or OpenMetrics.
 
 use std::collections::HashMap;
 use std::fmt::Write;
 
 use http::{HeaderMap, header};
 
-/// A format of the metrics page.
+/// A format of the `/metrics` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// Prometheus' text format, version 0.0.4.

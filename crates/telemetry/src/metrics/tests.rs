@@ -1,4 +1,4 @@
-//! Tests the formats of the metrics page.
+//! Tests the formats of the `/metrics` response.
 
 use super::*;
 

@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Traffic, TrafficSource, tcp};
+use super::tcp::{self, TcpReport};
+use super::{Traffic, TrafficSource};
 
-/// The answer of `/mgmt/v1/network`.
+/// The response of `/mgmt/v1/network`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct NetworkReport {
@@ -40,24 +41,6 @@ pub struct TrafficReport {
     pub tcp: Option<TcpReport>,
 }
 
-/// The open connections of one listener, or to one upstream server.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub struct TcpReport {
-    /// `listener` or `upstream`.
-    pub kind: String,
-    /// The address of the listener or of the upstream server.
-    pub address: String,
-    /// The number of connections.
-    pub connections: u64,
-    /// The median of the connections' smoothed round-trip times, in microseconds.
-    pub rtt_us_median: u64,
-    /// The longest of these times.
-    pub rtt_us_max: u64,
-    /// Segments that these connections have sent again.
-    pub retransmits: u64,
-}
-
 /// TCP counters of all processes in this network namespace. A counter that the kernel does not show is `None`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
@@ -85,7 +68,7 @@ pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Ne
         .unwrap_or_default();
     let groups = tcp::groups(other_processes);
     let tcp_error = groups.as_ref().err().map(|error| {
-        format!("the kernel does not tell round-trip times and retransmissions: {error}")
+        format!("the kernel does not report round-trip times and retransmissions: {error}")
     });
     let groups = groups.unwrap_or_default();
 
@@ -93,15 +76,16 @@ pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Ne
         let address = resolved.get(&traffic.address).copied();
         let address = address.or_else(|| socket_address(&traffic.address));
         let group = address.and_then(|address| {
+            let address = address.to_string();
             groups
                 .iter()
-                .find(|group| group.is_of(traffic.kind, address))
+                .find(|group| group.kind == traffic.kind.as_str() && group.address == address)
         });
-        TrafficReport::new(traffic, group.map(tcp::Group::report))
+        TrafficReport::new(traffic, group.cloned())
     };
     NetworkReport {
         traffic: traffic.into_iter().map(with_tcp).collect(),
-        tcp: groups.iter().map(tcp::Group::report).collect(),
+        tcp: groups,
         tcp_error,
         host: host_counters(),
     }

@@ -19,25 +19,30 @@ use netlink_packet_sock_diag::inet::{
 };
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
+use serde::{Deserialize, Serialize};
 
-use super::{TcpReport, TrafficKind};
+use super::TrafficKind;
 
 /// Positions of `tcpi_rtt` and `tcpi_total_retrans` in the kernel's `struct tcp_info`, which only ever grows at its end.
 const RTT_OFFSET: usize = 68;
 const RETRANSMITS_OFFSET: usize = 100;
 
 /// The open connections of one listener, or to one upstream server.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Group {
-    kind: TrafficKind,
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct TcpReport {
+    /// `listener` or `upstream`.
+    pub kind: String,
     /// The address of the listener or of the upstream server.
-    address: SocketAddr,
-    connections: usize,
+    pub address: String,
+    /// The number of connections.
+    pub connections: u64,
     /// The median of the connections' smoothed round-trip times, in microseconds.
-    rtt_us_median: u32,
-    rtt_us_max: u32,
+    pub rtt_us_median: u64,
+    /// The longest of these times.
+    pub rtt_us_max: u64,
     /// Segments that these connections have sent again.
-    retransmits: u64,
+    pub retransmits: u64,
 }
 
 /// A socket of this process.
@@ -49,26 +54,8 @@ struct Socket {
     retransmits: u32,
 }
 
-impl Group {
-    /// Whether these are the connections of this listener, or to this upstream server.
-    pub(super) fn is_of(&self, kind: TrafficKind, address: SocketAddr) -> bool {
-        self.kind == kind && self.address == address
-    }
-
-    pub(super) fn report(&self) -> TcpReport {
-        TcpReport {
-            kind: self.kind.as_str().to_owned(),
-            address: self.address.to_string(),
-            connections: self.connections as u64,
-            rtt_us_median: self.rtt_us_median.into(),
-            rtt_us_max: self.rtt_us_max.into(),
-            retransmits: self.retransmits,
-        }
-    }
-}
-
 /// The open connections of this process and of the other ones, by listener and by upstream server.
-pub(super) fn groups(other_processes: &[u32]) -> io::Result<Vec<Group>> {
+pub(super) fn groups(other_processes: &[u32]) -> io::Result<Vec<TcpReport>> {
     let mut inodes = sockets_of("self")?;
     for pid in other_processes {
         // A process may have ended, or belong to another user.
@@ -80,7 +67,7 @@ pub(super) fn groups(other_processes: &[u32]) -> io::Result<Vec<Group>> {
     Ok(group(&sockets))
 }
 
-fn group(sockets: &[Socket]) -> Vec<Group> {
+fn group(sockets: &[Socket]) -> Vec<TcpReport> {
     let listeners: Vec<&Socket> = sockets.iter().filter(|it| it.is_listening).collect();
     let mut grouped: BTreeMap<_, Vec<&Socket>> = BTreeMap::new();
     for socket in sockets.iter().filter(|it| !it.is_listening) {
@@ -97,12 +84,12 @@ fn group(sockets: &[Socket]) -> Vec<Group> {
 
     let groups = grouped.into_iter().map(|((kind, address), mut members)| {
         members.sort_by_key(|socket| socket.rtt_us);
-        Group {
-            kind,
-            address,
-            connections: members.len(),
-            rtt_us_median: members[members.len() / 2].rtt_us,
-            rtt_us_max: members[members.len() - 1].rtt_us,
+        TcpReport {
+            kind: kind.as_str().to_owned(),
+            address: address.to_string(),
+            connections: members.len() as u64,
+            rtt_us_median: members[members.len() / 2].rtt_us.into(),
+            rtt_us_max: members[members.len() - 1].rtt_us.into(),
             retransmits: members.iter().map(|it| u64::from(it.retransmits)).sum(),
         }
     });
@@ -214,12 +201,12 @@ mod tests {
         let _server = listener.accept().unwrap();
 
         let mut groups = groups(&[]).unwrap();
-        groups.retain(|group| group.address == address);
-        let kinds: Vec<_> = groups.iter().map(|it| (it.kind, it.connections)).collect();
-        assert_eq!(
-            kinds,
-            [(TrafficKind::Listener, 1), (TrafficKind::Upstream, 1)]
-        );
+        groups.retain(|group| group.address == address.to_string());
+        let kinds: Vec<_> = groups
+            .iter()
+            .map(|it| (it.kind.as_str(), it.connections))
+            .collect();
+        assert_eq!(kinds, [("listener", 1), ("upstream", 1)]);
         assert!(groups.iter().all(|it| it.rtt_us_median > 0), "{groups:?}");
     }
 }

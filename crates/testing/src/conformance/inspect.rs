@@ -137,11 +137,13 @@ pub fn profile_that_is_given_up(subject: &Subject) {
     child.signal(Signal::SIGTERM);
     let answer = http::exchange(client, b"").unwrap();
     assert!(
-        answer.text().contains("because the process shuts down"),
+        answer
+            .text()
+            .contains("because the process is shutting down"),
         "{answer:?}"
     );
     assert!(child.end().success());
-    assert!(!child.log().concat().contains("the grace is over"));
+    assert!(!child.log().concat().contains("grace period expired"));
 }
 
 /// Where `ptrace` is not possible, a profile gets status 501 with the reason, and waiting threads still have stacks.

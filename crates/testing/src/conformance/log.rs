@@ -49,7 +49,7 @@ pub fn log_that_is_read_again(subject: &Subject) {
     });
     child.signal(Signal::SIGTERM);
     assert_eq!(child.end().code(), Some(0));
-    child.logged("the process ends");
+    child.logged("the process is exiting");
 }
 
 /// Size limit of the process in [`log_file_at_its_size_limit`].

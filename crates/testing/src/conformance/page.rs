@@ -34,7 +34,7 @@ pub fn page_in_a_browser(subject: &Subject) {
     follows_the_log(&mut browser, &instance);
 
     child.kill();
-    until_text(&mut browser, "trouble", "The process does not answer");
+    until_text(&mut browser, "trouble", "The process is not responding");
     until_text(&mut browser, "state", "Unknown");
     assert_eq!(browser.run(&format!("{}.disabled", by_id("pause"))), true);
 
@@ -164,7 +164,7 @@ fn asks_for_a_token(browser: &mut Browser, instance: &Instance) -> Child {
     browser.until("document.activeElement?.id === 'token'");
     browser.write("token-for-read");
     browser.press("Enter");
-    until_text(browser, "rights:not([hidden])", "may only read");
+    until_text(browser, "rights:not([hidden])", "is read-only");
     let enabled = "document.querySelectorAll('.action :is(button, select):enabled').length";
     assert_eq!(browser.run(enabled), 0);
     child

@@ -91,9 +91,7 @@ pub fn stop_while_nobody_reads_an_answer(subject: &Subject) {
 
     child.signal(Signal::SIGTERM);
 
-    let cut = child.logged(
-        "the grace is over: requests are cut off before their answers were sent completely",
-    );
+    let cut = child.logged("grace period expired: closing connections with incomplete responses");
     assert_eq!(cut["listener"], port.name);
     assert_eq!(child.end().code(), Some(0));
 }

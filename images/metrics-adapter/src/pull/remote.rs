@@ -90,7 +90,7 @@ impl HttpSource {
             .collect();
         let colon = if said.is_empty() { "" } else { ": " };
         Err(Failure(format!(
-            "the server answered with status {status}{colon}{said}"
+            "the server responded with status {status}{colon}{said}"
         )))
     }
 }

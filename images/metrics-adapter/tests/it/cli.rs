@@ -400,7 +400,7 @@ fn flags_of_all_images_are_taken_behind_the_names_of_the_originals() {
 fn help_lists_the_subcommands() {
     let help = String::from_utf8(run(&["--help"]).stdout).unwrap();
     for line in [
-        "check            Check the configuration and start nothing: exit code 0 if valid, 2 if not",
+        "check            Validate the configuration without starting: exit code 0 if valid, 2 if not",
         "statsd_exporter  Replace statsd_exporter: take its flags and its mapping file",
         "jmx_exporter     Replace the standalone jmx_exporter: take its arguments and its rules file",
     ] {

@@ -17,7 +17,9 @@ pub(super) const ALL: &[CtlCommand] = &[
     CtlCommand {
         name: "drain",
         describe: |command| {
-            command.about("Report not ready, take no new work, and finish the work under way. The process keeps running")
+            command.about(
+                "Fail readiness, stop accepting work and finish in-flight work, without exiting",
+            )
         },
         run: |ctl, _| Box::pin(change(ctl, "drain", json!({}))),
     },
@@ -38,9 +40,7 @@ pub(super) const ALL: &[CtlCommand] = &[
     },
     CtlCommand {
         name: "shutdown",
-        describe: |command| {
-            command.about("Make the process finish its work and exit, as after SIGTERM")
-        },
+        describe: |command| command.about("Shut down gracefully, as on SIGTERM"),
         run: |ctl, _| Box::pin(change(ctl, "shutdown", json!({}))),
     },
     reload::COMMAND,
@@ -51,7 +51,7 @@ pub(super) const ALL: &[CtlCommand] = &[
     },
 ];
 
-/// Start no new work for some time. The ports stay open
+/// Start no new work for a time. Ports stay open
 #[derive(Args)]
 struct PauseArgs {
     /// Resume after this time, at most 10m
@@ -67,13 +67,13 @@ async fn run_pause(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
     change(ctl, "pause", json!(body)).await
 }
 
-/// Make the process save its state, finish its work and exit before a deadline
+/// Save state, finish in-flight work and exit before a deadline
 #[derive(Args)]
 struct PreemptArgs {
-    /// Time from now within which the process ends, such as 20s
+    /// Time within which the process must exit, such as 20s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deadline: Duration,
-    /// Why the process must end, for its log
+    /// Reason to write to the log
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }
@@ -91,12 +91,12 @@ async fn run_preempt(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure>
 
 async fn change(ctl: &Ctl<'_>, change: &str, body: Value) -> Result<(), Failure> {
     let path = format!("lifecycle/{change}");
-    let answer = ctl.client.json(Method::POST, &path, Some(body)).await?;
-    let report: LifecycleReport = serde_json::from_value(answer.clone()).unwrap_or_default();
+    let response = ctl.client.json(Method::POST, &path, Some(body)).await?;
+    let report: LifecycleReport = serde_json::from_value(response.clone()).unwrap_or_default();
     if let Some(effect) = effect(&report).filter(|_| !ctl.json) {
         note(effect);
     }
-    ctl.print(answer, lifecycle_text)
+    ctl.print(response, lifecycle_text)
 }
 
 pub(in crate::tools) fn lifecycle_text(lifecycle: &LifecycleReport) -> String {
@@ -105,7 +105,7 @@ pub(in crate::tools) fn lifecycle_text(lifecycle: &LifecycleReport) -> String {
         return format!("{state}; resumes by itself in {seconds:.0}s");
     }
     match lifecycle.ends_within_s {
-        Some(seconds) => format!("{state}; the process ends within {seconds:.1}s"),
+        Some(seconds) => format!("{state}; the process exits within {seconds:.1}s"),
         None => state.to_owned(),
     }
 }

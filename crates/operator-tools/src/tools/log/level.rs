@@ -19,7 +19,7 @@ use crate::client::text::or_dash;
 use crate::client::{Ctl, CtlCommand, Failure};
 use crate::log_readers::LogReaders;
 use crate::parts::Part;
-use crate::tools::json_answer;
+use crate::tools::json_response;
 
 pub(super) const COMMAND: CtlCommand = CtlCommand {
     name: "level",
@@ -30,7 +30,7 @@ pub(super) const COMMAND: CtlCommand = CtlCommand {
 /// The word that `level` takes instead of a filter, to return to the configured one.
 const RESET: &str = "reset";
 
-/// The answer of `/mgmt/v1/log-level`.
+/// The response of `/mgmt/v1/log-level`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(in crate::tools) struct LogLevel {
@@ -52,7 +52,7 @@ struct LevelChange {
 }
 
 pub(super) async fn level(State(readers): Part<LogReaders>) -> Json<Value> {
-    json_answer(&log_level(&readers.logging))
+    json_response(&log_level(&readers.logging))
 }
 
 pub(super) async fn set_level(
@@ -78,7 +78,7 @@ pub(super) async fn set_level(
         .logging
         .set_level(&change.filter, lifetime)
         .map_err(|error| Problem::bad_request(error.to_string()))?;
-    Ok(json_answer(&log_level(&readers.logging)))
+    Ok(json_response(&log_level(&readers.logging)))
 }
 
 pub(super) async fn reset_level(State(readers): Part<LogReaders>) -> Result<Json<Value>, Problem> {
@@ -86,7 +86,7 @@ pub(super) async fn reset_level(State(readers): Part<LogReaders>) -> Result<Json
         .logging
         .reset_level()
         .map_err(|error| Problem::conflict(error.to_string()))?;
-    Ok(json_answer(&log_level(&readers.logging)))
+    Ok(json_response(&log_level(&readers.logging)))
 }
 
 pub(in crate::tools) fn log_level(logs: &Logging) -> LogLevel {
@@ -98,7 +98,7 @@ pub(in crate::tools) fn log_level(logs: &Logging) -> LogLevel {
     }
 }
 
-/// Show or change the log level. The word reset returns to the configured level
+/// Show or change the log level. `reset` restores the configured level
 #[derive(Args)]
 struct LevelArgs {
     /// A level such as debug, or a filter such as info,hyper=warn
@@ -129,8 +129,8 @@ async fn run_level(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
             (Method::PUT, Some(json!(LevelChange { filter, lifetime })))
         }
     };
-    let answer = ctl.client.json(method, "log-level", body).await?;
-    ctl.print(answer, level_text)
+    let response = ctl.client.json(method, "log-level", body).await?;
+    ctl.print(response, level_text)
 }
 
 /// Puts the configured filter in front of a filter such as `hyper=debug`, which alone would turn off all other lines.

@@ -39,7 +39,7 @@ pub(super) const COMMAND: CtlCommand = CtlCommand {
     run: |ctl, matches| Box::pin(run_logs(ctl, matches)),
 };
 
-/// Size limit of an answer without `follow`. It fits the ring buffer and lines that are written while it is read.
+/// Size limit of a response without `follow`. It fits the ring buffer and lines that are written while it is read.
 const ANSWER_BYTES_MAX: usize = 2 * 1024 * 1024;
 const TAIL_DEFAULT: usize = 200;
 /// Lines are sent together up to this many bytes.
@@ -202,13 +202,13 @@ impl hyper::body::Body for Chunks {
     }
 }
 
-/// Show the last lines of the log
+/// Show recent log lines
 #[derive(Args)]
 struct LogsArgs {
-    /// Keep showing new lines
+    /// Follow the log
     #[arg(short, long)]
     follow: bool,
-    /// How many old lines to show
+    /// Number of recent lines to show
     #[arg(long, value_name = "COUNT", default_value_t = 200)]
     tail: usize,
 }
@@ -220,11 +220,11 @@ async fn run_logs(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
     if !follow {
         request = request.timeout(ANSWER_WITHIN);
     }
-    let mut answer = ctl.client.send(request).await?;
+    let mut response = ctl.client.send(request).await?;
 
     let mut pending = Vec::new();
     loop {
-        match answer.chunk().await {
+        match response.chunk().await {
             Ok(Some(chunk)) => pending.extend_from_slice(&chunk),
             Ok(None) => return Ok(()),
             // A followed log breaks off when its process ends, which is its normal end.

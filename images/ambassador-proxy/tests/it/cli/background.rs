@@ -107,7 +107,7 @@ fn the_daemon_detaches_and_obeys_signals() {
     assert!(
         fs::read_to_string(&log)
             .unwrap()
-            .contains("the process ends"),
+            .contains("the process is exiting"),
         "the new log is not in use"
     );
 }
@@ -130,7 +130,7 @@ fn a_daemon_that_fails_to_start_reports_the_error() {
 /// A package manager may replace the file at any time, also while an init script starts the program.
 #[test]
 fn the_daemon_detaches_after_its_program_file_was_deleted() {
-    // A hard link needs a folder on the file system of the program.
+    // A hard link needs a directory on the file system of the program.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = dir.path().join("program");
     if fs::hard_link(PROGRAM, &program).is_err() {
