@@ -3,7 +3,7 @@
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use jmx::{AttributeInfo, Number, ObjectName, Value};
-use metrics_adapter::jmx_rules::{JmxConfig, Rules};
+use jmx_rules::{JmxConfig, Rules};
 
 const ATTRIBUTES: [&str; 8] = [
     "Count",

@@ -14,8 +14,8 @@ use std::time::Instant;
 use exposition::Family;
 use jmx::session::{Session, SessionError, Target};
 use jmx::{AttributeInfo, ObjectName, Value};
+use jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
 
-use crate::jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
 use beans::Beans;
 use details::DetailsReader;
 

@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use jmx::{AttributeInfo, Number, ObjectName, Value};
+use jmx_rules::{JmxConfig, JvmDetails, Rules, RuntimeProperties, Selection};
 use serde_json::{Map, Value as Json, json};
 use tracing::debug;
 
 use crate::config::Remote;
-use crate::jmx_rules::{JmxConfig, JvmDetails, Rules, RuntimeProperties, Selection};
 use crate::pull::{Failure, HttpSource, Scraped};
 
 #[cfg(test)]

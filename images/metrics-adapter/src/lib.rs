@@ -20,7 +20,6 @@ pub mod config;
 pub mod ingest;
 
 pub mod collector;
-pub mod jmx_rules;
 
 pub mod jolokia;
 pub mod json;

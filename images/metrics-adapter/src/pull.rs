@@ -24,13 +24,13 @@ use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use exposition::Family;
+use jmx_rules::RuleCounters;
 use management::{LoggedReasons, NamedMutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use crate::config::{PullLimits, PulledConfig};
-use crate::jmx_rules::RuleCounters;
 pub use answer::{Answer, merge};
 pub use close::close;
 pub use probes::{ProbeError, Probes};

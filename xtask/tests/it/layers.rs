@@ -26,7 +26,7 @@ const PURE: [&str; 23] = [
     "images/leader-elector/src/agent/leases",
     "images/leader-elector/src/campaign/machine",
     "images/leader-elector/src/leader_label/plan",
-    "images/metrics-adapter/src/jmx_rules",
+    "images/metrics-adapter/crates/jmx-rules/src",
 ];
 
 /// Names that a core must not use: runtimes, clocks and sources of random numbers.

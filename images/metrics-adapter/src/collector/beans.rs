@@ -6,12 +6,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use jmx_rules::Selection;
 use places::AttributeIndex;
 
 use jmx::session::{BeanRequest, Session, SessionError};
 use jmx::{AttributeInfo, ObjectName, Value};
-
-use crate::jmx_rules::Selection;
 
 /// At each scrape, the attributes of one bean in this many are read again.
 const REFRESH_SHARE: u64 = 200;

@@ -6,9 +6,8 @@ use std::time::Instant;
 
 use jmx::session::{Parameter, Session, SessionError};
 use jmx::{Number, Value};
+use jmx_rules::{JvmDetails, NativeMemory, RuntimeProperties};
 use tracing::{debug, info};
-
-use crate::jmx_rules::{JvmDetails, NativeMemory, RuntimeProperties};
 
 const RUNTIME: &str = "java.lang:type=Runtime";
 const THREADING: &str = "java.lang:type=Threading";

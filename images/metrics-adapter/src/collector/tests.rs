@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use jmx::session::SessionError;
 use jmx::session::fake::{Action, Call, Fake, exception, info, list, names};
 use jmx::session::methods;
+use jmx_rules::JmxConfig;
 
 use super::Collector;
-use crate::jmx_rules::JmxConfig;
 
 /// Beans and their attributes; a name that starts with `Odd` has a value of no use.
 type Beans = Arc<Mutex<BTreeMap<String, Vec<&'static str>>>>;

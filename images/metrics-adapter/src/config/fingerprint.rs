@@ -6,13 +6,12 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use jmx_rules::JmxConfig;
+use jmx_rules::config::StoreFile;
 use management::Environment;
 use management::settings::Field;
 use management::settings::yaml::{Node, Value};
 use sha2::{Digest, Sha256};
-
-use crate::jmx_rules::JmxConfig;
-use crate::jmx_rules::config::StoreFile;
 
 /// Bytes of a file that are looked at; every reader of ours takes less.
 const FILE_BYTES_MAX: u64 = 8 << 20;

@@ -1,6 +1,7 @@
 //! Keeps the files up to date that are generated from the keys of the configuration file.
 
 use config_docs::{FileSchema, Table, flags};
+use jmx_rules::config::RulesFileKeys;
 use serde_json::json;
 
 use super::command;
@@ -11,7 +12,6 @@ use super::keys::inputs::{
 use super::keys::{ClientAuthKeys, FileKeys, TlsKeys};
 use super::native::LIMITS;
 use crate::IMAGE;
-use crate::jmx_rules::config::keys::RulesFileKeys;
 
 #[test]
 fn generated_files_are_current() {

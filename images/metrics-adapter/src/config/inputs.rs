@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ::jmx::attach::Selector;
 use ::jmx::session::Target;
 use ::jmx::url::Address;
+use jmx_rules::JmxConfig;
 use keystore::NameCheck;
 use management::settings::Field;
 use management::settings::values::Entries;
@@ -18,7 +19,6 @@ use super::keys::inputs::{
 use super::pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
 use super::remote::{RemoteKind, credentials, remote};
 use super::{Args, Fingerprint, jmx, mapping, web};
-use crate::jmx_rules::JmxConfig;
 
 /// An input that is pulled.
 pub(super) fn pulled(

@@ -4,6 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jmx::session::Target;
+use jmx_rules::JmxConfig;
+use jmx_rules::config::{
+    BasicAuthentication, HashFunction, JmxTls, Naming, PasswordCheck, StoreFile,
+};
 use keystore::{KeystoreError, NameCheck, Store, TlsOptions, foreign_ciphers};
 use management::settings::yaml::read_file;
 use management::{ConfigError, Environment, Location};
@@ -12,10 +16,6 @@ use super::args::{Args, JmxArgs};
 use super::pulled::{PulledConfig, PulledKind};
 use super::web::{Landing, WebConfig};
 use super::{Config, Fingerprint, Mode, is_listen};
-use crate::jmx_rules::JmxConfig;
-use crate::jmx_rules::config::{
-    BasicAuthentication, HashFunction, JmxTls, Naming, PasswordCheck, StoreFile,
-};
 use crate::web::auth::{Algorithm, Hash, User};
 
 pub(super) fn load(

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use jmx::attach::Selector;
 use jmx::session::Target;
+use jmx_rules::JmxConfig;
 use statsd::mapping::Mapping;
 
 use super::Fingerprint;
 use super::remote::Remote;
-use crate::jmx_rules::JmxConfig;
 
 /// A pulled input.
 #[derive(Clone, Debug)]

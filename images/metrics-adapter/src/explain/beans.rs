@@ -7,10 +7,10 @@ use anyhow::Context;
 use jmx::attach;
 use jmx::session::Target;
 use jmx::{AttributeInfo, ObjectName, Value};
+use jmx_rules::{Explained, Explanation, Rules};
 
 use crate::collector::Collector;
 use crate::config::{PulledConfig, PulledKind};
-use crate::jmx_rules::{Explained, Explanation, Rules};
 
 /// Time for the JVM to answer.
 const PATIENCE: Duration = Duration::from_secs(60);

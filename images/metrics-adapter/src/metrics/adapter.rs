@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use jmx_rules::RuleCounters;
 use management::{Families, Load, Number};
 use statsd::registry;
 
 use crate::ingest::{self, GRAPHITE_REASONS, ListenerCounters, RelayCounters};
-use crate::jmx_rules::RuleCounters;
 use crate::pull::{self, Pulled};
 use crate::web;
 

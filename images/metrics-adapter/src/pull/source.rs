@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use exposition::Family;
 use jmx::attach::{self, Selector, SignalBackoff};
 use jmx::session::Target;
+use jmx_rules::{JmxConfig, RuleCounters};
 
 use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind};
-use crate::jmx_rules::{JmxConfig, RuleCounters};
 use crate::jolokia::Jolokia;
 use crate::json::Json;
 

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use exposition::Family;
 use jmx::session::{Session, SessionError, Target};
+use jmx_rules::JmxConfig;
 use metrics_adapter::collector::Collector;
-use metrics_adapter::jmx_rules::JmxConfig;
 use testing::free_port;
 use testing::wait::until;
 

@@ -12,8 +12,8 @@ use expect_test::expect_file;
 use exposition::{Family, Kind};
 use jmx::session::Target;
 use jmx::{AttributeInfo, Number, ObjectName, Value};
+use jmx_rules::{JmxConfig, Rules, Selection};
 use metrics_adapter::collector::Collector;
-use metrics_adapter::jmx_rules::{JmxConfig, Rules, Selection};
 use serde_json::Value as Json;
 
 use crate::support::jvm::{Jdk, Launch};

@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use crate::jmx_rules::flatten::{BeanText, Scalar, ScalarPath};
-use crate::jmx_rules::names::snake_case;
-use crate::jmx_rules::prefilter::{Prefilter, Scan};
+use crate::flatten::{BeanText, Scalar, ScalarPath};
+use crate::names::snake_case;
+use crate::prefilter::{Prefilter, Scan};
 
 /// Replaces the value in the text that a rule with `cache` is compared with.
 const CACHED_VALUE: &str = "<cache>";

@@ -2,14 +2,14 @@
 
 pub(super) mod http;
 
-use management::settings::values::{Deferred, Entries, Number, Texts, on};
-use management::settings::{flag_value, scalar, words};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use settings::values::{Deferred, Entries, Number, Texts, on};
+use settings::{flag_value, scalar, words};
 
 use self::http::HttpServerKeys;
 use super::Naming;
-use crate::jmx_rules::number::java_double;
+use crate::number::java_double;
 
 /// No upper bound but that of Java's `int`.
 pub(super) const MAX: usize = i32::MAX as usize;
@@ -17,7 +17,7 @@ pub(super) const MAX: usize = i32::MAX as usize;
 /// A rules file of `jmx_exporter`, as metrics-adapter reads it.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RulesFileKeys {
+pub struct RulesFileKeys {
     /// Address of the JVM, as `HOST:PORT`.
     pub(super) host_port: Option<Deferred<String>>,
     /// Address of the JVM, as `service:jmx:rmi:///jndi/rmi://HOST:PORT/jmxrmi`; instead of `hostPort`.

@@ -1,9 +1,9 @@
 //! The keys of `httpServer` in a rules file.
 
-use management::settings::schema;
-use management::settings::values::{Deferred, Number, Texts, Union};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use settings::schema;
+use settings::values::{Deferred, Number, Texts, Union};
 
 use super::{KeyStoreKeys, MAX};
 

@@ -1,5 +1,5 @@
 use super::*;
-use crate::jmx_rules::Selection;
+use crate::Selection;
 
 const NONE: &[(&str, &str)] = &[];
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use ::jmx::url::Address;
-use management::settings::Field;
-use management::settings::values::{Deferred, Texts};
-use management::{ConfigError, Environment, Secret};
+use settings::Field;
+use settings::values::{Deferred, Texts};
+use settings::{ConfigError, Environment, Secret};
 
 use super::keys::{KeyStoreKeys, SslValue};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use management::settings::Field;
-use management::{ConfigError, Environment, Secret};
+use settings::Field;
+use settings::{ConfigError, Environment, Secret};
 
 use super::connection::{StoreFile, resolved, secret, store, words};
 use super::keys::http::{

@@ -1,9 +1,9 @@
 //! `rules` and `metricCustomizers`.
 
-use management::ConfigError;
-use management::settings::Field;
-use management::settings::values::Entries;
-use management::settings::yaml::Value;
+use settings::ConfigError;
+use settings::Field;
+use settings::values::Entries;
+use settings::yaml::Value;
 
 use super::keys::{CustomizerKeys, ExtraMetricKeys, RuleKeys};
 

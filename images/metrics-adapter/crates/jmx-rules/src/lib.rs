@@ -36,6 +36,11 @@
 //! | composite and tabular data in each other | 32 | deeper ones are left out |
 //! | labels and samples of a scrape; match strings that rules are tried on; families | bytes, see `budget` | samples are left out, the same ones each time |
 
+#![expect(
+    missing_docs,
+    reason = "fields that mirror a key of the rules file are documented in the schema"
+)]
+
 mod budget;
 pub mod config;
 mod date;

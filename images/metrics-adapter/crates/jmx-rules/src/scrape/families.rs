@@ -5,11 +5,11 @@ use std::sync::Arc;
 use exposition::{Family, Kind, Labels};
 use hashbrown::{HashMap, HashSet};
 
-use crate::jmx_rules::budget::Budget;
-use crate::jmx_rules::config::{Naming, RuleKind};
-use crate::jmx_rules::engine::Engine;
-use crate::jmx_rules::flatten::short;
-use crate::jmx_rules::flatten::{BeanText, Scalar};
+use crate::budget::Budget;
+use crate::config::{Naming, RuleKind};
+use crate::engine::Engine;
+use crate::flatten::short;
+use crate::flatten::{BeanText, Scalar};
 
 /// A series that a rule produces: everything about a sample except the attribute's value.
 #[derive(Debug)]

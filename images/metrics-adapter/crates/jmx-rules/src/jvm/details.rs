@@ -65,7 +65,7 @@ fn text_at<'a>(entries: &'a [(String, Value)], key: &str) -> Option<&'a str> {
 
 impl JvmFamilies {
     /// Adds the metrics of the details. Must be called after the last bean.
-    pub(in crate::jmx_rules) fn details(&mut self, details: &JvmDetails, budget: &mut Budget) {
+    pub(crate) fn details(&mut self, details: &JvmDetails, budget: &mut Budget) {
         for (label, property) in self.info.iter_mut().flatten().zip(&details.properties.0) {
             if let Some(property) = property {
                 label.clone_from(property);

@@ -5,7 +5,7 @@
 
 mod connection;
 mod http;
-pub(crate) mod keys;
+mod keys;
 pub(super) mod rule;
 #[cfg(test)]
 mod tests;
@@ -15,18 +15,19 @@ use std::time::Duration;
 
 use jmx::ObjectName;
 use jmx::url::Address;
-use management::settings::Field;
-use management::settings::values::Entries;
-use management::settings::yaml::{Node, Value, integer};
-use management::{ConfigError, Environment, Location, Secret};
+use settings::Field;
+use settings::values::Entries;
+use settings::yaml::{Node, Value, integer};
+use settings::{ConfigError, Environment, Location, Secret};
 
 pub use connection::{JmxTls, StoreFile};
 pub use http::{
     BasicAuthentication, HashFunction, HttpServerConfig, HttpThreads, HttpTls, PasswordCheck,
 };
+pub use keys::RulesFileKeys;
 pub use rule::{ExtraMetric, ExtraValue, MetricCustomizer, RuleConfig, RuleKind};
 
-use self::keys::{BeanNames, RulesFileKeys};
+use self::keys::BeanNames;
 use super::pattern::Pattern;
 use super::template::broken_templates;
 
