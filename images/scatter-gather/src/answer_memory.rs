@@ -17,8 +17,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::reservation::Reservation;
-use crate::load_budget::{WAITING_MAX, WAITING_SHARE};
 
+/// Highest number of requests that wait for calls, and of those that wait for memory. Each of them takes memory as
+/// well.
+pub(crate) const WAITING_MAX: usize = 96;
+/// Share of its remaining time that a request may wait for calls, or for memory.
+pub(crate) const WAITING_SHARE: f64 = 0.5;
 /// The memory is divided by this number. A request with at most one part is small, and waits only if the memory is full.
 const SMALL_PARTS: u64 = 1024;
 /// The memory is divided by this number. One part is left for small requests, and for errors of the estimate.

@@ -28,7 +28,7 @@ use crate::config::{self, Args, Config, Route};
 use crate::load_budget::LoadBudget;
 use crate::root::{Root, reply_without_room};
 use crate::trace::Exporter;
-use crate::{IMAGE, advise, leaves, metrics, missing_shards};
+use crate::{IMAGE, advise, metrics, missing_shards};
 
 /// Highest number of client connections that are open at the same time.
 const CONNECTIONS_MAX: usize = 10_000;
@@ -90,7 +90,7 @@ fn summary(routes: &[Route]) -> Result<String, ConfigError> {
     let mut descriptions = Vec::new();
     for route in routes {
         let replicas = match &route.leaf.file {
-            Some(file) => leaves::file::count_replicas(file, route.shards)?,
+            Some(file) => config::leaves_file::count_replicas(file, route.shards)?,
             None => route.leaf.targets.iter().map(Vec::len).sum(),
         };
         let Route { path, shards, .. } = route;
@@ -182,10 +182,7 @@ fn load_budget(args: &Args, routes: &[Route]) -> LoadBudget {
 /// Highest number of client connections for which this container has memory.
 fn connections_max() -> usize {
     let connections = management::memory_bytes() / MEMORY_PARTS / CONNECTION_BYTES;
-    match usize::try_from(connections) {
-        Ok(connections) => connections.clamp(16, CONNECTIONS_MAX),
-        Err(_) => CONNECTIONS_MAX,
-    }
+    connections.clamp(16, CONNECTIONS_MAX as u64) as usize
 }
 
 fn log_warnings(warnings: &[String]) {

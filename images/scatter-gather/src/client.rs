@@ -278,7 +278,7 @@ impl Peer {
         connect_within: ConnectLimits,
     ) -> Result<Response<Incoming>, Error> {
         let mut shared = self.shared.lock().await;
-        let sender = match shared.as_ref().filter(|sender| !sender.is_closed()) {
+        let mut sender = match shared.as_ref().filter(|sender| !sender.is_closed()) {
             Some(sender) => sender.clone(),
             None => {
                 self.name.lose(self.address);
@@ -290,15 +290,12 @@ impl Peer {
                     .keep_alive_interval(PING_EVERY)
                     .keep_alive_while_idle(true)
                     .handshake(TokioIo::new(stream));
-                let connected = handshake.await;
-                let (sender, connection) =
-                    connected.map_err(|error| Error::Unreached(self.no_http(&error)))?;
+                let (sender, connection) = handshake.await.map_err(|error| self.no_http(&error))?;
                 drive(connection);
                 shared.insert(sender).clone()
             }
         };
         drop(shared);
-        let mut sender = sender;
         sender
             .send_request(make())
             .await
@@ -310,9 +307,7 @@ impl Peer {
         let handshake = http1::Builder::new()
             .max_buf_size(BUFFER_BYTES)
             .handshake(TokioIo::new(stream));
-        let connected = handshake.await;
-        let (sender, connection) =
-            connected.map_err(|error| Error::Unreached(self.no_http(&error)))?;
+        let (sender, connection) = handshake.await.map_err(|error| self.no_http(&error))?;
         drive(connection);
         Ok(sender)
     }
@@ -324,9 +319,12 @@ impl Peer {
         Error::Lost(format!("no answer from {address}: {}", describe(error)))
     }
 
-    fn no_http(&self, error: &hyper::Error) -> String {
-        let address = self.address;
-        format!("starting HTTP with {address} failed: {}", describe(error))
+    fn no_http(&self, error: &hyper::Error) -> Error {
+        let cause = describe(error);
+        Error::Unreached(format!(
+            "starting HTTP with {} failed: {cause}",
+            self.address
+        ))
     }
 
     /// Opens a TCP connection, if the address still belongs to the leaf's name.
@@ -379,9 +377,9 @@ impl Peer {
         };
         let name = self.target.server_name();
         let name = name.map_err(|error| error.to_string())?;
+        let host = &self.target.authority;
         let connected = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
         let stream = connected.await.map_err(|error| {
-            let host = &self.target.authority;
             if tls::speaks_no_tls(&error) {
                 format!("{host} does not speak TLS, it seems; use http:// instead of https://")
             } else {
@@ -390,7 +388,6 @@ impl Peer {
         })?;
         let (_, session) = stream.get_ref();
         if self.protocol == Protocol::H2c && session.alpn_protocol() != Some(b"h2") {
-            let host = &self.target.authority;
             return Err(format!(
                 "{host} does not offer HTTP/2 over TLS; remove `protocol: h2c` to use HTTP/1.1"
             ));
@@ -454,11 +451,6 @@ pub(crate) fn may_be_cut(answer: &Response<Incoming>) -> bool {
 
 /// An error with its causes.
 pub(crate) fn describe(error: &hyper::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    tls::in_words(text)
+    let causes: Vec<String> = anyhow::Chain::new(error).map(ToString::to_string).collect();
+    tls::in_words(causes.join(": "))
 }

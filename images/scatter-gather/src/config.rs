@@ -4,6 +4,7 @@ mod args;
 #[cfg(test)]
 mod generated;
 mod leaf;
+pub(crate) mod leaves_file;
 mod merge;
 mod route;
 #[cfg(test)]
@@ -23,9 +24,10 @@ use serde::Deserialize;
 
 use crate::IMAGE;
 pub(crate) use args::Args;
-pub(crate) use leaf::{Leaf, Protocol};
-pub(crate) use route::{Format, MergeConfig, Route};
-pub(crate) use url::Target;
+pub(crate) use leaf::Leaf;
+pub(crate) use merge::{Format, MergeConfig};
+pub(crate) use route::{ANY_SITE, Route};
+pub(crate) use url::{Protocol, Target};
 
 /// The configuration file of scatter-gather.
 #[derive(Deserialize, JsonSchema)]

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::client::{ConnectLimits, Error, Peer, describe, may_be_cut};
 use crate::coding::{DecodeError, codings, decoded_within};
+use crate::problem;
 
 /// Bytes of an answer that one turn to read allows.
 pub(crate) const TURN_BYTES: u64 = 64 * 1024;
@@ -80,6 +81,20 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap) -> Answer {
     }
 }
 
+// === impl Limits ===
+
+impl Limits<'_> {
+    fn check_leaf_bytes(&self, bytes: u64) -> Result<(), (Answer, String)> {
+        let max = self.leaf_bytes_max;
+        if bytes <= max {
+            return Ok(());
+        }
+        let error =
+            format!("the leaf's answer has {bytes} bytes or more, and `leaf-max` allows {max}");
+        Err((Answer::TooLarge, error))
+    }
+}
+
 // === impl Reply ===
 
 impl Reply {
@@ -100,15 +115,9 @@ impl Reply {
     /// for all shards, the client gets it as the answer.
     pub(crate) fn uncallable(error: String) -> Self {
         let status = StatusCode::URI_TOO_LONG;
-        let problem = serde_json::json!({
-            "type": "about:blank",
-            "title": status.canonical_reason(),
-            "status": status.as_u16(),
-            "error": "url_too_long",
-            "detail": error,
-        });
+        let problem = problem::document(status, "url_too_long", &error);
         Self {
-            kind: "application/problem+json".to_owned(),
+            kind: problem::CONTENT_TYPE.to_owned(),
             body: problem.to_string().into(),
             ..Self::failed(Answer::Final(status.as_u16()), error)
         }
@@ -226,8 +235,7 @@ fn is_uncached(headers: &HeaderMap) -> bool {
 fn is_json(kind: &str, body: &Bytes) -> bool {
     let media = essence(kind);
     if media.is_empty() {
-        return without_bom(body).trim_ascii().starts_with(b"{")
-            || without_bom(body).trim_ascii().starts_with(b"[");
+        return matches!(without_bom(body).trim_ascii(), [b'{' | b'[', ..]);
     }
     media.ends_with("/json") || media.ends_with("+json")
 }
@@ -285,18 +293,7 @@ async fn read(
         None => None,
     };
 
-    let too_large = |what: &str, size: u64, setting: &str, max: u64| {
-        let error = format!("{what} {size} bytes or more, and `{setting}` allows {max}");
-        (Answer::TooLarge, error)
-    };
-    if declared > limits.leaf_bytes_max {
-        return Err(too_large(
-            "the leaf's answer has",
-            declared,
-            "leaf-max",
-            limits.leaf_bytes_max,
-        ));
-    }
+    limits.check_leaf_bytes(declared)?;
 
     let mut reservation = Reservation::new(limits.answer_memory);
     let mut first = Bytes::new();
@@ -312,21 +309,13 @@ async fn read(
         let length = data.len() as u64;
         let all = limits.gathered.fetch_add(length, Relaxed) + length;
         let size = (first.len() + whole.len()) as u64 + length;
-        if size > limits.leaf_bytes_max {
-            return Err(too_large(
-                "the leaf's answer has",
-                size,
-                "leaf-max",
-                limits.leaf_bytes_max,
-            ));
-        }
+        limits.check_leaf_bytes(size)?;
         if all > limits.gather_bytes_max {
-            return Err(too_large(
-                "the answers of all leaves have",
-                all,
-                "gather-max",
-                limits.gather_bytes_max,
-            ));
+            let max = limits.gather_bytes_max;
+            let error = format!(
+                "the answers of all leaves have {all} bytes or more, and `gather-max` allows {max}"
+            );
+            return Err((Answer::TooLarge, error));
         }
         let reserving = reservation.grow(data.len());
         reserving

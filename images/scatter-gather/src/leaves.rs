@@ -21,7 +21,7 @@ use crate::client::{CONNECTED_WITHIN, Peer, Tls};
 use crate::config::{Leaf, Protocol, Target};
 use crate::service;
 
-pub(crate) mod file;
+mod file;
 
 /// Pause between two lookups of a host name while its leaves respond.
 const LOOKUP_EVERY: Duration = Duration::from_secs(30);

@@ -27,6 +27,7 @@ mod service;
 mod answer_memory;
 mod load_budget;
 mod metrics;
+mod problem;
 mod root;
 mod trace;
 

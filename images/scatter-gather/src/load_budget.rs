@@ -9,13 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::answer_memory::{AnswerMemory, MemoryPool};
-
-/// Highest number of requests that wait for calls, and of those that wait for memory. Each of them takes memory as
-/// well.
-pub(crate) const WAITING_MAX: usize = 96;
-/// Share of its remaining time that a request may wait for calls, or for memory.
-pub(crate) const WAITING_SHARE: f64 = 0.5;
+use crate::answer_memory::{AnswerMemory, MemoryPool, WAITING_MAX, WAITING_SHARE};
 
 /// The limits, and how much of them is taken.
 pub(crate) struct LoadBudget {

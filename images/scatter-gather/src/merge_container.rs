@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use axum::body::{Body, Bytes};
 use axum::http::response::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use futures_util::stream;
 use gathering::balance::Ending;
 use gathering::policy::{Coverage, Status};
@@ -57,8 +57,9 @@ pub(crate) struct Document {
 /// The body of the merge container's answer, while it is forwarded to the client.
 struct ForwardedBody {
     body: Incoming,
+    peer: Arc<Peer>,
     /// The connection of the answer, which can be used again after the body was read to its end.
-    connection: Option<(Arc<Peer>, Lease)>,
+    lease: Lease,
     end: Instant,
 }
 
@@ -171,23 +172,16 @@ impl Feed {
 // === impl Document ===
 
 impl Document {
-    /// Writes the request and all answers as a JSON document, or as a form in which each answer is a file.
-    pub(crate) fn new(
-        is_form: bool,
-        request: &ClientRequest,
-        coverage: &Coverage,
-        records: &[Record],
-    ) -> Self {
-        if is_form {
-            return Self::form(request, coverage, records);
-        }
+    /// Writes the request and all answers as a JSON document.
+    pub(crate) fn json(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         Self {
             kind: "application/json".to_owned(),
             body: envelope(request, coverage, records, true).into(),
         }
     }
 
-    fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
+    /// Writes a multipart form in which each answer is a file.
+    pub(crate) fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         // The boundary is random, because a leaf that knew it could add parts to the form with its answer.
         let boundary = format!("scatter-{:016x}", getrandom::u64().unwrap_or_default());
         let meta = envelope(request, coverage, records, false);
@@ -239,7 +233,6 @@ fn add_part(form: &mut Vec<u8>, boundary: &str, disposition: &str, kind: &str, c
 pub(crate) async fn merge(
     container: &Leaves,
     headers: &HeaderMap,
-    kind: &str,
     body: impl Fn() -> Option<Body>,
     now_us: impl Fn() -> u64,
     end: Instant,
@@ -268,9 +261,6 @@ pub(crate) async fn merge(
             *request.method_mut() = Method::POST;
             request.headers_mut().clone_from(headers);
             peer.aim(&mut request, &uri);
-            if let Ok(kind) = HeaderValue::try_from(kind) {
-                request.headers_mut().insert(header::CONTENT_TYPE, kind);
-            }
             request
         };
 
@@ -343,10 +333,11 @@ async fn forward(
 
     let forwarded = ForwardedBody {
         body,
-        connection: Some((peer, lease)),
+        peer,
+        lease,
         end,
     };
-    let parts = stream::unfold(forwarded, ForwardedBody::next);
+    let parts = stream::try_unfold(forwarded, ForwardedBody::next);
     Ok(Response::from_parts(head, Body::from_stream(parts)))
 }
 
@@ -381,35 +372,16 @@ async fn read_whole(
 // === impl ForwardedBody ===
 
 impl ForwardedBody {
-    /// Reads the next bytes of the body, in the form that [`stream::unfold`] expects.
-    async fn next(mut self) -> Option<(io::Result<Bytes>, Self)> {
-        loop {
-            let frame = tokio::time::timeout_at(self.end.into(), self.body.frame()).await;
-            match frame {
-                Ok(Some(Ok(frame))) => {
-                    // Trailers are left out.
-                    if let Ok(data) = frame.into_data() {
-                        return Some((Ok(data), self));
-                    }
-                }
-                Ok(Some(Err(error))) => return Some(self.fail(io::Error::other(error))),
-                Ok(None) => {
-                    if let Some((peer, lease)) = self.connection {
-                        peer.keep(lease);
-                    }
-                    return None;
-                }
-                Err(_) => return Some(self.fail(io::ErrorKind::TimedOut.into())),
+    /// Reads the next bytes of the body, in the form that [`stream::try_unfold`] expects. An error closes the connection.
+    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        let end = self.end.into();
+        while let Some(frame) = tokio::time::timeout_at(end, self.body.frame()).await? {
+            // Trailers are left out.
+            if let Ok(data) = frame.map_err(io::Error::other)?.into_data() {
+                return Ok(Some((data, self)));
             }
         }
-    }
-
-    /// Ends the body with an error, and closes the connection to the merge container.
-    fn fail(self, error: io::Error) -> (io::Result<Bytes>, Self) {
-        let failed = Self {
-            connection: None,
-            ..self
-        };
-        (Err(error), failed)
+        self.peer.keep(self.lease);
+        Ok(None)
     }
 }

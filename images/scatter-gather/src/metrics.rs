@@ -98,24 +98,18 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
 
 /// Latency histograms. They have no label `shard`, because a route can have thousands of shards.
 fn add_latencies(served_routes: &ServedRoutes, families: &mut Families) {
-    let requests = served_routes
-        .iter()
-        .map(|served| ([path(served)], &served.counters.request_latency));
     families.histograms(
         "scatter_gather_request_duration_seconds",
         &["route"],
         "Time from an accepted request until its response begins or its client disconnects",
-        requests,
+        per_route(served_routes, |served| &served.counters.request_latency),
     );
-    let leaf_calls = served_routes
-        .iter()
-        .map(|served| ([path(served)], &served.counters.leaf_latency));
     families.histograms(
         "scatter_gather_leaf_duration_seconds",
         &["route"],
         "Time from the first leaf call for a shard until its response, failure or timeout, \
         including retries and hedges",
-        leaf_calls,
+        per_route(served_routes, |served| &served.counters.leaf_latency),
     );
 }
 
@@ -172,53 +166,51 @@ fn add_hedges(served_routes: &ServedRoutes, families: &mut Families) {
         hedges,
     );
 
-    let retries = served_routes.iter().map(|served| {
-        let counters = served.leaves.with(|fleet| fleet.hedging.counters);
-        ([path(served)], counters.retries)
-    });
+    let retries = |served: &ServedRoute| served.leaves.with(|fleet| fleet.hedging.counters.retries);
     families.counters(
         "scatter_gather_retries_total",
         &["route"],
         "Calls to leaves that failed and were repeated at another replica",
-        retries,
+        per_route(served_routes, retries),
     );
 }
 
 /// Size of the merged answers, the time for merging them, and how many have differing fields.
 fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
-    let bytes = served_routes
-        .iter()
-        .map(|served| ([path(served)], &served.counters.bytes));
     families.counters(
         "scatter_gather_gathered_bytes_total",
         &["route"],
         "Bytes in the successful answers of leaves. Routes with `format: ndjson` are not counted",
-        bytes,
+        per_route(served_routes, |served| &served.counters.bytes),
     );
-    let merging = served_routes
-        .iter()
-        .map(|served| ([path(served)], seconds(&served.counters.merge_us)));
     families.counters(
         "scatter_gather_merge_seconds_total",
         &["route"],
         "Total time spent on merging answers, here or in the merge container, in seconds",
-        merging,
+        per_route(served_routes, |served| seconds(&served.counters.merge_us)),
     );
-    let differing = served_routes
-        .iter()
-        .map(|served| ([path(served)], &served.counters.differing));
     families.counters(
         "scatter_gather_differing_responses_total",
         &["route"],
         "Responses in which `group` copied a field from one shard although other shards have other \
         values. The header `Scatter-Differing` names the fields",
-        differing,
+        per_route(served_routes, |served| &served.counters.differing),
     );
 }
 
 /// The value of the label `route`.
 fn path(served: &ServedRoute) -> String {
     served.route.path.clone()
+}
+
+/// One value of each route, with the label `route`.
+fn per_route<'r, T>(
+    served_routes: &'r ServedRoutes,
+    value: impl Fn(&'r ServedRoute) -> T,
+) -> impl Iterator<Item = ([String; 1], T)> {
+    served_routes
+        .iter()
+        .map(move |served| ([path(served)], value(served)))
 }
 
 /// The counters of all shards, with their values for the labels `route` and `shard`.

@@ -42,10 +42,13 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Stri
         }
     }
 
-    let mut suspects: Vec<SuspectShard> = served_routes
-        .iter()
-        .flat_map(|served| suspects(served))
-        .collect();
+    let mut suspects = Vec::new();
+    for served in served_routes {
+        for (shard, leaves) in served.leaves.failing_shards() {
+            let name = format!("shard {shard} of the route {}", served.route.path);
+            suspects.push(SuspectShard { name, leaves });
+        }
+    }
     suspects.truncate(SHARDS_MAX);
     let are_missing = join_all(suspects.iter().map(is_missing)).await;
     let mut missing = Vec::new();
@@ -61,17 +64,6 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Stri
         "no leaf accepts connections for {}",
         missing.join(", ")
     ))
-}
-
-/// The shards of a route for which the last call to each leaf has failed.
-fn suspects(served: &ServedRoute) -> Vec<SuspectShard> {
-    let path = &served.route.path;
-    let mut suspects = Vec::new();
-    for (shard, leaves) in served.leaves.failing_shards() {
-        let name = format!("shard {shard} of the route {path}");
-        suspects.push(SuspectShard { name, leaves });
-    }
-    suspects
 }
 
 /// Whether no leaf of the shard accepts a connection.

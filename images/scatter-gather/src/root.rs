@@ -4,7 +4,7 @@
 //! checks the request, `fan_out` calls the leaves, and `merging` makes one answer from the answers of the leaves.
 
 mod builtin_merge;
-pub(crate) mod cors;
+mod cors;
 mod counters;
 mod fan_out;
 mod leaf_call;
@@ -14,20 +14,20 @@ mod refusal;
 mod request;
 mod request_body;
 mod served_route;
+mod shard_headers;
 mod split;
 mod tls;
 mod upload;
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::task::{self, Poll};
 use std::time::Instant;
 
-use axum::body::{Body, Bytes, HttpBody};
+use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
-use hyper::body::{Frame, SizeHint};
+use http_body_util::BodyExt;
+use hyper::body::Frame;
 use management::NamedMutex;
 
 use crate::config::Route;
@@ -67,39 +67,6 @@ struct Admitted {
 impl Drop for Admitted {
     fn drop(&mut self) {
         self.in_flight.fetch_sub(1, Relaxed);
-    }
-}
-
-/// The body of an answer. The request counts as in progress until the body was sent.
-struct AdmittedBody {
-    body: Body,
-    bytes_out: Arc<AtomicU64>,
-    _admitted: Admitted,
-}
-
-impl HttpBody for AdmittedBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut task::Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        if let Poll::Ready(Some(Ok(frame))) = &polled
-            && let Some(data) = frame.data_ref()
-        {
-            self.bytes_out.fetch_add(data.len() as u64, Relaxed);
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }
 
@@ -219,13 +186,14 @@ impl Root {
             });
         }
 
-        answer.map(|body| {
-            Body::new(AdmittedBody {
-                body,
-                bytes_out: Arc::clone(&self.bytes_out),
-                _admitted: admitted,
-            })
-        })
+        let bytes_out = Arc::clone(&self.bytes_out);
+        let count_bytes = move |frame: &Frame<Bytes>| {
+            // The body owns this closure, so the request stays in flight until the body has been sent.
+            let _in_flight = &admitted;
+            let length = frame.data_ref().map_or(0, Bytes::len);
+            bytes_out.fetch_add(length as u64, Relaxed);
+        };
+        answer.map(|body| Body::new(body.inspect_frame(count_bytes)))
     }
 
     /// Counts a request that is refused because this process is busy.

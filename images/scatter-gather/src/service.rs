@@ -39,7 +39,9 @@ async fn look_up(name: &str) -> Result<Vec<SocketAddr>> {
             continue;
         };
         for name in &names {
-            match query_in_time(server, name).await {
+            let result = timeout(ANSWERED_WITHIN, query((server, DNS_PORT).into(), name)).await;
+            let seconds = ANSWERED_WITHIN.as_secs();
+            match result.unwrap_or_else(|_| bail!("no DNS answer within {seconds} seconds")) {
                 Ok(hosts) if hosts.is_empty() => {
                     last_error = anyhow!("the DNS server {server} has no SRV record for {name}");
                 }
@@ -59,14 +61,6 @@ fn settings<'c>(configuration: &'c str, key: &'static str) -> impl Iterator<Item
     let lines = configuration.lines();
     let values = lines.filter_map(move |line| line.trim().strip_prefix(key));
     values.flat_map(str::split_whitespace)
-}
-
-async fn query_in_time(server: IpAddr, name: &str) -> Result<Vec<String>> {
-    let querying = query((server, DNS_PORT).into(), name);
-    match timeout(ANSWERED_WITHIN, querying).await {
-        Ok(hosts) => hosts,
-        Err(_) => bail!("no DNS answer within {} seconds", ANSWERED_WITHIN.as_secs()),
-    }
 }
 
 /// Asks one DNS server for the SRV records of a name. Returns `host:port` for each record.

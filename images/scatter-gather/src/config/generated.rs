@@ -3,10 +3,10 @@
 use config_docs::{FileSchema, Table};
 
 use super::leaf::LeafKeys;
+use super::leaves_file::LeavesFile;
 use super::route::RouteKeys;
 use super::{FileKeys, command};
 use crate::IMAGE;
-use crate::leaves::file::LeavesFile;
 
 #[test]
 fn generated_files_are_current() {

@@ -9,11 +9,11 @@ use management::ConfigError;
 use management::settings::values::{Deferred, FilePath, Number, OneOrList};
 use management::settings::{Field, scalar};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::merge::Place;
-use super::url::{Target, Template, URL};
+use super::merge::{Place, pointers};
+use super::url::{Protocol, Target, Template, URL};
 
 /// Describes the value of `leaf`, for error messages.
 pub(super) const LEAF: &str = "the URL of the leaves, such as {url: \"http://leaf-{shard}:8000/\"}";
@@ -55,7 +55,7 @@ type Replicas = Number<1, 64>;
 scalar!(Header(HeaderName), HEADER, |text| text.parse().ok());
 
 /// The leaves of a route: where they are, and how they are called.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Leaf {
     /// The replicas of each shard. Empty if `file` lists them.
     pub(crate) targets: Vec<Vec<Target>>,
@@ -70,17 +70,6 @@ pub(crate) struct Leaf {
     pub(crate) partial: Vec<Pointer>,
 }
 
-/// The protocol for calls to leaves.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Protocol {
-    /// HTTP/1.1.
-    #[default]
-    Http1,
-    /// HTTP/2 without an upgrade from HTTP/1.1. An `https:` URL uses it over TLS.
-    H2c,
-}
-
 // === impl Leaf ===
 
 impl Leaf {
@@ -88,11 +77,8 @@ impl Leaf {
     pub(crate) fn of(target: Target, ca: Option<Arc<[CertificateDer<'static>]>>) -> Self {
         Self {
             targets: vec![vec![target]],
-            file: None,
-            protocol: Protocol::Http1,
             ca,
-            headers: Vec::new(),
-            partial: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -138,14 +124,13 @@ impl Leaf {
         };
 
         let ca = keys.ca.map(|path| certificates(&path.0)).transpose();
-        let partial = keys.partial.into_vec();
         Ok(Self {
             targets,
             file: keys.file.map(|path| path.0),
             protocol: keys.protocol,
             ca: ca.map_err(|message| field.at("ca").error(message))?,
             headers: keys.headers.into_iter().map(|name| name.0).collect(),
-            partial: partial.into_iter().map(|place| place.0).collect(),
+            partial: pointers(keys.partial),
         })
     }
 }

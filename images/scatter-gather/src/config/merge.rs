@@ -4,21 +4,20 @@ mod group;
 mod sorting;
 
 use gathering::json::Pointer;
-use gathering::merge::builtin::{Builtin, EqualLists};
+use gathering::merge::builtin::Builtin;
 use gathering::merge::group::Group;
-use gathering::merge::page::{Page, Parameter};
+use gathering::merge::nested::EqualLists;
 use gathering::merge::ranking::Texts;
-use gathering::merge::topk::TopK;
+use gathering::merge::topk::{Page, Parameter, TopK};
 use gathering::merge::total::Total;
 use management::ConfigError;
 use management::settings::values::{Number, OneOrList};
 use management::settings::{Field, key_names, scalar, schema, words};
 use schemars::{JsonSchema, json_schema};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use self::group::GroupKeys;
 use self::sorting::{By, OrderWord, mark_texts};
-use super::route::{Format, MergeConfig};
 use super::url::Target;
 
 /// Describes the values of `merge`, for error messages.
@@ -35,6 +34,30 @@ const PARAMETER: &str =
     "the name of a parameter in the URL, such as size, or a place in the JSON body, such as /limit";
 /// Highest value for `n`, `offset` and `max`.
 const N_MAX: usize = 1_000_000;
+
+/// How the answers of the leaves become one answer.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum MergeConfig {
+    /// A merge container gets the answers in this format, and merges them.
+    Remote(Target, Format),
+    /// A merger of this program merges the answers.
+    Builtin(Builtin),
+    /// The client gets the results of all shards side by side.
+    Raw,
+}
+
+/// The format in which the merge container gets the answers.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Format {
+    /// One JSON document with all answers.
+    #[default]
+    Json,
+    /// A stream with a line of JSON for each answer.
+    Ndjson,
+    /// A form with a file for each answer.
+    Form,
+}
 
 /// Stands for the value of `merge` in the schema. [`merge`] reads the value.
 pub(super) enum MergeValue {}
@@ -265,7 +288,7 @@ fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
     })
 }
 
-fn pointers(places: OneOrList<Place>) -> Vec<Pointer> {
+pub(super) fn pointers(places: OneOrList<Place>) -> Vec<Pointer> {
     places.into_vec().into_iter().map(|place| place.0).collect()
 }
 

@@ -3,9 +3,11 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use axum::http::HeaderValue;
 use gathering::hedge::HedgeConfig;
 use gathering::json::Pointer;
-use gathering::merge::builtin::{Builtin, EqualLists};
+use gathering::merge::builtin::Builtin;
+use gathering::merge::nested::EqualLists;
 use gathering::policy::{Needs, Policy};
 use management::ConfigError;
 use management::settings::values::{Bytes, Deferred, Number, OneOrList, Time};
@@ -14,16 +16,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::leaf::{LEAF, Leaf, LeafKeys};
-use super::merge::{MERGE, MergeValue, Place, merge};
+use super::merge::{MERGE, MergeConfig, MergeValue, Place, merge};
 use super::micros;
-use super::url::{Target, canonical};
-use crate::root::cors::site;
+use super::url::canonical;
 
 // Descriptions of valid values, for error messages.
 const SHARE: &str = "a number from 0 to 1, such as 0.9";
 const PATH: &str = "a path that begins with `/` and has no `?`, such as /search";
 const SITE: &str = "the address of a site such as https://app.example, or \"*\" for all sites";
 const POLICY: &str = "all, best-effort, {min: 0.9} or {first: 1}";
+
+/// Any site may read the answers, but without the user's cookies.
+pub(crate) const ANY_SITE: &str = "*";
 
 const SHARDS_DEFAULT: usize = 1;
 const SHARDS_MAX: usize = 1024;
@@ -185,30 +189,6 @@ pub(crate) struct Route {
     pub(crate) gather_bytes_max: u64,
 }
 
-/// How the answers of the leaves become one answer.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum MergeConfig {
-    /// A merge container gets the answers in this format, and merges them.
-    Remote(Target, Format),
-    /// A merger of this program merges the answers.
-    Builtin(Builtin),
-    /// The client gets the results of all shards side by side.
-    Raw,
-}
-
-/// The format in which the merge container gets the answers.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Format {
-    /// One JSON document with all answers.
-    #[default]
-    Json,
-    /// A stream with a line of JSON for each answer.
-    Ndjson,
-    /// A form with a file for each answer.
-    Form,
-}
-
 // === impl Route ===
 
 impl Route {
@@ -298,6 +278,20 @@ fn below<'p>(path: &'p str, route_path: &str) -> Option<&'p str> {
 fn path(text: &str) -> Option<String> {
     let is_valid = text.starts_with('/') && !text.contains('?');
     is_valid.then(|| text.to_owned())
+}
+
+/// Checks the name of a site in the configuration, such as `https://app.example`.
+fn site(text: &str) -> Option<String> {
+    if text == ANY_SITE {
+        return Some(text.to_owned());
+    }
+    let text = text.strip_suffix('/').unwrap_or(text);
+    let (scheme, host) = text.split_once("://")?;
+    let is_site = ["http", "https"].contains(&scheme)
+        && !host.is_empty()
+        && HeaderValue::from_str(host).is_ok()
+        && !host.contains(['/', '?', '#', '@', ' ', '*']);
+    is_site.then(|| text.to_owned())
 }
 
 impl Default for Timeout {

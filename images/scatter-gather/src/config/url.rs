@@ -8,9 +8,9 @@ use std::net::SocketAddrV6;
 
 use axum::http::Uri;
 use axum::http::uri::{PathAndQuery, Scheme};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::{InvalidDnsNameError, ServerName};
-
-use super::Protocol;
 
 /// Describes a valid URL, for error messages.
 pub(super) const URL: &str = "a URL such as http://leaf:8000/search or https://leaf/";
@@ -22,16 +22,20 @@ const PLACEHOLDERS: [&str; 3] = ["{shard}", "{shards}", "{replica}"];
 /// braces are for placeholders.
 const UNESCAPED: &str = "-._~!$&'()*+,;=:@/?{}";
 
+/// The protocol for calls to leaves.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Protocol {
+    /// HTTP/1.1.
+    #[default]
+    Http1,
+    /// HTTP/2 without an upgrade from HTTP/1.1. An `https:` URL uses it over TLS.
+    H2c,
+}
+
 /// The URL of a leaf with placeholders. Path and query are escaped.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Template {
-    tls: bool,
-    authority: String,
-    path: String,
-    query: String,
-    /// Names of the parameters in the query that have a placeholder.
-    reserved: Vec<String>,
-}
+pub(crate) struct Template(Target);
 
 /// The URL of a leaf or of a merge container.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -87,18 +91,18 @@ impl Template {
         let has_placeholder =
             |parameter: &&str| PLACEHOLDERS.iter().any(|name| parameter.contains(name));
         let reserved = query.split('&').filter(has_placeholder);
-        Ok(Self {
+        Ok(Self(Target {
             tls,
             authority: authority.to_owned(),
             path: escape(path),
             reserved: reserved.map(gathering::query::name).collect(),
             query: escape(query),
-        })
+        }))
     }
 
     /// Whether the URL contains this placeholder.
     pub(crate) fn has(&self, placeholder: &str) -> bool {
-        let parts = [&self.authority, &self.path, &self.query];
+        let parts = [&self.0.authority, &self.0.path, &self.0.query];
         parts.iter().any(|part| part.contains(placeholder))
     }
 
@@ -121,11 +125,11 @@ impl Template {
             filled
         };
         let target = Target {
-            tls: self.tls,
-            authority: authority(&fill(&self.authority), self.tls)?,
-            path: fill(&self.path),
-            query: fill(&self.query),
-            reserved: self.reserved.clone(),
+            tls: self.0.tls,
+            authority: authority(&fill(&self.0.authority), self.0.tls)?,
+            path: fill(&self.0.path),
+            query: fill(&self.0.query),
+            reserved: self.0.reserved.clone(),
         };
 
         let uri = target.uri(Protocol::H2c, &target.path, &target.query);

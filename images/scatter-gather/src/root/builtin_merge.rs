@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use gathering::merge::builtin::{Builtin, Merged};
+use gathering::merge::builtin::Builtin;
+use gathering::merge::merged::Merged;
 use gathering::record::Record;
 
 use crate::answer_memory::Reservation;

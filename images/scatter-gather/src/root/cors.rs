@@ -3,15 +3,14 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 
+use crate::config::ANY_SITE;
+
 /// Answer headers that scripts of the page may read.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "scatter-coverage, scatter-degraded, scatter-differing, server-timing, retry-after",
 );
 /// For how many seconds browsers remember what they may send.
 const REMEMBERED_FOR: HeaderValue = HeaderValue::from_static("600");
-
-/// Any site may read the answers, but without the user's cookies.
-pub(crate) const ANY_SITE: &str = "*";
 
 /// The sites whose pages may read the answers of a route, and the site that asks.
 pub(super) struct Cors {
@@ -66,18 +65,4 @@ impl Cors {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, self.allowed.clone());
         headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
     }
-}
-
-/// Checks the name of a site in the configuration, such as `https://app.example`.
-pub(crate) fn site(text: &str) -> Option<String> {
-    if text == ANY_SITE {
-        return Some(text.to_owned());
-    }
-    let text = text.strip_suffix('/').unwrap_or(text);
-    let (scheme, host) = text.split_once("://")?;
-    let is_site = ["http", "https"].contains(&scheme)
-        && !host.is_empty()
-        && HeaderValue::from_str(host).is_ok()
-        && !host.contains(['/', '?', '#', '@', ' ', '*']);
-    is_site.then(|| text.to_owned())
 }

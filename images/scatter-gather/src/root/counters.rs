@@ -14,6 +14,7 @@ use crate::config::micros;
 const MISS_RECENT: Duration = Duration::from_mins(1);
 
 /// Numbers since the route was loaded.
+#[derive(Default)]
 pub(crate) struct Counters {
     /// Requests that all shards have answered.
     pub(crate) answered: AtomicU64,
@@ -114,16 +115,8 @@ impl ShardCounters {
 impl Counters {
     pub(super) fn new(shards: usize) -> Self {
         Self {
-            answered: AtomicU64::new(0),
-            degraded: AtomicU64::new(0),
-            differing: AtomicU64::new(0),
-            failed: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
-            merge_us: AtomicU64::new(0),
-            request_latency: Latency::default(),
-            leaf_latency: Latency::default(),
-            statuses: Default::default(),
             shards: (0..shards).map(|_| ShardCounters::default()).collect(),
+            ..Self::default()
         }
     }
 

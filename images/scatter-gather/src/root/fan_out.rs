@@ -265,7 +265,7 @@ impl<'a> OpenRequest<'a> {
             uncached: reply.uncached,
             headers: reply.headers,
         };
-        if record.status == Status::Ok && !record.body.is_empty() {
+        if record.has_content() {
             self.gather.set_lacks_content(false);
         }
         if let Some(feed) = &mut self.feed

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
-use gathering::fields;
 use gathering::gather::Answer;
 use gathering::policy::Policy;
 use gathering::query;
 use gathering::record::ClientRequest;
 
 use super::ServedRoute;
+use super::shard_headers::path_header;
 use crate::answer_memory::AnswerMemory;
 use crate::client::Peer;
 use crate::config::Target;
@@ -59,31 +59,6 @@ pub(super) struct CallId {
     pub(super) place: usize,
     /// How many calls for this shard came before it.
     pub(super) attempt: usize,
-}
-
-/// The values of the headers that depend only on the shard.
-pub(super) struct ShardHeaders {
-    shard: HeaderValue,
-    /// `Scatter-Path` for a request that has passed through no other root.
-    path: HeaderValue,
-}
-
-// === impl ShardHeaders ===
-
-impl ShardHeaders {
-    pub(super) fn for_all(shards: usize) -> Vec<Self> {
-        let headers = |shard: usize| Self {
-            shard: shard.into(),
-            path: path_header(None, shard, shards),
-        };
-        (0..shards).map(headers).collect()
-    }
-}
-
-/// The value of `Scatter-Path`. `received` was checked when the request arrived, so the value is valid.
-fn path_header(received: Option<&str>, shard: usize, shards: usize) -> HeaderValue {
-    let path = fields::path(received, shard, shards).unwrap_or_default();
-    HeaderValue::try_from(path).unwrap_or(HeaderValue::from_static(""))
 }
 
 // === impl Plan ===

@@ -155,24 +155,20 @@ impl Root {
 
         let summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
-        let is_form = matches!(served.route.merge, MergeConfig::Remote(_, Format::Form));
         let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
-        let mut document = Document::new(is_form, request, &summary.coverage, &records);
+        let mut document = match served.route.merge {
+            MergeConfig::Remote(_, Format::Form) => {
+                Document::form(request, &summary.coverage, &records)
+            }
+            _ => Document::json(request, &summary.coverage, &records),
+        };
         document.body = reservation.attach(document.body);
-        insert_timeout(&mut headers, time);
+        describe_request(&mut headers, &document.kind, time);
         tell_coverage(&mut headers, &summary.coverage);
 
         let body = || Some(Body::from(document.body.clone()));
         let now_us = || self.now_us();
-        let merging = merge_container::merge(
-            container,
-            &headers,
-            &document.kind,
-            body,
-            now_us,
-            time.end(),
-            memory,
-        );
+        let merging = merge_container::merge(container, &headers, body, now_us, time.end(), memory);
         let answer = within(time.end(), summary.coverage, merging).await?;
         Ok(summary.finish(answer, &records))
     }
@@ -187,7 +183,7 @@ impl Root {
     ) -> Result<Response<Body>, Refusal> {
         let served = plan.served;
         let mut headers = container_headers(&plan);
-        insert_timeout(&mut headers, time);
+        describe_request(&mut headers, "application/x-ndjson", time);
         let memory = plan.answer_memory;
         let (feed, body) = Feed::new(plan.request, plan.shards.len(), memory);
 
@@ -195,16 +191,8 @@ impl Root {
         let body = Mutex::new(Some(body));
         let take_body = || lock(&body).take();
         let now_us = || self.now_us();
-        let kind = "application/x-ndjson";
-        let merging = merge_container::merge(
-            container,
-            &headers,
-            kind,
-            take_body,
-            now_us,
-            time.end(),
-            memory,
-        );
+        let merging =
+            merge_container::merge(container, &headers, take_body, now_us, time.end(), memory);
         let mut merging = std::pin::pin!(merging);
         let gathering = self.gather(plan, time.end_for_leaves(), Some(feed));
         let mut gathering = std::pin::pin!(gathering);
@@ -247,9 +235,12 @@ fn container_headers(plan: &Plan<'_>) -> HeaderMap {
     headers
 }
 
-/// Tells the merge container how many milliseconds are left. A point in time would not work, because the clocks of
-/// two machines differ.
-fn insert_timeout(headers: &mut HeaderMap, time: TimeLimit) {
+/// Tells the merge container the type of the body, and how many milliseconds are left. A point in time would not work,
+/// because the clocks of two machines differ.
+fn describe_request(headers: &mut HeaderMap, kind: &str, time: TimeLimit) {
+    if let Ok(kind) = HeaderValue::try_from(kind) {
+        headers.insert(header::CONTENT_TYPE, kind);
+    }
     let millis = time.left().as_millis() as u64;
     headers.insert("scatter-timeout-ms", HeaderValue::from(millis));
 }

@@ -7,10 +7,11 @@ use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use gathering::policy::{Coverage, Status};
 use gathering::record::Record;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::fan_out::Gathered;
 use super::typed;
+use crate::problem;
 
 /// Highest number of shards whose errors are named in `detail`.
 const EXAMPLES_MAX: usize = 5;
@@ -81,13 +82,7 @@ impl Refusal {
 
     /// The body of the answer.
     fn problem(&self) -> Value {
-        let mut problem = json!({
-            "type": "about:blank",
-            "title": self.status.canonical_reason(),
-            "status": self.status.as_u16(),
-            "error": self.kind,
-            "detail": self.detail,
-        });
+        let mut problem = problem::document(self.status, self.kind, &self.detail);
         if let Some(coverage) = &self.coverage {
             problem["coverage"] = coverage.to_json();
         }
@@ -109,12 +104,7 @@ impl IntoResponse for Refusal {
         if let Some(coverage) = &self.coverage {
             tell_coverage(&mut headers, coverage);
         }
-        if [
-            StatusCode::SERVICE_UNAVAILABLE,
-            StatusCode::TOO_MANY_REQUESTS,
-        ]
-        .contains(&self.status)
-        {
+        if matches!(self.status.as_u16(), 429 | 503) {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         if let Some(answer) = self.leaf_answer {
@@ -122,7 +112,7 @@ impl IntoResponse for Refusal {
         }
         headers.insert(
             header::CONTENT_TYPE,
-            HeaderValue::from_static("application/problem+json"),
+            HeaderValue::from_static(problem::CONTENT_TYPE),
         );
         (self.status, headers, problem.to_string()).into_response()
     }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use super::counters::Counters;
-use super::leaf_request::ShardHeaders;
+use super::shard_headers::ShardHeaders;
 use super::tls;
 use crate::config::{Leaf, MergeConfig, Route};
 use crate::leaves::Leaves;

@@ -3,13 +3,15 @@
 pub mod builtin;
 mod concat;
 pub mod differing;
+mod documents;
 pub mod finding;
 pub mod group;
 mod instant;
 mod memory;
+pub mod merged;
 #[cfg(test)]
 mod model;
-mod nested;
+pub mod nested;
 pub mod page;
 mod partition;
 pub mod ranking;

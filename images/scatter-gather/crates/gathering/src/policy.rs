@@ -47,7 +47,7 @@ pub struct Coverage {
 }
 
 /// Which shards are needed for an answer.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Policy {
     /// How many shards must answer.
     pub needs: Needs,
@@ -56,9 +56,10 @@ pub struct Policy {
 }
 
 /// How many shards must answer.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Needs {
     /// All shards.
+    #[default]
     All,
     /// At least this share of the shards, such as 0.9. When they have answered, the other shards are waited for
     /// during the second number's share of the remaining time.
@@ -206,15 +207,6 @@ fn shards_for_share(total: usize, share: f64) -> usize {
     // In floating point, 100 * 0.55 is a little more than 55. Rounding that up would require 56 shards.
     const ROUNDING_ERROR: f64 = 1e-9;
     (total as f64 * share - ROUNDING_ERROR).ceil().max(0.0) as usize
-}
-
-impl Default for Policy {
-    fn default() -> Self {
-        Self {
-            needs: Needs::All,
-            required: Vec::new(),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -123,6 +123,12 @@ impl Record {
     /// The media type that [`Record::content_kind`] returns for every JSON answer.
     pub(crate) const JSON_KIND: &str = "application/json";
 
+    /// Whether the shard has responded successfully, and with a body.
+    #[inline]
+    pub fn has_content(&self) -> bool {
+        self.status == Status::Ok && !self.body.is_empty()
+    }
+
     /// The media type of the answer, without parameters such as the encoding.
     pub(crate) fn content_kind(&self) -> String {
         if self.json {

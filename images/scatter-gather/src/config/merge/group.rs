@@ -1,9 +1,8 @@
 //! Reads the options of the merger `group`.
 
 use gathering::json::Pointer;
-use gathering::merge::builtin::Order;
 use gathering::merge::group::{Average, Group};
-use gathering::merge::ranking::{SortField, Texts};
+use gathering::merge::ranking::{Order, SortField, Texts};
 use management::ConfigError;
 use management::settings::Field;
 use management::settings::values::{Number, OneOrList};

@@ -1,7 +1,6 @@
 //! Reads the keys `by` and `text`, with which `topk` and `group` sort their entries.
 
-use gathering::merge::builtin::Order;
-use gathering::merge::ranking::{Nulls, SortField, Texts};
+use gathering::merge::ranking::{Nulls, Order, SortField, Texts};
 use management::ConfigError;
 use management::settings::values::OneOrList;
 use management::settings::{Field, schema, words};

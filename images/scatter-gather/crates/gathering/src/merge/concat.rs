@@ -4,10 +4,9 @@ use std::cmp::Reverse;
 
 use serde::de::IgnoredAny;
 
-use super::builtin::Merged;
+use super::merged::Merged;
 use crate::json::without_bom;
 use crate::media::{essence, is_json_lines, parameter};
-use crate::policy::Status;
 use crate::record::Record;
 
 /// An answer with its place among the records of a request.
@@ -15,9 +14,8 @@ type Placed<'r> = (usize, &'r Record);
 
 /// The answers that cannot be joined with the others, by their places among the records, each with the reason.
 pub(super) fn misfits(records: &[Record]) -> Vec<(usize, String)> {
-    let has_content = |record: &Record| record.status == Status::Ok && !record.body.is_empty();
     let mut answers: Vec<Placed<'_>> = records.iter().enumerate().collect();
-    answers.retain(|(_, record)| has_content(record));
+    answers.retain(|(_, record)| record.has_content());
     if answers.iter().all(|(_, record)| record.json) {
         return Vec::new();
     }

@@ -8,8 +8,8 @@ use std::slice;
 
 use serde_json::value::RawValue;
 
-use super::builtin::{Document, addend_at, check_average, entries_and_lengths};
 use super::differing::DifferingFields;
+use super::documents::{Document, addend_at, check_average, entries_and_lengths};
 use super::finding::Finding;
 use super::partition::{Members, Partition};
 use super::ranking::{Ranking, SortField};

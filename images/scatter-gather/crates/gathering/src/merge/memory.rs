@@ -4,7 +4,8 @@
 
 use serde_json::value::RawValue;
 
-use super::builtin::{Builtin, Document, all_entries, documents};
+use super::builtin::Builtin;
+use super::documents::{Document, all_entries, documents};
 use super::group::Group;
 use super::partition::Partition;
 use super::ranking::candidates_max;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use testing::Rng;
 
-use super::builtin::{Builtin, Order};
+use super::builtin::Builtin;
 use super::group::Group;
-use super::ranking::{SortField, Texts};
+use super::ranking::{Order, SortField, Texts};
 use super::topk::TopK;
 use super::total::Total;
 use crate::json::Pointer;

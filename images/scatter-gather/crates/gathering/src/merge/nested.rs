@@ -7,9 +7,19 @@ use std::fmt::{self, Write};
 
 use serde_json::value::RawValue;
 
-use super::builtin::EqualLists;
 use super::finding::Finding;
 use crate::json::{canonical, entries, is_null, is_truthy, object, write_list};
+
+/// Decides how the merger `object` treats a list that several shards have at the same place.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum EqualLists {
+    /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.
+    Once,
+    /// The route does not say. The list appears once, and that is reported as a [`Finding`].
+    Unspecified,
+    /// The lists are joined, because each shard has answered for its own part of the data or of the request.
+    Joined,
+}
 
 /// A document that is put together.
 enum Node<'v> {

@@ -8,31 +8,11 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::builtin::Builtin;
-use super::topk::TopK;
+use super::topk::{Page, Parameter, TopK};
 use crate::decimal::Decimal;
 use crate::json::{Pointer, describe, is_null, without_bom};
 use crate::query;
 use crate::record::check_json;
-
-/// The parameters of a page, and their limit.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Page {
-    /// Parameter with the number of entries.
-    pub n: Parameter,
-    /// Parameter with the number of entries to skip.
-    pub offset: Option<Parameter>,
-    /// Greatest sum of both.
-    pub max: usize,
-}
-
-/// Where a request has a number that chooses the page.
-#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Parameter {
-    /// In the query of the URL, under this name.
-    Query(String),
-    /// At this place of the JSON body.
-    Body(Pointer),
-}
 
 /// The page that a client has chosen.
 pub struct ChosenPage {

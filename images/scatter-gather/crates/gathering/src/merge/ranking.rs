@@ -9,7 +9,6 @@ use std::collections::HashSet;
 
 use serde_json::value::RawValue;
 
-use super::builtin::Order;
 use super::instant::Instant;
 use crate::decimal::{Decimal, non_finite};
 use crate::json::{Pointer, canonical, entries, is_null, unquoted};
@@ -33,6 +32,15 @@ pub struct SortField {
     pub nulls: Nulls,
     /// How texts are compared.
     pub texts: Texts,
+}
+
+/// The order in which entries are sorted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Order {
+    /// The highest value comes first.
+    Descending,
+    /// The lowest value comes first.
+    Ascending,
 }
 
 /// The position of entries that have no value to sort by.

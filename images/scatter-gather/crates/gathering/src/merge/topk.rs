@@ -8,9 +8,8 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use super::builtin::{Document, lists};
+use super::documents::{Document, lists};
 use super::finding::Finding;
-use super::page::Page;
 use super::ranking::{Candidate, Ranking, SortField};
 use super::total::{Total, apparent_limit};
 use crate::json::{Pointer, entries};
@@ -32,6 +31,26 @@ pub struct TopK {
     pub page: Option<Page>,
     /// Where an answer says how many entries its leaf has.
     pub total: Total,
+}
+
+/// The parameters of a page, and their limit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Page {
+    /// Parameter with the number of entries.
+    pub n: Parameter,
+    /// Parameter with the number of entries to skip.
+    pub offset: Option<Parameter>,
+    /// Greatest sum of both.
+    pub max: usize,
+}
+
+/// Where a request has a number that chooses the page.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Parameter {
+    /// In the query of the URL, under this name.
+    Query(String),
+    /// At this place of the JSON body.
+    Body(Pointer),
 }
 
 /// The list of one shard.

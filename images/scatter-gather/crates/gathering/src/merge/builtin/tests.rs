@@ -1,7 +1,7 @@
 //! Each merger with answers that are right, odd or wrong.
 
 use super::*;
-use crate::merge::ranking::{SortField, Texts};
+use crate::merge::ranking::{Order, SortField, Texts};
 use crate::merge::total::Total;
 
 fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, String> {

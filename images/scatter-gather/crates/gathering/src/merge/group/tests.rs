@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::json::list;
-use crate::merge::builtin::Order;
-use crate::merge::ranking::Texts;
+use crate::merge::ranking::{Order, Texts};
 
 fn at(place: &str) -> Pointer {
     Pointer::parse(place).unwrap()

@@ -6,9 +6,7 @@ use serde_json::{Value, json};
 use testing::Rng;
 
 use super::*;
-use crate::merge::builtin::Order;
-use crate::merge::page::Parameter;
-use crate::merge::ranking::Texts;
+use crate::merge::ranking::{Order, Texts};
 
 /// A merger for a page of the lists at `/hits`, whose entries are numbers.
 fn page(offset: usize, n: usize) -> TopK {
