@@ -5,11 +5,13 @@
 //! application leads.
 
 pub mod admin;
+mod batch;
 mod body;
-mod calls;
+mod call;
 mod compat;
 mod connection_lease;
 mod events;
+mod handlers;
 #[cfg(test)]
 mod openapi;
 pub mod problem;
@@ -38,8 +40,9 @@ use management::{Listener, Secret, Slot, WatchedFile, bearer, refuse_browsers, s
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::call::Call;
 use self::problem::Problem;
-use self::route::{Call, Routed};
+use self::route::Routed;
 use self::table::Access;
 use crate::agent::Agent;
 
@@ -237,5 +240,5 @@ fn has_token(headers: &HeaderMap, file: &WatchedFile<Secret>) -> bool {
 /// Parses bytes as the body of every call, for fuzzing.
 #[cfg(feature = "fuzzing")]
 pub fn parse_any(bytes: &[u8]) {
-    calls::parse_any(bytes);
+    handlers::parse_any(bytes);
 }

@@ -190,7 +190,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.set_metrics(move |families| metrics::read(&parts, families));
     handle.set_charts(CHARTS);
     handle.set_trouble_charts(TROUBLE_CHARTS);
-    status::add_to(&handle, Arc::clone(&agent), Arc::clone(&backend));
+    status::add_to(&handle, Arc::clone(&agent));
     handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);
     let critical = if config.api.ready_needs_quorum {

@@ -17,8 +17,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+pub use crate::view::View;
 pub use acquire_log::AcquireLog;
 use raft_leases::Boottime;
+use raft_leases::election::Command;
 pub use raft_leases::election::{Acquire, Lease, Session};
 
 /// Future of a backend's answer.
@@ -39,17 +41,6 @@ pub struct Claim<'a> {
     pub election: &'a Arc<str>,
     pub session: Session,
     pub token: u64,
-}
-
-/// An election, as this sidecar knows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct View {
-    /// The current lease, or `None` if the election is free.
-    pub lease: Option<Lease>,
-    /// Number that grows with every change of the lease.
-    pub version: u64,
-    /// When this was last known to be true.
-    pub observed: Boottime,
 }
 
 /// How new the answer to a read must be.
@@ -176,6 +167,43 @@ impl<'a> Claim<'a> {
             token: lease.token,
         }
     }
+
+    /// The claim of a waiting candidate. Token 0 also matches a lease that the session has been granted.
+    fn of_session(election: &'a Arc<str>, session: Session) -> Self {
+        Self {
+            election,
+            session,
+            token: 0,
+        }
+    }
+
+    /// The command that renews the lease, or the candidate's place in the queue.
+    fn renewal(self) -> Command {
+        Command::Renew {
+            election: Arc::clone(self.election),
+            session: self.session,
+            token: self.token,
+        }
+    }
+
+    /// The command that releases the lease, or leaves the queue.
+    fn resignation(self, successor: Option<Arc<str>>) -> Command {
+        Command::Resign {
+            election: Arc::clone(self.election),
+            session: self.session,
+            token: self.token,
+            successor,
+        }
+    }
+}
+
+/// Rejects session 0, which stands for a missing session in etcd and Kubernetes.
+fn check_session(session: Session) -> Result<(), Failure> {
+    if session.0 == 0 {
+        let message = "invalid session 0000000000000000: at least one digit must not be 0";
+        return Err(Failure::Invalid(message.to_owned()));
+    }
+    Ok(())
 }
 
 /// A place where leases are stored.
@@ -216,7 +244,9 @@ pub trait Backend: Send + Sync {
     fn watch<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, watch::Receiver<View>>;
 
     /// Reads all elections that this sidecar knows.
-    fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>>;
+    fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
+        Box::pin(async { Ok(self.known_elections()) })
+    }
 
     /// The elections as this sidecar has last seen them, without a request to the store.
     fn known_elections(&self) -> Vec<(Arc<str>, View)>;

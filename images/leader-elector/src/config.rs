@@ -25,14 +25,13 @@ use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
 use management::{
     ConfigError, Effective, Environment, Invocation, LoadError, Location, Secret, WatchedFile,
 };
-use raft_leases::election::NAME_BYTES_MAX;
 
 use crate::IMAGE;
 use crate::agent::AgentConfig;
 use crate::campaign::CampaignConfig;
 pub use args::{Args, BackendKind, Mode};
 use args::{OnLost, Storage};
-pub use backend::{BackendConfig, EtcdConfig, KubernetesConfig};
+pub use backend::BackendConfig;
 pub(crate) use exec::ExecConfig;
 pub use label::LabelConfig;
 pub use original::translate;
@@ -97,24 +96,6 @@ pub struct ApiConfig {
     pub names_only: bool,
     /// Whether the process is ready only with a quorum.
     pub ready_needs_quorum: bool,
-}
-
-/// Splits `host:port`. Removes the brackets of an IPv6 address.
-pub(crate) fn host_port(text: &str) -> Option<(&str, u16)> {
-    values::host_port(text)
-}
-
-/// Whether this can be the name of an election, a candidate or a member: 1 to 253 letters, digits
-/// and any of `- _ . : @`, but not only dots. Every backend can use such a name in its keys.
-#[must_use]
-pub fn is_name(text: &str) -> bool {
-    values::is_name(text)
-}
-
-/// Whether this can be the name of a Lease object in Kubernetes.
-#[must_use]
-pub fn is_lease_name(text: &str) -> bool {
-    backend::is_dns_name(text)
 }
 
 /// The command line, with `exec`, `install`, and `docs` for the tables of the reference page.

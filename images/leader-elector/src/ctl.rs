@@ -6,6 +6,8 @@ use clap::{Arg, ArgMatches, Command};
 use management::ctl::{Ctl, Failure, ImageCommand, row, table};
 use serde::Deserialize;
 
+use crate::names::is_name;
+
 const PATH: &str = "cluster/members";
 /// A group that has a majority removes a member within this time.
 const REMOVAL_WITHIN: Duration = Duration::from_secs(10);
@@ -45,8 +47,7 @@ fn describe(command: Command) -> Command {
 
 /// The name becomes a part of a URL, in which other characters could make it name another member.
 fn member_name(text: &str) -> Result<String, String> {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.:@".contains(it);
-    if text.chars().all(is_allowed) && text.contains(|it| it != '.') {
+    if is_name(text) {
         return Ok(text.to_owned());
     }
     Err("expected a name that `ctl members` shows".to_owned())

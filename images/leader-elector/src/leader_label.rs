@@ -167,7 +167,7 @@ impl LeaderLabel {
     fn election_id(&self) -> String {
         let election = self.agent.default_election();
         let store = &self.config.store;
-        match self.agent.cluster().group {
+        match self.agent.backend().cluster().group {
             Some(group) => format!("{election} in {store} {group}"),
             None => format!("{election} in {store}"),
         }

@@ -30,9 +30,11 @@ pub mod config;
 pub mod driver;
 
 mod discovery;
+mod names;
 mod transport;
 
 pub mod backend;
+mod view;
 
 pub mod agent;
 pub mod campaign;

@@ -124,7 +124,7 @@ impl Parts {
             "leader_elector_ready",
             "1 while leases can be acquired and renewed, because more than half of the members, \
              etcd or Kubernetes answer",
-            self.agent.ready().is_ok(),
+            self.agent.backend().ready().is_ok(),
         );
         all.counter(
             "leader_elector_acquisitions_total",
@@ -177,7 +177,7 @@ impl Parts {
             "leader_elector_store_rewinds_total",
             "Times that etcd or Kubernetes went back to an older state, for example because a \
              backup was restored",
-            self.agent.rewinds(),
+            self.agent.backend().rewinds(),
         );
         all.gauge(
             "leader_elector_api_watchers",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::{Agent, ObservedElection, observer};
-use crate::backend::{ClusterStatus, Consistency, Failure, View};
+use crate::backend::{Backend, Consistency, Failure, View};
 
 impl Agent {
     /// Reads an election.
@@ -31,14 +31,6 @@ impl Agent {
         observer::watch(self, election).await
     }
 
-    /// Reads all elections.
-    ///
-    /// # Errors
-    /// The backend refuses or does not answer.
-    pub async fn list(&self) -> Result<Vec<(Arc<str>, View)>, Failure> {
-        self.backend.list().await
-    }
-
     /// Checks whether a token belongs to the current lease. If not, the answer has the highest token so
     /// far.
     ///
@@ -61,39 +53,8 @@ impl Agent {
         Ok((view, Some(highest)))
     }
 
-    /// Whether leases can be acquired and renewed.
-    ///
-    /// # Errors
-    /// The reason why not.
-    pub fn ready(&self) -> Result<(), String> {
-        self.backend.ready()
-    }
-
-    /// How often the store went back to an older state, for example because a backup was restored.
-    #[must_use]
-    pub fn rewinds(&self) -> u64 {
-        self.backend.rewinds()
-    }
-
-    /// State of the group.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterStatus {
-        self.backend.cluster()
-    }
-
-    /// Removes a member from the group for good.
-    ///
-    /// # Errors
-    /// The backend refuses or does not answer.
-    pub async fn remove_member(&self, name: &str) -> Result<(), Failure> {
-        self.backend.remove_member(name).await
-    }
-
-    /// Lets this member go on alone, after the majority was lost for good.
-    ///
-    /// # Errors
-    /// The backend refuses or does not answer.
-    pub async fn recover(&self) -> Result<(), Failure> {
-        self.backend.recover().await
+    /// The backend, for its status and its membership. Leases must be acquired and renewed through the agent.
+    pub(crate) fn backend(&self) -> &dyn Backend {
+        &*self.backend
     }
 }

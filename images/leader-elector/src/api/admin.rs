@@ -18,10 +18,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 use super::response;
-use super::route::is_holder;
 use crate::agent::{Agent, TransferError, TransferRefusal, TransferStart};
 use crate::backend::{Consistency, Failure, View};
-use crate::config::is_name;
+use crate::names::{is_holder, is_name};
 
 /// Longest wait for the end of a transfer. The management interface cuts a request off after 30 seconds.
 const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(28);
@@ -96,11 +95,11 @@ pub fn add_to(management: &management::Handle, agent: Arc<Agent>, runtime: Handl
 }
 
 async fn cluster(State(admin): State<Admin>) -> Response {
-    Json(admin.agent.cluster()).into_response()
+    Json(admin.agent.backend().cluster()).into_response()
 }
 
 async fn members(State(admin): State<Admin>) -> Response {
-    Json(admin.agent.cluster().members).into_response()
+    Json(admin.agent.backend().cluster().members).into_response()
 }
 
 async fn remove(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
@@ -108,12 +107,12 @@ async fn remove(State(admin): State<Admin>, Path(name): Path<String>) -> Respons
         return invalid_name("member", &name).into_response();
     }
     let Admin { agent, runtime } = admin;
-    to_response(runtime.spawn(async move { agent.remove_member(&name).await })).await
+    to_response(runtime.spawn(async move { agent.backend().remove_member(&name).await })).await
 }
 
 async fn recover(State(admin): State<Admin>) -> Response {
     let Admin { agent, runtime } = admin;
-    to_response(runtime.spawn(async move { agent.recover().await })).await
+    to_response(runtime.spawn(async move { agent.backend().recover().await })).await
 }
 
 /// Waits for a task that has no result but success or a failure.

@@ -9,14 +9,14 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
+use super::batch::RenewalResults;
+use super::call::{Call, Scope};
 use super::compat::Name;
 use super::problem::Shape;
 use super::request::{AcquireBody, CheckBody, RenewBody, RenewalsBody, ResignBody};
 use super::response::{
-    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, RenewalResults, Resigned,
-    SessionText,
+    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, Resigned, SessionText,
 };
-use super::route::{Call, Scope};
 use super::table::{Access, CALLS, Handler, Row};
 use crate::IMAGE;
 

@@ -11,10 +11,10 @@ use serde_json::value::RawValue;
 
 use super::problem::Problem;
 use super::response::SessionText;
-use super::route::is_holder;
 use crate::agent::Candidacy;
 use crate::backend::Claim;
-use crate::config::{TTL_MAX, is_name};
+use crate::config::TTL_MAX;
+use crate::names::{is_holder, is_name};
 
 /// Longest body of a call.
 pub const BODY_BYTES_MAX: usize = 8 * 1024;

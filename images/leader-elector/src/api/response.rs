@@ -8,7 +8,6 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::problem::Problem;
 use crate::agent::{HeldLease, ObservedElection};
 use crate::backend::{Consistency, Lease, Session, View};
 
@@ -77,25 +76,6 @@ pub struct ElectionState<'s> {
 pub struct ElectionStates<'s> {
     /// The elections, sorted by name.
     pub elections: Vec<ElectionState<'s>>,
-}
-
-/// The response to several renewals, in their order.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct RenewalResults<'s> {
-    /// A lease or an error for each renewal.
-    pub(super) results: Vec<RenewalResult<'s>>,
-}
-
-/// The result of one of several renewals.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(untagged)]
-pub(super) enum RenewalResult<'s> {
-    /// The lease was renewed.
-    Held(Held<'s>),
-    /// The lease was not renewed, or the result is unknown.
-    Problem(#[cfg_attr(test, schemars(with = "super::problem::Shape"))] Problem),
 }
 
 /// Confirms that the lease was given up.

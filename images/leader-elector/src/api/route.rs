@@ -9,72 +9,17 @@ use axum::extract::{RawPathParams, Request};
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::any;
-use raft_leases::election::NAME_BYTES_MAX;
 
+use super::call::Call;
 use super::problem::Problem;
 use super::table::{Access, CALLS, ELECTION, Entry, Handler};
-use crate::config::is_name;
+use crate::names::is_name;
 
 /// The call that a request makes and the clients that may make it, or why there is no such call.
 pub(super) type Routed = Result<(Call, Access), Problem>;
 
 /// The decoded parts of a path that stand in place of a name in braces.
 type PathParameters = Result<RawPathParams, RawPathParamsRejection>;
-
-/// A call of the API.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Call {
-    /// `POST …/acquire`.
-    Acquire(Scope),
-    /// `POST …/renew`.
-    Renew(Scope),
-    /// `POST /v1/renew`.
-    RenewAll,
-    /// `POST …/resign`.
-    Resign(Scope),
-    /// `POST …/check`.
-    Check(Arc<str>),
-    /// `GET /v1/elections/{e}`.
-    Read(Arc<str>),
-    /// `GET …/watch`.
-    Watch(Arc<str>),
-    /// `GET …/is-leader`.
-    IsLeader(Arc<str>),
-    /// `GET /v1/elections`.
-    List,
-    /// `GET /`, as in the Kubernetes leader-elector.
-    Name,
-    /// `GET /isLeader`, as in the Kubernetes leader-elector.
-    IsLeaderCompat,
-    /// `GET /sse`, as in its successors.
-    Sse,
-    /// `GET /healthz`.
-    Health,
-    /// `GET /readyz`.
-    Ready,
-}
-
-/// The election of a call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
-    /// The election in the path.
-    Named(Arc<str>),
-    /// The default election. The path has no name, as in `POST /becomeLeader`.
-    Plain,
-}
-
-// === impl Call ===
-
-impl Call {
-    /// Finds the call if only names are answered. Like the original, this accepts every path.
-    pub(super) fn name_of(path: &str) -> Self {
-        if path == "/isLeader" {
-            Self::IsLeaderCompat
-        } else {
-            Self::Name
-        }
-    }
-}
 
 /// Makes a router that passes each request to `answer`, together with its call.
 pub(super) fn router<A, F>(answer: A) -> Router
@@ -123,14 +68,6 @@ fn election(parameters: PathParameters) -> Result<Arc<str>, Problem> {
     }
 }
 
-/// Whether a text can be the name of a holder. In contrast to elections, slashes are allowed, as in
-/// `namespace/pod`.
-#[must_use]
-pub fn is_holder(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@/".contains(&byte);
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
-}
-
 /// Returns a parameter of a query. The values of this API are never encoded.
 #[must_use]
 pub fn parameter<'q>(query: Option<&'q str>, name: &str) -> Option<&'q str> {
@@ -144,6 +81,7 @@ pub fn parameter<'q>(query: Option<&'q str>, name: &str) -> Option<&'q str> {
 mod tests {
     use axum::body::Body;
     use futures_util::FutureExt;
+    use raft_leases::election::NAME_BYTES_MAX;
     use tower::ServiceExt;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use management::{calls, docs};
 
-use super::route::{Call, Scope};
+use super::call::{Call, Scope};
 
 /// The part of a path that stands for the name of an election.
 pub(super) const ELECTION: &str = "{e}";

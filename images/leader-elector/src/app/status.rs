@@ -7,14 +7,15 @@ use management::facts::{Facts, Level, Table, rough_duration};
 use raft_leases::Boottime;
 
 use crate::agent::Agent;
-use crate::backend::{Backend, MemberStatus, View};
+use crate::backend::{MemberStatus, View};
 
 /// Lets the status show what this sidecar knows already. Neither another member nor etcd or Kubernetes is asked.
-pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>, backend: Arc<dyn Backend>) {
-    handle.add_facts(move |facts| describe(&agent, &*backend, facts));
+pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
+    handle.add_facts(move |facts| describe(&agent, facts));
 }
 
-fn describe(agent: &Agent, backend: &dyn Backend, facts: &mut Facts) {
+fn describe(agent: &Agent, facts: &mut Facts) {
+    let backend = agent.backend();
     let cluster = backend.cluster();
     facts.add(Level::Ok, "candidate", &agent.config().id);
     let readiness = backend.ready();

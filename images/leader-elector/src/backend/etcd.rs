@@ -7,7 +7,9 @@
 //! etcd measures leases with its own clock, in whole seconds, and starts them anew when its leader
 //! changes. So a lease may end late there, but never early.
 
+mod cache;
 mod candidacy;
+mod client;
 mod expiry;
 mod follow;
 mod gateway;
@@ -15,9 +17,9 @@ mod lease_id;
 mod lines;
 mod message;
 mod orphans;
-mod requests;
 mod table;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,24 +29,43 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::candidacy::revoke_later;
-use self::follow::Cache;
+use self::client::EtcdClient;
 use self::gateway::{Error, Gateway};
 use self::table::Keys;
 use super::{
     Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
+    check_session,
 };
-use crate::config::{EtcdConfig, is_name};
+use crate::names::is_name;
 
 /// How often a change is repeated if other candidates have changed the election first.
 const ATTEMPTS_MAX: usize = 16;
 /// Longest wait until all elections were read for the first time.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// Settings for etcd.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EtcdConfig {
+    /// Client URLs without a slash at the end. There is at least one.
+    pub endpoints: Vec<String>,
+    /// Prefix of all keys. Ends with a slash.
+    pub prefix: String,
+    /// Certificate of the authority that has signed etcd's certificates. The default is the
+    /// certificates of the system.
+    pub ca: Option<PathBuf>,
+    /// Client certificate and its private key.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// User name, and the file with the password.
+    pub login: Option<(String, PathBuf)>,
+    /// Lowest token that may be given.
+    pub token_floor: u64,
+}
+
 /// Leases in etcd.
 #[derive(Debug)]
 pub struct Etcd {
     id: Arc<str>,
-    cache: Arc<Cache>,
+    client: Arc<EtcdClient>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -70,26 +91,26 @@ impl Etcd {
             prefix: config.prefix.clone(),
             token_floor: config.token_floor,
         };
-        let cache = Arc::new(Cache::new(gateway, keys));
+        let client = Arc::new(EtcdClient::new(gateway, keys));
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
-        let cache_to_follow = Arc::clone(&cache);
+        let follower = Arc::clone(&client);
         let stop_of_task = stop.clone();
         tasks.spawn(async move {
             stop_of_task
                 .run_until_cancelled(async {
                     tokio::join!(
-                        cache_to_follow.follow(),
-                        cache_to_follow.check(),
-                        cache_to_follow.follow_expiries(),
-                        cache_to_follow.delete_orphans()
+                        follower.follow(),
+                        follower.check(),
+                        follower.follow_expiries(),
+                        follower.delete_orphans()
                     )
                 })
                 .await;
         });
         Ok(Self {
             id,
-            cache,
+            client,
             tasks,
             stop,
         })
@@ -101,10 +122,10 @@ impl Etcd {
             session,
             token,
         } = claim;
-        let cache = &self.cache;
+        let client = &self.client;
         let mut may_be_done = false;
         for _ in 0..ATTEMPTS_MAX {
-            let state = cache.state(election).await;
+            let state = client.state(election).await;
             let state = state.map_err(|error| read_failure(may_be_done, error))?;
             let own_record = state.leader.as_ref().filter(|leader| {
                 let has_token = token == 0 || leader.token == token;
@@ -113,25 +134,25 @@ impl Etcd {
             let Some(leader) = own_record else {
                 let is_waiting = state.queue.iter().any(|record| record.belongs_to(session));
                 if is_waiting || may_be_done {
-                    cache
+                    client
                         .leave(election, session)
                         .await
                         .map_err(change_failure)?;
                     return Ok(());
                 }
-                cache.release_removed_lease(claim, &state).await;
+                client.release_removed_lease(claim, &state).await;
                 return Err(Failure::Lost(
-                    state.leader.map(|leader| cache.keys.lease(&leader)),
+                    state.leader.map(|leader| client.keys.lease(&leader)),
                 ));
             };
 
             let next = state.next(session, successor);
-            match cache
+            match client
                 .hand_over(election, Some(leader), next, state.tokens)
                 .await
             {
                 Ok(true) => {
-                    revoke_later(cache, &self.tasks, None, session);
+                    revoke_later(client, &self.tasks, None, session);
                     return Ok(());
                 }
                 Ok(false) => {}
@@ -144,11 +165,11 @@ impl Etcd {
 
     /// Waits until all elections were read for the first time.
     async fn wait_until_synced(&self) -> Result<(), Failure> {
-        let mut receiver = self.cache.is_synced.subscribe();
+        let mut receiver = self.client.is_synced.subscribe();
         match timeout(SYNC_TIMEOUT, receiver.wait_for(|is_synced| *is_synced)).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Failure::NoQuorum(
-                self.cache.health().err().unwrap_or_default(),
+                self.client.health().err().unwrap_or_default(),
             )),
         }
     }
@@ -168,25 +189,21 @@ impl Backend for Etcd {
     fn acquire(&self, mut acquire: Acquire, wait: Duration) -> Reply<'_, Grant> {
         Box::pin(async move {
             check_name(&acquire.election)?;
-            if acquire.session.0 == 0 {
-                return Err(Failure::Invalid(
-                    "invalid session 0000000000000000: at least one digit must not be 0".to_owned(),
-                ));
-            }
+            check_session(acquire.session)?;
             acquire.wait = !wait.is_zero();
             let until = Instant::now() + wait;
-            self.cache.acquire(&self.tasks, &acquire, until).await
+            self.client.acquire(&self.tasks, &acquire, until).await
         })
     }
 
     fn acquire_log(&self) -> Arc<AcquireLog> {
-        Arc::clone(&self.cache.acquire_log)
+        Arc::clone(&self.client.acquire_log)
     }
 
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant> {
         Box::pin(async move {
             check_name(claim.election)?;
-            self.cache.confirm(claim).await
+            self.client.confirm(claim).await
         })
     }
 
@@ -200,10 +217,10 @@ impl Backend for Etcd {
     fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
         Box::pin(async move {
             check_name(election)?;
-            let state = self.cache.state(election).await.map_err(no_effect)?;
+            let state = self.client.state(election).await.map_err(no_effect)?;
             for record in &state.queue {
                 let has_name = *record.value.holder == **holder;
-                if has_name && !self.cache.is_orphan(record).await.map_err(no_effect)? {
+                if has_name && !self.client.is_orphan(record).await.map_err(no_effect)? {
                     return Ok(true);
                 }
             }
@@ -215,14 +232,17 @@ impl Backend for Etcd {
         Box::pin(async move {
             check_name(election)?;
             if consistency == Consistency::Linearizable {
-                self.cache.leader(election).await.map_err(no_effect)?;
+                self.client.leader(election).await.map_err(no_effect)?;
             } else {
                 self.wait_until_synced().await?;
-                self.cache.check_format(election).map_err(no_effect)?;
+                self.client
+                    .cache
+                    .check_format(election)
+                    .map_err(no_effect)?;
             }
-            let view = self.cache.views.get(election);
+            let view = self.client.cache.views.get(election);
             Ok(view.unwrap_or_else(|| View {
-                version: self.cache.revision(),
+                version: self.client.cache.revision(),
                 ..View::default()
             }))
         })
@@ -232,46 +252,53 @@ impl Backend for Etcd {
         Box::pin(async move {
             check_name(election)?;
             self.wait_until_synced().await?;
-            self.cache.check_format(election).map_err(no_effect)?;
-            Ok(self.cache.views.subscribe(election, self.cache.revision()))
+            self.client
+                .cache
+                .check_format(election)
+                .map_err(no_effect)?;
+            Ok(self
+                .client
+                .cache
+                .views
+                .subscribe(election, self.client.cache.revision()))
         })
     }
 
     fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
         Box::pin(async move {
             self.wait_until_synced().await?;
-            let mut elections = self.cache.views.list();
-            elections.retain(|(name, _)| self.cache.check_format(name).is_ok());
+            let mut elections = self.client.cache.views.list();
+            elections.retain(|(name, _)| self.client.cache.check_format(name).is_ok());
             Ok(elections)
         })
     }
 
     fn known_elections(&self) -> Vec<(Arc<str>, View)> {
-        self.cache.views.list()
+        self.client.cache.views.list()
     }
 
     fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {
         Box::pin(async move {
             check_name(election)?;
-            let state = self.cache.state(election).await.map_err(no_effect)?;
+            let state = self.client.state(election).await.map_err(no_effect)?;
             Ok(state.tokens.highest())
         })
     }
 
     fn ready(&self) -> Result<(), String> {
-        self.cache.health()
+        self.client.health()
     }
 
     fn rewinds(&self) -> u64 {
-        self.cache.views.rewinds()
+        self.client.cache.views.rewinds()
     }
 
     fn cluster(&self) -> ClusterStatus {
         ClusterStatus {
             backend: "etcd",
             name: self.id.to_string(),
-            quorum: self.cache.health().is_ok(),
-            applied: self.cache.revision(),
+            quorum: self.client.health().is_ok(),
+            applied: self.client.cache.revision(),
             ..ClusterStatus::default()
         }
     }
@@ -289,14 +316,14 @@ fn check_name(election: &str) -> Result<(), Failure> {
 
 /// The failure of a read, or of a change that was certainly not carried out.
 fn no_effect(error: Error) -> Failure {
-    Failure::NoQuorum(error.text())
+    Failure::NoQuorum(error.to_string())
 }
 
 /// The failure of a read between the attempts of a change. `may_be_done` says whether an earlier attempt may
 /// have been carried out.
 fn read_failure(may_be_done: bool, error: Error) -> Failure {
     if may_be_done {
-        Failure::Unknown(error.text())
+        Failure::Unknown(error.to_string())
     } else {
         no_effect(error)
     }

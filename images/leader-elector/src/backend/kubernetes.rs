@@ -10,7 +10,9 @@
 
 pub(crate) mod client;
 
+mod backoff;
 mod change;
+mod error;
 mod former;
 mod object;
 mod observe;
@@ -18,6 +20,7 @@ mod server;
 mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,14 +31,16 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::error::{Error, no_effect};
 use self::former::FormerNamespace;
 use self::object::Object;
-use self::observe::{FirstRead, LeaseObjects, no_effect};
-use self::server::{Error, Server};
+use self::observe::{FirstRead, LeaseObjects};
+use self::server::Server;
 use super::{
     Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
+    check_session,
 };
-use crate::config::{KubernetesConfig, is_lease_name};
+use crate::names::is_dns_name;
 
 /// Maximum number of Lease objects that are watched, each with its own connection.
 const WATCHED_MAX: usize = 1000;
@@ -45,6 +50,29 @@ const FIRST_READ_MARGIN: Duration = Duration::from_secs(1);
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// A Lease object is watched for this time after the last request that needed it.
 const FOLLOW_TIME: Duration = Duration::from_secs(60);
+
+/// Settings for the Kubernetes API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KubernetesConfig {
+    /// Kubeconfig file, which replaces the URL and the credentials below.
+    pub kubeconfig: Option<PathBuf>,
+    /// URL of the API server, without a slash at the end.
+    pub url: String,
+    /// The namespace of the Lease objects.
+    pub namespace: String,
+    /// The namespace that the versions up to commit 2c55cfe use with the same settings, if it is another
+    /// one. This sidecar does not lead an election that has a leader there.
+    pub former_namespace: Option<String>,
+    /// File with the bearer token. The file is read again after the token was replaced.
+    pub token_file: Option<PathBuf>,
+    /// Certificate of the authority that has signed the API server's certificate. The default is the
+    /// certificates of the system.
+    pub ca: Option<PathBuf>,
+    /// Lowest token that may be given.
+    pub token_floor: u64,
+    /// Default time to live of leases, from which the timeouts of requests follow.
+    pub ttl: Duration,
+}
 
 /// Leases in Kubernetes.
 pub struct Kubernetes {
@@ -217,11 +245,7 @@ impl Backend for Kubernetes {
     fn acquire(&self, mut acquire: Acquire, wait: Duration) -> Reply<'_, Grant> {
         Box::pin(async move {
             check_name(&acquire.election)?;
-            if acquire.session.0 == 0 {
-                return Err(Failure::Invalid(
-                    "invalid session 0000000000000000: at least one digit must not be 0".to_owned(),
-                ));
-            }
+            check_session(acquire.session)?;
             acquire.wait = !wait.is_zero();
             let until = Instant::now() + wait;
             let mut is_followed = false;
@@ -344,7 +368,7 @@ impl Backend for Kubernetes {
 
 /// Refuses a name that a Lease object cannot have.
 fn check_name(election: &str) -> Result<(), Failure> {
-    if is_lease_name(election) {
+    if is_dns_name(election) {
         return Ok(());
     }
     Err(Failure::Invalid(format!(

@@ -197,20 +197,10 @@ impl Backend for Raft {
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant> {
         Box::pin(async move {
             let since = Boottime::now();
-            let Claim {
-                election,
-                session,
-                token,
-            } = claim;
-            let command = Command::Renew {
-                election: Arc::clone(election),
-                session,
-                token,
-            };
-            match self.ask(command).await? {
+            match self.ask(claim.renewal()).await? {
                 Outcome::Holds(lease) => Ok(Grant { lease, since }),
                 Outcome::Gone(leader) => Err(Failure::Lost(leader)),
-                Outcome::Queued(_) => Err(Failure::Lost(self.shared.view(election).lease)),
+                Outcome::Queued(_) => Err(Failure::Lost(self.shared.view(claim.election).lease)),
                 _ => Err(unexpected()),
             }
         })
@@ -218,17 +208,7 @@ impl Backend for Raft {
 
     fn resign<'a>(&'a self, claim: Claim<'a>, successor: Option<Arc<str>>) -> Reply<'a, ()> {
         Box::pin(async move {
-            let Claim { session, token, .. } = claim;
-            let election = Arc::clone(claim.election);
-            match self
-                .ask(Command::Resign {
-                    election,
-                    session,
-                    token,
-                    successor,
-                })
-                .await?
-            {
+            match self.ask(claim.resignation(successor)).await? {
                 Outcome::Done => Ok(()),
                 Outcome::Gone(leader) => Err(Failure::Lost(leader)),
                 _ => Err(unexpected()),
@@ -269,10 +249,6 @@ impl Backend for Raft {
 
     fn watch<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, watch::Receiver<View>> {
         Box::pin(async move { Ok(self.shared.watch(election)) })
-    }
-
-    fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
-        Box::pin(async move { Ok(self.shared.views()) })
     }
 
     fn known_elections(&self) -> Vec<(Arc<str>, View)> {

@@ -133,12 +133,7 @@ impl Single {
                 _ = changes.changed() => {}
                 () = tokio::time::sleep(pause.min(until.since(now)).min(SLEEP_MAX)) => {}
             }
-            let election = Arc::clone(&guard.election);
-            match self.apply(Command::Renew {
-                election,
-                session,
-                token: 0,
-            }) {
+            match self.apply(Claim::of_session(&guard.election, session).renewal()) {
                 (now, Outcome::Queued(_)) if now < until => {}
                 (_, Outcome::Queued(_)) => return Err(self.timeout_failure(&guard)),
                 (since, other) => {
@@ -182,39 +177,20 @@ impl Backend for Single {
     }
 
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant> {
-        let Claim { session, token, .. } = claim;
-        let election = Arc::clone(claim.election);
         Box::pin(async move {
-            let (since, outcome) = self.apply(Command::Renew {
-                election,
-                session,
-                token,
-            });
+            let (since, outcome) = self.apply(claim.renewal());
             self.to_grant(since, outcome)
         })
     }
 
     fn resign<'a>(&'a self, claim: Claim<'a>, successor: Option<Arc<str>>) -> Reply<'a, ()> {
         Box::pin(async move {
-            let Claim {
-                election,
-                session,
-                token,
-            } = claim;
-            match self.core().lease(election) {
-                Some(lease) if lease.session == session && lease.token == token => {}
+            match self.core().lease(claim.election) {
+                Some(lease) if lease.session == claim.session && lease.token == claim.token => {}
                 other => return Err(Failure::Lost(other)),
             }
-            let election = Arc::clone(election);
-            match self
-                .apply(Command::Resign {
-                    election,
-                    session,
-                    token,
-                    successor,
-                })
-                .1
-            {
+            let (_, outcome) = self.apply(claim.resignation(successor));
+            match outcome {
                 Outcome::Gone(leader) => Err(Failure::Lost(leader)),
                 _ => Ok(()),
             }
@@ -231,10 +207,6 @@ impl Backend for Single {
 
     fn watch<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, watch::Receiver<View>> {
         Box::pin(async move { Ok(self.core().subscribe(election, Boottime::now())) })
-    }
-
-    fn list(&self) -> Reply<'_, Vec<(Arc<str>, View)>> {
-        Box::pin(async move { Ok(self.core().views(Boottime::now())) })
     }
 
     fn known_elections(&self) -> Vec<(Arc<str>, View)> {
@@ -282,17 +254,8 @@ impl Drop for QueueGuard<'_> {
         let mut core = self.single.core();
         // The same request may have been sent twice, and both requests share this place.
         if core.leave(self.session) && !self.is_settled {
-            let election = Arc::clone(&self.election);
-            let session = self.session;
-            core.apply(
-                Boottime::now(),
-                Command::Resign {
-                    election,
-                    session,
-                    token: 0,
-                    successor: None,
-                },
-            );
+            let claim = Claim::of_session(&self.election, self.session);
+            core.apply(Boottime::now(), claim.resignation(None));
         }
     }
 }

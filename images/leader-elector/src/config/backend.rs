@@ -10,6 +10,9 @@ use management::{ConfigError, Environment};
 use super::raft::{self, RaftConfig};
 use super::values::http_url;
 use super::{BackendKind, Flags, TTL_MIN, files};
+use crate::backend::etcd::EtcdConfig;
+use crate::backend::kubernetes::KubernetesConfig;
+use crate::names::is_dns_name;
 
 /// Folder in which Kubernetes gives a pod its credentials.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -75,47 +78,6 @@ pub enum BackendConfig {
         /// Lowest token that may be given.
         token_floor: u64,
     },
-}
-
-/// Settings for etcd.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EtcdConfig {
-    /// Client URLs without a slash at the end. There is at least one.
-    pub endpoints: Vec<String>,
-    /// Prefix of all keys. Ends with a slash.
-    pub prefix: String,
-    /// Certificate of the authority that has signed etcd's certificates. The default is the
-    /// certificates of the system.
-    pub ca: Option<PathBuf>,
-    /// Client certificate and its private key.
-    pub identity: Option<(PathBuf, PathBuf)>,
-    /// User name, and the file with the password.
-    pub login: Option<(String, PathBuf)>,
-    /// Lowest token that may be given.
-    pub token_floor: u64,
-}
-
-/// Settings for the Kubernetes API server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KubernetesConfig {
-    /// Kubeconfig file, which replaces the URL and the credentials below.
-    pub kubeconfig: Option<PathBuf>,
-    /// URL of the API server, without a slash at the end.
-    pub url: String,
-    /// The namespace of the Lease objects.
-    pub namespace: String,
-    /// The namespace that the versions up to commit 2c55cfe use with the same settings, if it is another
-    /// one. This sidecar does not lead an election that has a leader there.
-    pub former_namespace: Option<String>,
-    /// File with the bearer token. The file is read again after the token was replaced.
-    pub token_file: Option<PathBuf>,
-    /// Certificate of the authority that has signed the API server's certificate. The default is the
-    /// certificates of the system.
-    pub ca: Option<PathBuf>,
-    /// Lowest token that may be given.
-    pub token_floor: u64,
-    /// Default time to live of leases, from which the timeouts of requests follow.
-    pub ttl: Duration,
 }
 
 // === impl BackendConfig ===
@@ -341,19 +303,6 @@ fn check_readable(flags: &Flags<'_>, flag: &str, path: &PathBuf) -> Result<(), C
         Ok(_) => Ok(()),
         Err(error) => Err(flags.error(flag, format!("reading {} failed: {error}", path.display()))),
     }
-}
-
-/// Whether Kubernetes accepts the name of an object.
-pub(super) fn is_dns_name(name: &str) -> bool {
-    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let is_label = |label: &str| {
-        label.bytes().next().is_some_and(is_alphanumeric)
-            && label.bytes().next_back().is_some_and(is_alphanumeric)
-            && label
-                .bytes()
-                .all(|byte| is_alphanumeric(byte) || byte == b'-')
-    };
-    name.len() <= 253 && name.split('.').all(is_label)
 }
 
 // === flags of one backend ===

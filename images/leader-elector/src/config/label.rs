@@ -2,8 +2,10 @@
 
 use management::{ConfigError, Environment};
 
-use super::backend::{self, BackendConfig, KubernetesConfig, is_dns_name};
+use super::backend::{self, BackendConfig};
 use super::{Flags, values};
+use crate::backend::kubernetes::KubernetesConfig;
+use crate::names::is_dns_name;
 
 /// Settings for the label on the leader's pod.
 #[derive(Clone, Debug)]

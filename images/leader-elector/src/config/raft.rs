@@ -9,8 +9,9 @@ use std::time::Duration;
 use management::{ConfigError, Secret, WatchedFile};
 use raft_leases::bootstrap::{AWAITED_TTL_MAX, GROUP_NAME_BYTES_MAX};
 
-use super::values::{host_port, name};
+use super::values::name;
 use super::{Flags, PEERS_MAX, Storage, files, in_units};
+use crate::names::host_port;
 
 /// Shortest tick. With a shorter one, a delay on a busy machine would look like a network
 /// partition.

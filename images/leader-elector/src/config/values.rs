@@ -1,18 +1,17 @@
 //! Checks the settings that do not depend on the backend: names, the API, automatic mode, and the
 //! action for a loss.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use management::{ConfigError, Environment};
 use rustix::process::Signal;
 
-use super::{
-    ApiConfig, Args, ELECTIONS_NAMED_MAX, Flags, Mode, NAME_BYTES_MAX, OnLost, files, in_units,
-};
+use super::{ApiConfig, Args, ELECTIONS_NAMED_MAX, Flags, Mode, OnLost, files, in_units};
 use crate::agent::{Action, DEADLINE_TENTHS};
 use crate::campaign::{CampaignConfig, Probe};
+use crate::names::{host_port, is_name};
 
 /// Shortest pause between two health checks. More frequent ones would burden the application.
 const HEALTH_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -77,33 +76,12 @@ pub(super) fn name(flags: &Flags<'_>, flag: &str, text: &str) -> Result<Arc<str>
     }
 }
 
-pub(super) fn is_name(text: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(&byte);
-    (1..=NAME_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(is_allowed)
-        && !text.bytes().all(|byte| byte == b'.')
-}
-
-/// Splits `host:port`. Removes the brackets of an IPv6 address.
-pub(super) fn host_port(text: &str) -> Option<(&str, u16)> {
-    let (host, port) = text.rsplit_once(':')?;
-    let port = port.parse().ok()?;
-    if let Some(rest) = host.strip_prefix('[') {
-        let address = rest.strip_suffix(']')?;
-        address.parse::<Ipv6Addr>().ok()?;
-        return Some((address, port));
-    }
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-    let is_valid = !host.is_empty() && host.bytes().all(is_allowed);
-    is_valid.then_some((host, port))
-}
-
 // === the application's interface ===
 
-/// Reads the address of the API: `4040`, `:4040`, `0.0.0.0:4040` or `host:port`. The last three
-/// have the same meaning as for the Kubernetes leader-elector. A port alone means the loopback
-/// interface.
-/// The address of `--http` as host:port, and whether only this machine can reach it.
+/// Returns the address of `--http` as host:port, and whether only this machine can reach it.
+///
+/// The flag can be `4040`, `:4040`, `0.0.0.0:4040` or `host:port`. The last three have the same
+/// meaning as for the Kubernetes leader-elector. A port alone means the loopback interface.
 pub(super) fn api_address(flags: &Flags<'_>) -> Result<(String, bool), ConfigError> {
     let text = flags.args.http.trim();
     let invalid = || flags.invalid_value("http", text, "a port, :port or host:port");

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use super::Target;
-use crate::config::{PEERS_MAX, host_port, is_name};
+use crate::config::PEERS_MAX;
+use crate::names::{host_port, is_name};
 
 /// Why a file of members is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

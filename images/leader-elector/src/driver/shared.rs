@@ -14,7 +14,7 @@ use raft_leases::replica::Status;
 use tokio::sync::watch;
 
 use super::KnownPeers;
-use crate::backend::View;
+use crate::view::View;
 
 /// Maximum number of elections in this copy, in addition to those that are held or watched. The
 /// replicated table has fewer.

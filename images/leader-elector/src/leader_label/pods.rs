@@ -13,8 +13,8 @@ use tracing::Dispatch;
 use tracing::instrument::WithSubscriber;
 
 use super::plan::{LabelledPod, LeaseAnnotation};
-use crate::backend::kubernetes::client;
-use crate::config::{KubernetesConfig, LabelConfig};
+use crate::backend::kubernetes::{KubernetesConfig, client};
+use crate::config::LabelConfig;
 
 /// The annotation that holds the [`LeaseAnnotation`] as JSON.
 const ANNOTATION: &str = "container-patterns/leader-lease";

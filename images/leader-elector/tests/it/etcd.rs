@@ -7,9 +7,8 @@ mod upgrade;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leader_elector::backend::etcd::Etcd;
+use leader_elector::backend::etcd::{Etcd, EtcdConfig};
 use leader_elector::backend::{Acquire, Backend, Consistency, Failure};
-use leader_elector::config::EtcdConfig;
 use raft_leases::Boottime;
 use serde_json::json;
 use tempfile::TempDir;

@@ -6,9 +6,8 @@ mod outages;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leader_elector::backend::kubernetes::Kubernetes;
+use leader_elector::backend::kubernetes::{Kubernetes, KubernetesConfig};
 use leader_elector::backend::{Acquire, Backend, Consistency, Failure};
-use leader_elector::config::KubernetesConfig;
 use raft_leases::Boottime;
 use serde_json::json;
 use testing::{Child, Signal, child, free_address, wait};

@@ -198,6 +198,38 @@ pub struct Waiting {
     pub sequence: u64,
 }
 
+/// A holder or a waiting candidate, with the fields that decide when its session expires.
+#[derive(Clone, Copy, Debug)]
+pub struct LiveSession {
+    /// The id of the session.
+    pub session: Session,
+    /// Token of the lease, or 0 for a waiting candidate.
+    pub token: u64,
+    /// Number of renewals.
+    pub sequence: u64,
+    /// How long the session lasts without a renewal.
+    pub ttl: Duration,
+}
+
+impl Election {
+    /// The sessions of the holder and of all waiting candidates.
+    pub fn sessions(&self) -> impl Iterator<Item = LiveSession> {
+        let holder = self.held.iter().map(|held| LiveSession {
+            session: held.lease.session,
+            token: held.lease.token,
+            sequence: held.sequence,
+            ttl: held.lease.ttl,
+        });
+        let queue = self.queue.iter().map(|waiting| LiveSession {
+            session: waiting.acquire.session,
+            token: 0,
+            sequence: waiting.sequence,
+            ttl: waiting.acquire.ttl,
+        });
+        holder.chain(queue)
+    }
+}
+
 /// All elections of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {

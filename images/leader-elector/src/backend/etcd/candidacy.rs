@@ -8,7 +8,8 @@ use raft_leases::election::{ELECTIONS_MAX, QUEUE_MAX};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
-use super::follow::{Cache, QueuePlace};
+use super::cache::QueuePlace;
+use super::client::EtcdClient;
 use super::gateway::{Error, Repeat};
 use super::lease_id::LeaseId;
 use super::message::Txn;
@@ -25,7 +26,7 @@ const DELETED_LEASE_PAUSE: Duration = Duration::from_millis(250);
 /// Ends the etcd lease of a candidate when this is dropped, so that no lease is granted to a client
 /// that has disconnected.
 struct QueueGuard {
-    cache: Arc<Cache>,
+    client: Arc<EtcdClient>,
     tasks: TaskTracker,
     election: Arc<str>,
     session: Option<Session>,
@@ -50,7 +51,7 @@ enum WaitResult {
     TimeIsUp,
 }
 
-impl Cache {
+impl EtcdClient {
     /// Acquires a lease, or waits for it until `until`.
     pub(super) async fn acquire(
         self: &Arc<Self>,
@@ -58,13 +59,15 @@ impl Cache {
         acquire: &Acquire,
         until: Instant,
     ) -> Result<Grant, Failure> {
-        if self.elections() >= ELECTIONS_MAX && self.views.get(&acquire.election).is_none() {
+        if self.cache.elections() >= ELECTIONS_MAX
+            && self.cache.views.get(&acquire.election).is_none()
+        {
             return Err(Failure::Limit(
                 "etcd already has the maximum of 10000 elections; use one of them",
             ));
         }
         let mut guard = QueueGuard {
-            cache: Arc::clone(self),
+            client: Arc::clone(self),
             tasks: tasks.clone(),
             election: Arc::clone(&acquire.election),
             session: None,
@@ -101,7 +104,7 @@ impl Cache {
 
             let queue_record = state.queue.iter().find(|record| record.is_of(acquire));
             if state.leader.is_none() && queue_record.is_none() {
-                self.note_removal(&acquire.election, &state);
+                self.cache.note_removal(&acquire.election, &state);
                 self.outwait_deleted_lease(&acquire.election, until).await?;
             }
             let session = match queue_record {
@@ -143,7 +146,7 @@ impl Cache {
     /// # Errors
     /// [`Failure::Held`] while the holder may still lead.
     async fn check_deleted_lease(&self, election: &str) -> Result<(), Failure> {
-        let Some(removed) = self.removed_leader(election) else {
+        let Some(removed) = self.cache.removed_leader(election) else {
             return Ok(());
         };
         // After a deletion the holder still has its etcd lease, unlike after an expiry.
@@ -217,7 +220,8 @@ impl Cache {
                     value,
                 };
                 guard.session = None;
-                self.publish_leader(&acquire.election, revision, Some(&record), since, true);
+                self.cache
+                    .publish_leader(&acquire.election, revision, Some(&record), since, true);
                 Ok(EnterResult::Granted(Grant {
                     lease: self.keys.lease(&record),
                     since,
@@ -267,13 +271,13 @@ impl Cache {
         session: Session,
         until: Instant,
     ) -> WaitResult {
-        let mut changes = self.changes(&acquire.election);
+        let mut changes = self.cache.changes(&acquire.election);
         let keep_alive_pause = (acquire.ttl / 3).max(KEEP_ALIVE_PAUSE_MIN);
         let mut next_keep_alive = Instant::now() + keep_alive_pause;
         loop {
             changes.mark_unchanged();
             let mut awaits_deleted_lease = false;
-            match self.queue_place(&acquire.election, session) {
+            match self.cache.queue_place(&acquire.election, session) {
                 QueuePlace::Leads(record, tokens) if tokens.needs_repair(&record, session) => {
                     // If the store does not answer, the next keep-alive is followed by another try.
                     let result = self
@@ -330,7 +334,7 @@ impl Cache {
 
     /// Whether the key of a waiting candidate was deleted, although its etcd lease exists.
     async fn has_lost_place(&self, election: &Arc<str>, session: Session) -> bool {
-        if self.queue_place(election, session) != QueuePlace::Unknown {
+        if self.cache.queue_place(election, session) != QueuePlace::Unknown {
             return false;
         }
         // The copy may be behind.
@@ -393,7 +397,7 @@ impl Drop for QueueGuard {
     fn drop(&mut self) {
         if let Some(session) = self.session {
             let election = Arc::clone(&self.election);
-            revoke_later(&self.cache, &self.tasks, Some(election), session);
+            revoke_later(&self.client, &self.tasks, Some(election), session);
         }
     }
 }
@@ -401,23 +405,23 @@ impl Drop for QueueGuard {
 /// Ends an etcd lease without waiting for the answer. If this fails, the etcd lease expires by
 /// itself. `election` is the election in which the session may still be a candidate.
 pub(super) fn revoke_later(
-    cache: &Arc<Cache>,
+    client: &Arc<EtcdClient>,
     tasks: &TaskTracker,
     election: Option<Arc<str>>,
     session: Session,
 ) {
-    let cache = Arc::clone(cache);
+    let client = Arc::clone(client);
     // Without a runtime the process is ending, and the etcd lease expires by itself.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         tasks.spawn_on(
             async move {
                 let result = match election {
-                    Some(election) => cache.leave(&election, session).await,
-                    None => cache.revoke(session).await,
+                    Some(election) => client.leave(&election, session).await,
+                    None => client.revoke(session).await,
                 };
                 if let Err(error) = result {
                     tracing::debug!(
-                        error = error.text(),
+                        error = error.to_string(),
                         "revoking an unused etcd lease failed; it will expire by itself"
                     );
                 }

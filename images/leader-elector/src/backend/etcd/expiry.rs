@@ -8,17 +8,9 @@
 use std::time::Duration;
 
 use raft_leases::Boottime;
-use tokio::time::sleep;
-
-use super::follow::Cache;
-use super::gateway::Error;
 
 /// etcd rounds the remaining time of a lease down to whole seconds.
 const RESOLUTION: Duration = Duration::from_secs(1);
-/// Shortest pause between two questions about one lease.
-const ROUND_PAUSE: Duration = Duration::from_millis(100);
-/// Pause after each question, which limits the load on etcd.
-const QUESTION_PAUSE: Duration = Duration::from_millis(5);
 
 /// The earliest time at which the etcd lease of a holder can expire, as far as this sidecar knows.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,28 +56,6 @@ impl Expiry {
             return ended_at + ttl;
         }
         ended_at
-    }
-}
-
-impl Cache {
-    /// Asks etcd about the lease of each holder shortly before it could expire, again and again.
-    pub(super) async fn follow_expiries(&self) {
-        loop {
-            sleep(ROUND_PAUSE).await;
-            for (election, holder) in self.holders_to_ask_about() {
-                let sent_at = Boottime::now();
-                let remaining = match self.time_to_live(holder.lease_id).await {
-                    // The time is endless while etcd changes its leader, and negative for an overdue lease.
-                    Ok(lease) if lease.ttl > lease.granted_ttl => continue,
-                    Ok(lease) if lease.granted_ttl > 0 => Some(Duration::from_secs(lease.ttl)),
-                    Ok(_) | Err(Error::NoLease) => None,
-                    // The check of the copy reports that etcd does not answer.
-                    Err(_) => break,
-                };
-                self.note_remaining(&election, &holder, sent_at, remaining);
-                sleep(QUESTION_PAUSE).await;
-            }
-        }
     }
 }
 

@@ -1,27 +1,21 @@
-//! Keeps a copy of all elections in etcd, with a single watch.
+//! Keeps the cache of all elections up to date, with a single watch.
 //!
 //! A watch can be cut off without an error. So etcd is asked every second for the number of keys
 //! and for the latest change. If these match the copy, all views are true at that time. If they
 //! differ repeatedly, all elections are read again.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use management::{LoggedReasons, lock};
 use raft_leases::Boottime;
 use serde_json::json;
-use tokio::sync::{Notify, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
-use super::expiry::Expiry;
-use super::gateway::{Error, Gateway, Repeat};
+use super::client::EtcdClient;
+use super::gateway::Error;
 use super::lines::Lines;
-use super::message::{EventKind, KeyValue, Range, Watched, encode};
-use super::table::{ElectionState, GrantedTokens, Keys, Record};
-use crate::backend::views::{Observation, Views};
-use crate::backend::{AcquireLog, Session, View};
+use super::message::{Watched, encode};
 
 /// Pause between two checks of the copy.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -34,235 +28,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const PAGE: u64 = 500;
 /// Longest wait until etcd has confirmed a watch.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Shortest pause between two questions about one lease.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// Pause after each question, which limits the load on etcd.
+const QUESTION_PAUSE: Duration = Duration::from_millis(5);
 
-/// A copy of all elections in etcd.
-#[derive(Debug)]
-pub(super) struct Cache {
-    pub(super) gateway: Gateway,
-    pub(super) keys: Keys,
-    pub(super) views: Views,
-    pub(super) acquire_log: Arc<AcquireLog>,
-    inner: Mutex<Inner>,
-    /// Whether all elections were read at least once.
-    pub(super) is_synced: watch::Sender<bool>,
-    /// Result of the last check, or the reason why etcd did not answer.
-    health: Mutex<Result<(), String>>,
-    list_again: Notify,
-}
-
-#[derive(Debug, Default)]
-struct Inner {
-    /// Revision of etcd up to which the copy is complete.
-    revision: u64,
-    /// The last time at which the copy is known to have been complete.
-    complete_at: Boottime,
-    elections: BTreeMap<Arc<str>, CachedElection>,
-    /// The revision that has written each key. Checks compare these.
-    keys: BTreeMap<Vec<u8>, u64>,
-}
-
-#[derive(Debug, Default)]
-struct CachedElection {
-    state: ElectionState,
-    /// Revision of the last change of one of the election's keys.
-    last_change: watch::Sender<u64>,
-    /// When the etcd lease of the holder expires.
-    expiry: Expiry,
-    /// The last holder that has lost its key without resigning.
-    removed_leader: Option<RemovedLeader>,
-}
-
-/// A holder whose key has vanished without a resignation: its etcd lease has expired or was revoked,
-/// or an operator has deleted the key.
-#[derive(Clone, Debug)]
-pub(super) struct RemovedLeader {
-    pub(super) record: Record,
-    /// When the holder stops leading at the latest, even if it is cut off.
-    pub(super) ends: Boottime,
-    /// When the holder stops leading if its etcd lease is gone. After an expiry, this time has passed.
-    pub(super) ends_without_etcd_lease: Boottime,
-}
-
-/// Position of a candidate in an election.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum QueuePlace {
-    /// This candidate holds the lease. The second value has the tokens granted so far.
-    Leads(Record, GrantedTokens),
-    /// The election is free, and this candidate is the next one.
-    Next(Record, GrantedTokens),
-    /// Other candidates come first.
-    Waits,
-    /// The copy does not have this candidate.
-    Unknown,
-}
-
-// === impl Cache ===
-
-impl Cache {
-    pub(super) fn new(gateway: Gateway, keys: Keys) -> Self {
-        Self {
-            gateway,
-            keys,
-            views: Views::default(),
-            acquire_log: Arc::default(),
-            inner: Mutex::default(),
-            is_synced: watch::Sender::new(false),
-            health: Mutex::new(Err("no request to etcd has succeeded yet".to_owned())),
-            list_again: Notify::new(),
-        }
-    }
-
-    pub(super) fn health(&self) -> Result<(), String> {
-        lock(&self.health).clone()
-    }
-
-    /// Revision of etcd up to which the copy is complete.
-    pub(super) fn revision(&self) -> u64 {
-        lock(&self.inner).revision
-    }
-
-    pub(super) fn elections(&self) -> usize {
-        lock(&self.inner).elections.len()
-    }
-
-    /// Makes sure that this version can read an election, as far as its keys are known here.
-    pub(super) fn check_format(&self, election: &str) -> Result<(), Error> {
-        match lock(&self.inner).elections.get(election) {
-            Some(election) => election.state.check_format(),
-            None => Ok(()),
-        }
-    }
-
-    /// Notifies of every change of an election, including its queue.
-    pub(super) fn changes(&self, election: &Arc<str>) -> watch::Receiver<u64> {
-        lock(&self.inner)
-            .elections
-            .entry(Arc::clone(election))
-            .or_default()
-            .last_change
-            .subscribe()
-    }
-
-    /// The holder that has lost its key without resigning, until its lease would have expired.
-    pub(super) fn removed_leader(&self, election: &str) -> Option<RemovedLeader> {
-        let inner = lock(&self.inner);
-        let election = inner.elections.get(election)?;
-        let removed = election.removed_leader.as_ref()?;
-        let may_lead =
-            Boottime::now() < removed.ends && !election.state.has_resigned(&removed.record);
-        may_lead.then(|| removed.clone())
-    }
-
-    /// The holders about whose etcd leases etcd should be asked, with their elections.
-    pub(super) fn holders_to_ask_about(&self) -> Vec<(Arc<str>, Record)> {
-        let now = Boottime::now();
-        let mut holders = Vec::new();
-        for (name, election) in &lock(&self.inner).elections {
-            if let Some(holder) = &election.state.leader
-                && election.expiry.is_due(now)
-            {
-                holders.push((Arc::clone(name), holder.clone()));
-            }
-        }
-        holders
-    }
-
-    /// Stores how long the etcd lease of a holder lasts, as the answer to a request of `sent_at` says.
-    pub(super) fn note_remaining(
-        &self,
-        election: &str,
-        holder: &Record,
-        sent_at: Boottime,
-        remaining: Option<Duration>,
-    ) {
-        if let Some(election) = lock(&self.inner).elections.get_mut(election)
-            && election.state.leader.as_ref() == Some(holder)
-        {
-            election.expiry.note(sent_at, Boottime::now(), remaining);
-        }
-    }
-
-    /// The holders and waiting candidates whose etcd leases may be forgotten, with their elections.
-    pub(super) fn possible_orphans(&self) -> Vec<(Arc<str>, Record)> {
-        let mut records = Vec::new();
-        for (name, CachedElection { state, .. }) in &lock(&self.inner).elections {
-            for record in state.leader.iter().chain(&state.queue) {
-                if record.lease_id.may_be_forgotten() && state.check_format().is_ok() {
-                    records.push((Arc::clone(name), record.clone()));
-                }
-            }
-        }
-        records
-    }
-
-    /// Looks for a removed holder in the answer to a read, which may be ahead of the watch.
-    pub(super) fn note_removal(&self, election: &str, state: &ElectionState) {
-        let mut inner = lock(&self.inner);
-        // With other tokens, the copy may be the newer one.
-        if let Some(election) = inner.elections.get_mut(election)
-            && election.state.tokens == state.tokens
-            && state.leader.is_none()
-            && let Some(record) = election.state.leader.clone()
-        {
-            election.removed_leader = RemovedLeader::find(record, state, &election.expiry);
-        }
-    }
-
-    pub(super) fn queue_place(&self, election: &str, session: Session) -> QueuePlace {
-        let inner = lock(&self.inner);
-        let Some(state) = inner
-            .elections
-            .get(election)
-            .map(|election| &election.state)
-        else {
-            return QueuePlace::Unknown;
-        };
-        if let Some(leader) = state
-            .leader
-            .as_ref()
-            .filter(|leader| leader.belongs_to(session))
-        {
-            return QueuePlace::Leads(leader.clone(), state.tokens);
-        }
-        let Some(position) = state
-            .queue
-            .iter()
-            .position(|record| record.belongs_to(session))
-        else {
-            return QueuePlace::Unknown;
-        };
-        match state.leader {
-            None if position == 0 && state.check_format().is_ok() => {
-                QueuePlace::Next(state.queue[0].clone(), state.tokens)
-            }
-            _ => QueuePlace::Waits,
-        }
-    }
-
-    /// Publishes the leader of an election. `is_answer` says whether this is the answer to a request.
-    pub(super) fn publish_leader(
-        &self,
-        election: &Arc<str>,
-        revision: u64,
-        leader: Option<&Record>,
-        observed: Boottime,
-        is_answer: bool,
-    ) -> View {
-        let version = leader.map_or(revision, |record| record.revision);
-        let lease = leader.map(|record| self.keys.lease(record));
-        self.views.update(
-            election,
-            Observation {
-                revision,
-                version,
-                lease,
-                observed,
-                is_answer,
-            },
-        );
-        self.views.get(election).unwrap_or_default()
-    }
-
+impl EtcdClient {
     // === following ===
 
     /// Reads all elections and then watches them, again and again.
@@ -272,7 +43,7 @@ impl Cache {
             match self.follow_once(&mut logged_reasons).await {
                 Ok(()) => info!("the watch of etcd ended; starting a new one"),
                 Err(error) => {
-                    let error = error.text();
+                    let error = error.to_string();
                     if logged_reasons.is_new(&error) {
                         warn!(error, "watching the elections in etcd failed; trying again");
                     }
@@ -288,7 +59,7 @@ impl Cache {
         let request = json!({ "create_request": {
             "key": encode(from.as_bytes()),
             "range_end": encode(to.as_bytes()),
-            "start_revision": (self.revision() + 1).to_string(),
+            "start_revision": (self.cache.revision() + 1).to_string(),
             "fragment": true,
         }});
         let mut lines = self.gateway.stream("/v3/watch", &request).await?;
@@ -329,16 +100,7 @@ impl Cache {
             return Ok(false);
         }
 
-        let now = Boottime::now();
-        let mut changed_elections = BTreeMap::new();
-        let mut inner = lock(&self.inner);
-        for event in message.result.events {
-            inner.revision = inner.revision.max(event.kv.mod_revision);
-            if let Some(election) = inner.apply(&self.keys, event.kind, &event.kv) {
-                changed_elections.insert(election, inner.revision);
-            }
-        }
-        self.publish(&inner, changed_elections, now, false);
+        self.cache.apply_events(message.result.events);
         Ok(true)
     }
 
@@ -347,7 +109,7 @@ impl Cache {
         let (mut from, to) = self.keys.everything();
         let sent_at = Boottime::now();
         let mut revision = 0;
-        let mut new_copy = Inner::default();
+        let mut kvs = Vec::new();
         loop {
             let request = json!({
                 "key": encode(from.as_bytes()),
@@ -355,16 +117,11 @@ impl Cache {
                 "limit": PAGE.to_string(),
                 "revision": revision.to_string(),
             });
-            let range: Range = self
-                .gateway
-                .call("/v3/kv/range", &request, Repeat::Yes)
-                .await?;
+            let range = self.range(&request).await?;
             if revision == 0 {
                 revision = range.header.revision;
             }
-            for kv in &range.kvs {
-                new_copy.apply(&self.keys, EventKind::Put, kv);
-            }
+            kvs.extend_from_slice(&range.kvs);
             match range.kvs.last() {
                 Some(last) if range.more => {
                     from = format!("{}\0", String::from_utf8_lossy(&last.key));
@@ -373,45 +130,8 @@ impl Cache {
             }
         }
 
-        let mut inner = lock(&self.inner);
-        inner.revision = revision;
-        inner.keys = new_copy.keys;
-        let complete_at = std::mem::replace(&mut inner.complete_at, sent_at);
-        let mut changed_elections = BTreeMap::new();
-        for (name, election) in &mut inner.elections {
-            let state = new_copy.elections.remove(name).unwrap_or_default().state;
-            election.set_state(state, complete_at);
-            changed_elections.insert(Arc::clone(name), revision);
-        }
-        for (name, election) in new_copy.elections {
-            changed_elections.insert(Arc::clone(&name), revision);
-            inner.elections.insert(name, election);
-        }
-        self.publish(&inner, changed_elections, sent_at, true);
+        self.cache.replace(&kvs, revision, sent_at);
         Ok(())
-    }
-
-    /// Notifies clients that watch the changed elections, and waiting candidates.
-    fn publish(
-        &self,
-        inner: &Inner,
-        changed_elections: BTreeMap<Arc<str>, u64>,
-        observed: Boottime,
-        is_answer: bool,
-    ) {
-        for (name, revision) in changed_elections {
-            let Some(election) = inner.elections.get(&name) else {
-                continue;
-            };
-            self.publish_leader(
-                &name,
-                revision,
-                election.state.leader.as_ref(),
-                observed,
-                is_answer,
-            );
-            election.last_change.send_replace(revision);
-        }
     }
 
     // === checking ===
@@ -432,8 +152,7 @@ impl Cache {
             match is_complete {
                 Ok(true) => {
                     differences = 0;
-                    lock(&self.inner).complete_at = sent_at;
-                    self.views.confirm_all(sent_at);
+                    self.cache.confirm_complete(sent_at);
                 }
                 Ok(false) => differences += 1,
                 Err(_) => {}
@@ -443,7 +162,7 @@ impl Cache {
                 warn!("the watch of etcd has missed changes; reading all elections again");
                 self.list_again.notify_one();
             }
-            *lock(&self.health) = health.map_err(Error::text);
+            *lock(&self.health) = health.map_err(|error| error.to_string());
         }
     }
 
@@ -458,77 +177,29 @@ impl Cache {
             "sort_target": "MOD",
             "keys_only": true,
         });
-        let range: Range = self
-            .gateway
-            .call("/v3/kv/range", &request, Repeat::Yes)
-            .await?;
+        let range = self.range(&request).await?;
         let latest = range.kvs.first().map(|kv| kv.mod_revision);
-        let inner = lock(&self.inner);
-        let latest_known = inner.keys.values().max().copied();
-        Ok(*self.is_synced.borrow()
-            && latest_known == latest
-            && inner.keys.len() as u64 == range.count)
-    }
-}
-
-// === impl CachedElection ===
-
-impl CachedElection {
-    /// Replaces the state, and notes if the holder has changed.
-    fn set_state(&mut self, state: ElectionState, complete_at: Boottime) {
-        let previous_leader = std::mem::replace(&mut self.state, state).leader;
-        self.note_holder(previous_leader, complete_at);
+        Ok(*self.is_synced.borrow() && self.cache.matches(range.count, latest))
     }
 
-    /// Compares the holder with the one before the last change of the state, which happened after
-    /// `complete_at`.
-    fn note_holder(&mut self, previous_leader: Option<Record>, complete_at: Boottime) {
-        if self.state.leader == previous_leader {
-            return;
+    /// Asks etcd about the lease of each holder shortly before it could expire, again and again.
+    pub(super) async fn follow_expiries(&self) {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            for (election, holder) in self.cache.holders_to_ask_about() {
+                let sent_at = Boottime::now();
+                let remaining = match self.time_to_live(holder.lease_id).await {
+                    // The time is endless while etcd changes its leader, and negative for an overdue lease.
+                    Ok(lease) if lease.ttl > lease.granted_ttl => continue,
+                    Ok(lease) if lease.granted_ttl > 0 => Some(Duration::from_secs(lease.ttl)),
+                    Ok(_) | Err(Error::NoLease) => None,
+                    // The check of the copy reports that etcd does not answer.
+                    Err(_) => break,
+                };
+                self.cache
+                    .note_remaining(&election, &holder, sent_at, remaining);
+                sleep(QUESTION_PAUSE).await;
+            }
         }
-        if let Some(leader) = &self.state.leader {
-            self.expiry = Expiry::of_new_holder(complete_at, leader.ttl());
-        } else if let Some(record) = previous_leader {
-            self.removed_leader = RemovedLeader::find(record, &self.state, &self.expiry);
-        }
-    }
-}
-
-// === impl RemovedLeader ===
-
-impl RemovedLeader {
-    /// Describes a holder that `state` does not have any longer. Returns `None` if it has resigned.
-    fn find(record: Record, state: &ElectionState, expiry: &Expiry) -> Option<Self> {
-        if state.has_resigned(&record) {
-            return None;
-        }
-        let now = Boottime::now();
-        Some(Self {
-            // No renewal is confirmed without the key, so the last one was sent before now.
-            ends: now + record.ttl(),
-            ends_without_etcd_lease: expiry.holder_deadline(now, record.ttl()),
-            record,
-        })
-    }
-}
-
-// === impl Inner ===
-
-impl Inner {
-    /// Stores a change of a key. Returns the election to which the key belongs.
-    fn apply(&mut self, keys: &Keys, kind: EventKind, kv: &KeyValue) -> Option<Arc<str>> {
-        if kind == EventKind::Put {
-            self.keys.insert(kv.key.clone(), kv.mod_revision);
-        } else {
-            self.keys.remove(&kv.key);
-        }
-        let (name, key) = keys.parse(&kv.key)?;
-        let name: Arc<str> = name.into();
-        let new_value = (kind == EventKind::Put).then_some(kv);
-        let election = self.elections.entry(Arc::clone(&name)).or_default();
-        let previous_leader = election.state.leader.clone();
-        election.state.apply(keys, key, new_value);
-        election.note_holder(previous_leader, self.complete_at);
-        Some(name)
     }
 }

@@ -14,9 +14,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
+use super::EtcdConfig;
 use super::lines::{ANSWER_BYTES_MAX, Lines};
 use super::message::{LoggedIn, Refusal};
-use crate::config::EtcdConfig;
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -77,19 +77,25 @@ pub(super) enum Repeat {
 }
 
 /// Why a request has no result.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Error {
     /// The etcd lease does not exist.
+    #[error("etcd does not know the lease; it has expired or was revoked")]
     NoLease,
     /// An etcd lease with this id already exists.
+    #[error("etcd already has a lease with this id")]
     LeaseExists,
     /// etcd has refused the request, which had no effect.
+    #[error("{0}")]
     Refused(String),
     /// The request had no effect, because etcd requires a login or the last one has expired.
+    #[error("{0}; check --etcd-user and --etcd-password-file")]
     LoggedOut(String),
     /// The request had no effect, because no endpoint was reached or etcd has no quorum.
+    #[error("{0}")]
     NotDone(String),
     /// The request may have been carried out.
+    #[error("{0}")]
     Unknown(String),
 }
 
@@ -349,22 +355,6 @@ impl From<http_client::Error> for Error {
         match error {
             http_client::Error::NotSent(text) => Self::NotDone(text),
             http_client::Error::Lost(text) => Self::Unknown(text),
-        }
-    }
-}
-
-impl Error {
-    /// The message of the error.
-    pub(super) fn text(self) -> String {
-        match self {
-            Self::NoLease => {
-                "etcd does not know the lease; it has expired or was revoked".to_owned()
-            }
-            Self::LeaseExists => "etcd already has a lease with this id".to_owned(),
-            Self::LoggedOut(text) => {
-                format!("{text}; check --etcd-user and --etcd-password-file")
-            }
-            Self::Refused(text) | Self::NotDone(text) | Self::Unknown(text) => text,
         }
     }
 }

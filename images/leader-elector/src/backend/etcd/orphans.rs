@@ -11,7 +11,7 @@ use raft_leases::Boottime;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::follow::Cache;
+use super::client::EtcdClient;
 use super::gateway::Error;
 use super::table::{Key, Record};
 
@@ -23,7 +23,7 @@ const KEY_PAUSE: Duration = Duration::from_millis(20);
 /// When each orphan was first found, by its election, its key and the revision that wrote it.
 type Orphans = BTreeMap<(Arc<str>, Key, u64), Boottime>;
 
-impl Cache {
+impl EtcdClient {
     /// Searches for orphans and deletes them, again and again. Sends no request while all keys have
     /// positive lease ids.
     pub(super) async fn delete_orphans(&self) {
@@ -36,7 +36,7 @@ impl Cache {
                     // The holder may have renewed its lease in the meantime, so the wait begins anew.
                     orphans.clear();
                     debug!(
-                        error = error.text(),
+                        error = error.to_string(),
                         "searching etcd for keys without a lease failed; trying again"
                     );
                 }
@@ -47,7 +47,7 @@ impl Cache {
     /// Deletes the orphans on which no application can rely, and returns the others.
     async fn search_orphans(&self, known_orphans: &Orphans) -> Result<Orphans, Error> {
         let mut remaining_orphans = Orphans::new();
-        for (election, record) in self.possible_orphans() {
+        for (election, record) in self.cache.possible_orphans() {
             sleep(KEY_PAUSE).await;
             if !self.is_orphan(&record).await? {
                 continue;

@@ -9,10 +9,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
+use super::backoff::{BackOff, jitter};
+use super::error::{Error, change_failure, no_effect};
 use super::object::Object;
-use super::observe::{LeaseObjects, ObservedLease, SLEEP_MAX, jitter, no_effect};
-use super::server::Error;
-use super::traffic::BackOff;
+use super::observe::{LeaseObjects, ObservedLease, SLEEP_MAX};
 use crate::backend::{Acquire, Claim, Failure, Grant, Session, View};
 
 /// How often a change is repeated if another client has changed the object first.
@@ -302,14 +302,6 @@ fn to_grant(last_seen: &ObservedLease, since: Boottime) -> Result<Grant, Failure
     }
 }
 
-/// The failure of a change, which may have been carried out.
-fn change_failure(error: Error) -> Failure {
-    match error {
-        Error::Unknown(text) => Failure::Unknown(text),
-        error => no_effect(error),
-    }
-}
-
 fn contended() -> Failure {
     Failure::NoQuorum(
         "other clients changed the Lease object at the same time, again and again; repeat the \
@@ -329,11 +321,7 @@ impl Drop for LeaseGuard {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             self.tasks.spawn_on(
                 async move {
-                    let claim = Claim {
-                        election: &election,
-                        session,
-                        token: 0,
-                    };
+                    let claim = Claim::of_session(&election, session);
                     let _ = objects.resign(claim).await;
                 },
                 &runtime,

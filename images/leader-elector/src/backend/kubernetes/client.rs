@@ -7,7 +7,7 @@ use kube::Config;
 use kube::config::Kubeconfig;
 use management::read_text;
 
-use crate::config::KubernetesConfig;
+use super::KubernetesConfig;
 
 const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// The API server ends a request after this time by default.

@@ -13,11 +13,11 @@ use raft_leases::Boottime;
 use raft_leases::election::ELECTIONS_MAX;
 use tracing::warn;
 
+use super::KubernetesConfig;
+use super::error::{Error, no_effect};
 use super::object::Object;
-use super::observe::no_effect;
-use super::server::{Error, Server};
+use super::server::Server;
 use crate::backend::{Failure, Lease};
-use crate::config::KubernetesConfig;
 
 /// How long a Lease counts as held after its holder has resigned. Another sidecar of the old version
 /// takes it within this time, if one waits.

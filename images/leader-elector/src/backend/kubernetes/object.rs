@@ -11,7 +11,7 @@ use k8s_openapi::api::coordination::v1::{Lease as KubernetesLease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::{Timestamp, Unit};
 
-use super::server::Error;
+use super::error::Error;
 use crate::backend::{Acquire, Lease, Session};
 
 /// The format of the annotations that this version writes, and the newest one that it reads.

@@ -22,12 +22,13 @@ use tracing::{Dispatch, debug, info};
 use futures_util::StreamExt;
 use kube::api::WatchEvent;
 
+use super::backoff::{BackOff, jitter};
+use super::error::Error;
 use super::former::FormerNamespace;
 use super::object::Object;
-use super::server::{Error, Events, Server};
-use super::traffic::BackOff;
+use super::server::{Events, Server};
 use crate::backend::views::{Observation, Views};
-use crate::backend::{AcquireLog, Failure, Lease, View};
+use crate::backend::{AcquireLog, Lease, View};
 
 /// Longest pause before a Lease is read while its watch is silent, in case that the connection hangs.
 const READ_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -345,7 +346,7 @@ impl LeaseObjects {
                 Err(error) => {
                     debug!(
                         election = %election,
-                        error = error.clone().text(),
+                        error = error.to_string(),
                         "watching a Lease object in Kubernetes failed; trying again"
                     );
                     version = None;
@@ -480,7 +481,7 @@ impl LeaseObjects {
         if let Err(error) = self.expire(election).await {
             debug!(
                 election = %election,
-                error = error.text(),
+                error = error.to_string(),
                 "removing an expired holder from a Lease object in Kubernetes failed; trying again"
             );
             sleep(EXPIRE_AGAIN).await;
@@ -496,18 +497,6 @@ fn make_room(leases: &mut BTreeMap<Arc<str>, ObservedLease>, election: &str) {
             last_seen.ends().is_some() || last_seen.deleted_lease(now).is_some()
         });
     }
-}
-
-/// A random pause up to `max`, so that sidecars that have seen the same event do not act at the
-/// same time.
-pub(super) fn jitter(max: Duration) -> Duration {
-    let random = getrandom::u32().unwrap_or(u32::MAX / 2);
-    max.mul_f64(f64::from(random) / f64::from(u32::MAX))
-}
-
-/// The failure of a read, or of a change that was certainly not carried out.
-pub(super) fn no_effect(error: Error) -> Failure {
-    Failure::NoQuorum(error.text())
 }
 
 /// How long a watch may be silent, for a lease of this duration if it is held, and with this time between the last two

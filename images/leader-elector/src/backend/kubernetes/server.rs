@@ -12,7 +12,6 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::http::Response;
 use futures_util::{Stream, StreamExt};
-use hyper_util::client::legacy;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
 use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
@@ -24,11 +23,12 @@ use tower::util::MapResponseLayer;
 use tracing::Dispatch;
 use tracing::instrument::WithSubscriber;
 
+use super::KubernetesConfig;
+use super::backoff::jitter;
 use super::client;
+use super::error::Error;
 use super::object::Object;
-use super::observe::jitter;
 use super::traffic::Traffic;
-use crate::config::KubernetesConfig;
 
 /// A read without an answer is repeated on a new connection after this time.
 const READ_HEDGE_DELAY: Duration = Duration::from_millis(500);
@@ -92,28 +92,6 @@ struct Client {
     number: u64,
     /// A client with new connections, while requests of `leases` get no answer.
     spare: Option<Api<Lease>>,
-}
-
-/// Why a request has no result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Error {
-    /// The object does not exist.
-    Absent,
-    /// The object was changed in the meantime, or already exists.
-    Conflict,
-    /// The API server has forgotten the version from which a watch should continue.
-    Gone,
-    /// The credentials are invalid, or lack the rights for this request.
-    Forbidden(String),
-    /// The API server has too many requests. This one had no effect.
-    Busy,
-    /// The API server has refused the request, or this version cannot read the object. The request had
-    /// no effect.
-    Refused(String),
-    /// The API server could not be reached.
-    NotDone(String),
-    /// The request may have been carried out.
-    Unknown(String),
 }
 
 pub(super) type Events = Pin<Box<dyn Stream<Item = kube::Result<WatchEvent<Lease>>> + Send>>;
@@ -311,7 +289,7 @@ impl Server {
             Ok(_) | Err(Error::Absent | Error::Conflict | Error::Gone | Error::Refused(_)) => {
                 Ok(())
             }
-            Err(error) => Err(error.clone().text()),
+            Err(error) => Err(error.to_string()),
         };
         result.and_then(Object::read)
     }
@@ -338,7 +316,7 @@ impl Server {
                     let has_connection_failed = matches!(error, kube::Error::Service(_));
                     let error = Error::from(error);
                     if has_connection_failed {
-                        self.traffic.unreachable(&error.clone().text());
+                        self.traffic.unreachable(&error.to_string());
                         self.read_credentials_again();
                     }
                     return Err(error);
@@ -465,73 +443,4 @@ fn connect(config: &KubernetesConfig, traffic: &Arc<Traffic>) -> anyhow::Result<
         .with_layer(&MapResponseLayer::new(respect_retry_after))
         .build();
     Ok(Api::namespaced(client, &config.namespace))
-}
-
-// === impl Error ===
-
-impl From<kube::Error> for Error {
-    fn from(error: kube::Error) -> Self {
-        let status = match error {
-            kube::Error::Api(status) => status,
-            kube::Error::Auth(_) | kube::Error::BuildRequest(_) => {
-                return Self::NotDone(error.to_string());
-            }
-            kube::Error::Service(error) => {
-                let text = describe(&*error);
-                let client_error = error.downcast_ref::<legacy::Error>();
-                let has_no_connection = client_error.is_some_and(legacy::Error::is_connect);
-                return if has_no_connection {
-                    Self::NotDone(text)
-                } else {
-                    Self::Unknown(text)
-                };
-            }
-            error => return Self::Unknown(describe(&error)),
-        };
-        let text = format!(
-            "the Kubernetes API server answered with status {}: {}",
-            status.code, status.message
-        );
-        let text = text.chars().take(300).collect();
-        match status.code {
-            404 => Self::Absent,
-            409 => Self::Conflict,
-            410 => Self::Gone,
-            401 | 403 => Self::Forbidden(text),
-            429 => Self::Busy,
-            400..=499 => Self::Refused(text),
-            _ => Self::Unknown(text),
-        }
-    }
-}
-
-/// An error message with all causes.
-fn describe(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    tls::in_words(text)
-}
-
-impl Error {
-    /// The message of the error.
-    pub(super) fn text(self) -> String {
-        match self {
-            Self::Absent => "the Lease object does not exist in Kubernetes".to_owned(),
-            Self::Conflict => {
-                "another client changed the Lease object in Kubernetes at the same time".to_owned()
-            }
-            Self::Gone => {
-                "Kubernetes has deleted the changes from which the watch was to go on".to_owned()
-            }
-            Self::Busy => "the Kubernetes API server is overloaded and refuses requests".to_owned(),
-            Self::Forbidden(text)
-            | Self::Refused(text)
-            | Self::NotDone(text)
-            | Self::Unknown(text) => text,
-        }
-    }
 }

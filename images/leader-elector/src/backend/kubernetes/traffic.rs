@@ -8,18 +8,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use management::lock;
-use retry_policy::RetryPolicy;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::observe::jitter;
-use super::server::Error;
+use super::backoff::{RETRY, jitter};
+use super::error::Error;
 
-/// Pauses between two attempts to reach the API server.
-const RETRY: RetryPolicy = RetryPolicy {
-    first_pause: Duration::from_millis(250),
-    pause_max: Duration::from_secs(2),
-};
 /// The pause is this part of the time that the outage has lasted. So a short outage ends soon enough
 /// to renew leases, and a long one causes few attempts.
 const PAUSE_PARTS: u32 = 5;
@@ -57,13 +51,6 @@ struct Outage {
     reason: String,
     /// Whether a request is testing the API server.
     is_tested: bool,
-}
-
-/// Pauses of a task that tries again after failures. They grow, and tasks that failed at the same
-/// time do not try again at the same time.
-#[derive(Debug, Default)]
-pub(super) struct BackOff {
-    failures: u32,
 }
 
 /// Permission to send one request. The request has ended when this is dropped.
@@ -214,17 +201,6 @@ impl State {
             Some(outage) => Error::NotDone(outage.reason.clone()),
             None => Error::Busy,
         }
-    }
-}
-
-// === impl BackOff ===
-
-impl BackOff {
-    /// The pause after one more failure.
-    pub(super) fn next(&mut self) -> Duration {
-        let pause = RETRY.pause(self.failures);
-        self.failures = self.failures.saturating_add(1);
-        pause + jitter(pause / 2)
     }
 }
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_leases::Boottime;
-use raft_leases::election::{Command, Outcome, TOKEN_NONE};
+use raft_leases::election::{Outcome, TOKEN_NONE};
 use tokio::time::{Instant, sleep_until};
 
 use super::{AcquireResult, Raft, Session};
-use crate::backend::{Acquire, Failure, Grant};
+use crate::backend::{Acquire, Claim, Failure, Grant};
 
 /// Number of renewals of a waiting candidate in its time to live.
 const RENEWALS_PER_TTL: u32 = 3;
@@ -137,12 +137,8 @@ impl Raft {
 
     /// Renews the place in the queue, or the lease if it was granted in the meantime.
     async fn renew_place(&self, election: &Arc<str>, session: Session) -> Result<Outcome, Failure> {
-        self.ask(Command::Renew {
-            election: Arc::clone(election),
-            session,
-            token: 0,
-        })
-        .await
+        self.ask(Claim::of_session(election, session).renewal())
+            .await
     }
 }
 
@@ -159,15 +155,12 @@ impl QueueGuard<'_> {
 impl Drop for QueueGuard<'_> {
     fn drop(&mut self) {
         if !self.is_settled {
-            let election = Arc::clone(&self.election);
-            let session = self.session;
-            let token = self.token;
-            self.raft.send_without_reply(Command::Resign {
-                election,
-                session,
-                token,
-                successor: None,
-            });
+            let claim = Claim {
+                election: &self.election,
+                session: self.session,
+                token: self.token,
+            };
+            self.raft.send_without_reply(claim.resignation(None));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use raft_leases::Boottime;
-use raft_leases::election::{Change, Command, Election, Outcome, Table};
+use raft_leases::election::{Change, Command, Outcome, Table};
 use tokio::sync::watch;
 
 use crate::backend::{Lease, Session, View};
@@ -206,39 +206,22 @@ impl Core {
         let Some(election) = self.table.election(name) else {
             return;
         };
-        for (session, token, sequence, ttl) in sessions(election) {
-            let renewal = match previous_renewals.get(&session) {
-                Some(previous) if previous.token == token && previous.sequence == sequence => {
-                    *previous
-                }
-                _ => Renewal {
-                    token,
-                    sequence,
-                    until: now + ttl,
-                },
-            };
-            self.renewals.insert((Arc::clone(name), session), renewal);
+        for live in election.sessions() {
+            let unchanged = previous_renewals
+                .get(&live.session)
+                .copied()
+                .filter(|previous| {
+                    previous.token == live.token && previous.sequence == live.sequence
+                });
+            let renewal = unchanged.unwrap_or(Renewal {
+                token: live.token,
+                sequence: live.sequence,
+                until: now + live.ttl,
+            });
+            self.renewals
+                .insert((Arc::clone(name), live.session), renewal);
         }
     }
-}
-
-/// All sessions of an election with their tokens, numbers of renewals and times to live.
-fn sessions(
-    election: &Election,
-) -> impl Iterator<Item = (Session, u64, u64, std::time::Duration)> + '_ {
-    let held = election.held.iter().map(|held| {
-        let lease = &held.lease;
-        (lease.session, lease.token, held.sequence, lease.ttl)
-    });
-    let queue = election.queue.iter().map(|waiting| {
-        (
-            waiting.acquire.session,
-            0,
-            waiting.sequence,
-            waiting.acquire.ttl,
-        )
-    });
-    held.chain(queue)
 }
 
 /// The election that a command concerns.

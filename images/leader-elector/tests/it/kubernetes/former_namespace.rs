@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use leader_elector::backend::kubernetes::KubernetesConfig;
 use leader_elector::backend::{Backend, Failure};
-use leader_elector::config::KubernetesConfig;
 use raft_leases::Boottime;
 
 use super::Cluster;

@@ -60,28 +60,21 @@ impl LeaseClock {
         let mut session_count = 0;
         self.next_expiry = None;
         for (name, election) in table.elections() {
-            let held = election.held.iter().map(|held| {
-                let lease = &held.lease;
-                (lease.session, lease.token, held.sequence, lease.ttl)
-            });
-            let queue = election.queue.iter().map(|waiting| {
-                let acquire = &waiting.acquire;
-                (acquire.session, 0, waiting.sequence, acquire.ttl)
-            });
-            for (session, token, sequence, ttl) in held.chain(queue) {
+            for live in election.sessions() {
+                let session = live.session;
                 session_count += 1;
                 let last_renewal = *self.last_renewals.entry(session).or_insert(now);
-                self.next_expiry = Some(self.next_expiry().min(last_renewal + ttl));
+                self.next_expiry = Some(self.next_expiry().min(last_renewal + live.ttl));
                 if may_propose
-                    && now.since(last_renewal) >= ttl
-                    && self.may_expire(session, sequence, now, repeat_after)
+                    && now.since(last_renewal) >= live.ttl
+                    && self.may_expire(session, live.sequence, now, repeat_after)
                 {
                     let election = std::sync::Arc::clone(name);
                     expirations.push(Command::Expire {
                         election,
                         session,
-                        token,
-                        sequence,
+                        token: live.token,
+                        sequence: live.sequence,
                     });
                 }
             }
@@ -116,10 +109,8 @@ impl LeaseClock {
         }
         let sessions: std::collections::HashSet<Session> = table
             .elections()
-            .flat_map(|(_, election)| {
-                let held = election.held.iter().map(|held| held.lease.session);
-                held.chain(election.queue.iter().map(|waiting| waiting.acquire.session))
-            })
+            .flat_map(|(_, election)| election.sessions())
+            .map(|live| live.session)
             .collect();
         self.last_renewals
             .retain(|session, _| sessions.contains(session));

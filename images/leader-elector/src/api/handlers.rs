@@ -1,20 +1,21 @@
-//! Carries out the calls of the API.
+//! Handles the requests of the API.
 
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
+use futures_util::future::join_all;
 use management::Slot;
 use raft_leases::Boottime;
+use serde::Serialize;
 
 use super::Api;
+use super::batch::{RenewalResult, RenewalResults};
 use super::body::{self, json};
+use super::call::{Call, Scope};
 use super::compat::{self, Name, Names};
 use super::connection_lease::{ConnectionLease, Waiting};
 use super::events::Source;
@@ -24,15 +25,14 @@ use super::request::{
     ResignBody, WAIT_MAX, parse,
 };
 use super::response::{
-    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, RenewalResult,
-    RenewalResults, Resigned, to_json,
+    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, Resigned, to_json,
 };
-use super::route::{Call, Scope, parameter};
+use super::route::parameter;
 use super::watch::Watcher;
 use crate::agent::{Agent, Candidacy, HeldLease, ObservedElection};
 use crate::backend::{Claim, Consistency, Failure, Session};
 
-type Answer = Result<Response, Problem>;
+type ApiResult = Result<Response, Problem>;
 
 /// How long a stream waits for a lease if the client sets no limit: as long as the connection is
 /// open.
@@ -43,7 +43,7 @@ const EVENT_STREAM: &str = "text/event-stream";
 
 impl Api {
     /// Carries out a call.
-    pub(super) async fn call(&self, call: Call, parts: &Parts, body: Body) -> Answer {
+    pub(super) async fn call(&self, call: Call, parts: &Parts, body: Body) -> ApiResult {
         match call {
             Call::Renew(scope) => self.renew(scope, body).await,
             // Boxed, so that a renewal does not allocate the memory of the largest future.
@@ -52,7 +52,7 @@ impl Api {
     }
 
     /// Carries out a call that is less frequent than a renewal.
-    async fn call_other(&self, call: Call, parts: &Parts, body: Body) -> Answer {
+    async fn call_other(&self, call: Call, parts: &Parts, body: Body) -> ApiResult {
         match call {
             Call::Renew(scope) => self.renew(scope, body).await,
             Call::RenewAll => self.renew_all(body).await,
@@ -77,7 +77,7 @@ impl Api {
         }
     }
 
-    async fn renew(&self, scope: Scope, body: Body) -> Answer {
+    async fn renew(&self, scope: Scope, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let mut await_resign = false;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
@@ -101,21 +101,23 @@ impl Api {
         }
     }
 
-    async fn renew_all(&self, body: Body) -> Answer {
+    async fn renew_all(&self, body: Body) -> ApiResult {
         let bytes = body::read(body, RENEWALS_BYTES_MAX).await?;
         let body: RenewalsBody = parse(&bytes)?;
         body.check()?;
-        let held_leases = renew_together(&self.agent, &body.renewals).await;
+        // Concurrent renewals can share one entry of the Raft log.
+        let claims = body.renewals.iter().map(Renewal::claim);
+        let held_leases = join_all(claims.map(|claim| self.agent.renew(claim))).await;
 
         let now = Boottime::now();
         let results = body.renewals.iter().zip(&held_leases);
         let results = results
             .map(|(renewal, held_lease)| renewal_result(&self.agent, renewal, held_lease, now))
             .collect();
-        Ok(json(StatusCode::OK, to_json(&RenewalResults { results })))
+        Ok(ok(&RenewalResults { results }))
     }
 
-    async fn acquire(&self, scope: Scope, parts: &Parts, body: Body) -> Answer {
+    async fn acquire(&self, scope: Scope, parts: &Parts, body: Body) -> ApiResult {
         let election = self.election(scope);
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let body: AcquireBody = parse(&bytes)?;
@@ -161,7 +163,7 @@ impl Api {
         mut candidacy: Candidacy,
         wait: Option<Duration>,
         parts: &Parts,
-    ) -> Answer {
+    ) -> ApiResult {
         let place = self.reserve_place()?;
         let election = Arc::clone(&candidacy.election);
         candidacy.wait = Duration::ZERO;
@@ -181,7 +183,7 @@ impl Api {
         Ok(event_stream(source, parts))
     }
 
-    async fn resign(&self, scope: Scope, body: Body) -> Answer {
+    async fn resign(&self, scope: Scope, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let mut successor = None;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
@@ -190,34 +192,28 @@ impl Api {
             successor = body.successor.map(Arc::from);
             Ok((body.session.0, body.token))
         })?;
-        match self
-            .agent
-            .resign(
-                Claim {
-                    election: &election,
-                    session,
-                    token,
-                },
-                successor,
-            )
-            .await
-        {
-            Ok(()) => Ok(json(StatusCode::OK, to_json(&Resigned { leader: false }))),
+        let claim = Claim {
+            election: &election,
+            session,
+            token,
+        };
+        match self.agent.resign(claim, successor).await {
+            Ok(()) => Ok(ok(&Resigned { leader: false })),
             Err(Failure::Lost(leader)) => Err(Problem::not_holder(leader.as_ref())),
             Err(failure) => Err(failure.into()),
         }
     }
 
-    async fn check(&self, election: &Arc<str>, body: Body) -> Answer {
+    async fn check(&self, election: &Arc<str>, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let CheckBody { token } = parse(&bytes)?;
         match self.agent.check(election, token).await? {
-            (_, None) => Ok(json(StatusCode::OK, to_json(&Current { current: true }))),
+            (_, None) => Ok(ok(&Current { current: true })),
             (view, Some(highest)) => Err(Problem::stale(view.lease.as_ref(), highest)),
         }
     }
 
-    async fn read(&self, election: &Arc<str>, parts: &Parts) -> Answer {
+    async fn read(&self, election: &Arc<str>, parts: &Parts) -> ApiResult {
         let consistency = match parameter(parts.uri.query(), "consistency") {
             None | Some("local") => Consistency::Local,
             Some("linearizable") => Consistency::Linearizable,
@@ -230,10 +226,10 @@ impl Api {
         let view = self.agent.read(election, consistency).await?;
         let held_lease = self.agent.held_lease(election);
         let state = ElectionState::new(election, &view, held_lease.as_ref(), consistency);
-        Ok(json(StatusCode::OK, to_json(&state)))
+        Ok(ok(&state))
     }
 
-    async fn watch(&self, election: Arc<str>, parts: &Parts) -> Answer {
+    async fn watch(&self, election: Arc<str>, parts: &Parts) -> ApiResult {
         let query = parts.uri.query();
         let wait = number(parameter(query, "wait_ms"), "wait_ms")?.map(Duration::from_millis);
         if wait.is_some_and(|wait| wait > WAIT_MAX) {
@@ -273,13 +269,13 @@ impl Api {
         drop(wait_guard);
         let held_lease = self.agent.held_lease(&election);
         let state = ElectionState::seen(&election, &seen, held_lease.as_ref());
-        Ok(json(StatusCode::OK, to_json(&state)))
+        Ok(ok(&state))
     }
 
-    async fn is_leader(&self, election: &Arc<str>) -> Answer {
+    async fn is_leader(&self, election: &Arc<str>) -> ApiResult {
         if let Some(held_lease) = self.agent.held_lease(election) {
             let leads = Leads::new(election, &held_lease, Boottime::now());
-            return Ok(json(StatusCode::OK, to_json(&leads)));
+            return Ok(ok(&leads));
         }
         let view = self
             .agent
@@ -290,8 +286,8 @@ impl Api {
         Err(Problem::not_leader(seen.leader()))
     }
 
-    async fn list(&self) -> Answer {
-        let all = self.agent.list().await?;
+    async fn list(&self) -> ApiResult {
+        let all = self.agent.backend().list().await?;
         let elections = all.iter().map(|(election, view)| {
             let held_lease = self.agent.held_lease(election);
             ElectionState::new(election, view, held_lease.as_ref(), Consistency::Local)
@@ -299,10 +295,10 @@ impl Api {
         let states = ElectionStates {
             elections: elections.collect(),
         };
-        Ok(json(StatusCode::OK, to_json(&states)))
+        Ok(ok(&states))
     }
 
-    async fn name(&self) -> Answer {
+    async fn name(&self) -> ApiResult {
         let election = self.agent.default_election();
         // This form of the answer has no errors, so the name is empty.
         let view = self
@@ -311,19 +307,19 @@ impl Api {
             .await
             .unwrap_or_default();
         let seen = ObservedElection::new(&self.agent, &election, view);
-        Ok(json(StatusCode::OK, to_json(&Name::of(&seen))))
+        Ok(ok(&Name::of(&seen)))
     }
 
-    async fn sse(&self, parts: &Parts) -> Answer {
+    async fn sse(&self, parts: &Parts) -> ApiResult {
         let place = self.reserve_place()?;
         let seen = self.agent.watch(&self.agent.default_election()).await?;
         Ok(event_stream(Source::Names(Names::new(seen, place)), parts))
     }
 
-    fn health(&self) -> Answer {
+    fn health(&self) -> ApiResult {
         let liveness = (self.config.live)().and_then(|()| self.agent.liveness());
         match liveness {
-            Ok(()) => Ok(json(StatusCode::OK, to_json(&Alive { live: true }))),
+            Ok(()) => Ok(ok(&Alive { live: true })),
             Err(reason) => Err(Problem::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "not_live",
@@ -332,8 +328,8 @@ impl Api {
         }
     }
 
-    fn ready(&self) -> Answer {
-        let quorum = match self.agent.ready() {
+    fn ready(&self) -> ApiResult {
+        let quorum = match self.agent.backend().ready() {
             Ok(()) => None,
             Err(reason) if self.config.ready_needs_quorum => {
                 return Err(Failure::NoQuorum(reason).into());
@@ -345,7 +341,7 @@ impl Api {
             ready: true,
             quorum,
         };
-        Ok(json(StatusCode::OK, to_json(&ready)))
+        Ok(ok(&ready))
     }
 
     fn election(&self, scope: Scope) -> Arc<str> {
@@ -373,39 +369,6 @@ impl Api {
         let (session, token) = read(bytes)?;
         Ok((election, session, token))
     }
-}
-
-/// Renews several leases at the same time, so that they can share a log entry.
-async fn renew_together(
-    agent: &Arc<Agent>,
-    renewals: &[Renewal],
-) -> Vec<Result<HeldLease, Failure>> {
-    let mut futures: Vec<_> = renewals
-        .iter()
-        .map(|renewal| Some(Box::pin(agent.renew(renewal.claim()))))
-        .collect();
-    let mut results: Vec<Option<Result<HeldLease, Failure>>> = vec![None; futures.len()];
-    poll_fn(|context| {
-        let mut is_pending = false;
-        for (future, result) in futures.iter_mut().zip(&mut results) {
-            let Some(renewal) = future else { continue };
-            match Pin::new(renewal).as_mut().poll(context) {
-                Poll::Ready(output) => {
-                    *result = Some(output);
-                    *future = None;
-                }
-                Poll::Pending => is_pending = true,
-            }
-        }
-        if is_pending {
-            Poll::Pending
-        } else {
-            Poll::Ready(())
-        }
-    })
-    .await;
-    drop(futures);
-    results.into_iter().flatten().collect()
 }
 
 /// Describes the result of one of several renewals.
@@ -439,11 +402,13 @@ fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: Failure) -> Problem {
     }
 }
 
+/// A JSON response with status 200.
+fn ok(body: &impl Serialize) -> Response {
+    json(StatusCode::OK, to_json(body))
+}
+
 fn lease_response(election: &str, held_lease: &HeldLease) -> Response {
-    json(
-        StatusCode::OK,
-        to_json(&Held::new(election, held_lease, Boottime::now())),
-    )
+    ok(&Held::new(election, held_lease, Boottime::now()))
 }
 
 fn event_stream(source: Source, parts: &Parts) -> Response {

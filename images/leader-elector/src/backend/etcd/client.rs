@@ -1,19 +1,59 @@
-//! The requests to etcd that renew, read and change an election.
+//! The client that reads and changes elections in etcd.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use management::lock;
 use raft_leases::Boottime;
 use serde_json::json;
+use tokio::sync::{Notify, watch};
 
+use super::cache::Cache;
 use super::change_failure;
-use super::follow::Cache;
-use super::gateway::{Error, Repeat};
+use super::gateway::{Error, Gateway, Repeat};
 use super::lease_id::LeaseId;
 use super::message::{KeptAlive, Range, TimeToLive, Txn, encode};
-use super::table::{ElectionState, GrantedTokens, Key, Record, check_format};
-use crate::backend::{Claim, Failure, Grant, Session};
+use super::table::{ElectionState, GrantedTokens, Key, Keys, Record, check_format};
+use crate::backend::{AcquireLog, Claim, Failure, Grant, Session};
 
-impl Cache {
+/// Sends requests and transactions to etcd, and keeps the [`Cache`] up to date.
+#[derive(Debug)]
+pub(super) struct EtcdClient {
+    pub(super) gateway: Gateway,
+    pub(super) keys: Keys,
+    pub(super) cache: Cache,
+    pub(super) acquire_log: Arc<AcquireLog>,
+    /// Whether all elections were read at least once.
+    pub(super) is_synced: watch::Sender<bool>,
+    /// Result of the last check, or the reason why etcd did not respond.
+    pub(super) health: Mutex<Result<(), String>>,
+    /// Restarts the watch, because it has missed changes.
+    pub(super) list_again: Notify,
+}
+
+impl EtcdClient {
+    pub(super) fn new(gateway: Gateway, keys: Keys) -> Self {
+        Self {
+            gateway,
+            cache: Cache::new(keys.clone()),
+            keys,
+            acquire_log: Arc::default(),
+            is_synced: watch::Sender::new(false),
+            health: Mutex::new(Err("no request to etcd has succeeded yet".to_owned())),
+            list_again: Notify::new(),
+        }
+    }
+
+    pub(super) fn health(&self) -> Result<(), String> {
+        lock(&self.health).clone()
+    }
+
+    /// Reads a key or a range of keys.
+    pub(super) async fn range(&self, request: &serde_json::Value) -> Result<Range, Error> {
+        self.gateway
+            .call("/v3/kv/range", request, Repeat::Yes)
+            .await
+    }
+
     /// Renews a lease. This extends the etcd lease and then checks whether the session still leads. The
     /// check is needed, because the etcd lease continues after a transfer, and the answer to the
     /// extension may come from an etcd member that is cut off.
@@ -106,8 +146,8 @@ impl Cache {
 
     /// Ends the wait for a holder whose key an operator has removed, because that holder has resigned.
     pub(super) async fn release_removed_lease(&self, claim: Claim<'_>, state: &ElectionState) {
-        self.note_removal(claim.election, state);
-        let Some(removed) = self.removed_leader(claim.election) else {
+        self.cache.note_removal(claim.election, state);
+        let Some(removed) = self.cache.removed_leader(claim.election) else {
             return;
         };
         let is_own = removed.record.belongs_to(claim.session)
@@ -126,10 +166,7 @@ impl Cache {
     pub(super) async fn state(&self, election: &Arc<str>) -> Result<ElectionState, Error> {
         let (from, to) = self.keys.election(election);
         let request = json!({ "key": encode(from.as_bytes()), "range_end": encode(to.as_bytes()) });
-        let range: Range = self
-            .gateway
-            .call("/v3/kv/range", &request, Repeat::Yes)
-            .await?;
+        let range = self.range(&request).await?;
         let state = ElectionState::of(&self.keys, &range.kvs);
         state.check_format()?;
         Ok(state)
@@ -140,16 +177,13 @@ impl Cache {
         let sent_at = Boottime::now();
         let (from, _) = self.keys.election(election);
         let request = json!({ "key": encode(format!("{from}leader").as_bytes()) });
-        let range: Range = self
-            .gateway
-            .call("/v3/kv/range", &request, Repeat::Yes)
-            .await?;
+        let range = self.range(&request).await?;
         let mut leader = None;
         if let Some(kv) = range.kvs.first() {
             check_format(kv)?;
             leader = Record::read(&self.keys, Key::Leader, kv);
         }
-        self.publish_leader(
+        self.cache.publish_leader(
             election,
             range.header.revision,
             leader.as_ref(),
