@@ -273,13 +273,8 @@ impl QueueCommand<'_> {
             return Ok(0);
         }
         for stage in &status.stages {
-            let items = State::ALL.map(|state| {
-                format!(
-                    "{}={}",
-                    state.as_str(),
-                    stage.items.get(&state).unwrap_or(&0)
-                )
-            });
+            let items =
+                State::ALL.map(|state| format!("{}={}", state.as_str(), stage.count(state)));
             let mut text = format!("{}: {}", stage.name, items.join(" "));
             if stage.unrouted > 0 {
                 text.push_str(&format!(" unrouted={}", stage.unrouted));
@@ -383,7 +378,7 @@ impl QueueCommand<'_> {
             let status = self.client.ask(ask::Status).await?;
             let meant = |name: &str| stage.as_ref().is_none_or(|stage| stage == name);
             let stages = status.stages.iter().filter(|stage| meant(&stage.name));
-            let leased = stages.filter_map(|stage| stage.items.get(&State::Leased));
+            let leased = stages.map(|stage| stage.count(State::Leased));
             if leased.sum::<u64>() == 0 {
                 return Ok(0);
             }

@@ -17,7 +17,7 @@ use crate::IMAGE;
 pub(crate) use args::Args;
 pub(crate) use command::command;
 pub(crate) use file::{Config, read_settings};
-pub(crate) use scale::{Platform, ScaleConfig};
+pub(crate) use scale::ScaleArgs;
 
 /// Reads flags, environment and file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {

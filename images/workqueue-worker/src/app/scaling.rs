@@ -15,7 +15,7 @@ use super::{observe_client, read_tokens};
 use crate::IMAGE;
 use crate::cli::scale::Scaler;
 use crate::client::Client;
-use crate::config::{Args, ScaleConfig};
+use crate::config::{Args, ScaleArgs};
 
 /// Connects the task of the scaler with the life cycle of the process.
 struct Scaling {
@@ -29,7 +29,7 @@ struct Scaling {
 }
 
 pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
-    let config = ScaleConfig::read(matches)?;
+    let config = ScaleArgs::read(matches)?;
     let tokens = read_tokens(&loaded.args)?;
     let builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
     // A queue or a worker on the same machine may have the ports.

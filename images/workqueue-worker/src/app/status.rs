@@ -55,7 +55,7 @@ pub(super) fn describe_worker(worker: &Worker, facts: &mut Facts) {
 
 fn add_queue(status: &Status, list: &WorkerList, facts: &mut Facts) {
     facts.set_subject(&status.pipeline);
-    let can_start = |stage: &StageStatus| stage.paused.is_none() && count(stage, State::Ready) > 0;
+    let can_start = |stage: &StageStatus| stage.paused.is_none() && stage.count(State::Ready) > 0;
     let known = list.workers.len();
     if !list.complete {
         facts.add(
@@ -71,7 +71,7 @@ fn add_queue(status: &Status, list: &WorkerList, facts: &mut Facts) {
     let failed: u64 = status
         .stages
         .iter()
-        .map(|stage| count(stage, State::Dead))
+        .map(|stage| stage.count(State::Dead))
         .sum();
     facts.add(
         Level::Trouble.when(failed > 0),
@@ -106,9 +106,9 @@ fn stage_table(stages: &[StageStatus]) -> Table {
     );
     for stage in stages {
         let waiting =
-            count(stage, State::Ready) + count(stage, State::Delayed) + count(stage, State::Held);
-        let running = count(stage, State::Leased);
-        let failed = count(stage, State::Dead);
+            stage.count(State::Ready) + stage.count(State::Delayed) + stage.count(State::Held);
+        let running = stage.count(State::Leased);
+        let failed = stage.count(State::Dead);
         let waited = Duration::from_millis(stage.waited_ms);
 
         let (level, state) = if let Some(reason) = &stage.paused {
@@ -125,17 +125,13 @@ fn stage_table(stages: &[StageStatus]) -> Table {
         } else {
             (Level::Ok, "idle".to_owned())
         };
-        let done = count(stage, State::Done);
+        let done = stage.count(State::Done);
         table.add(
             level,
             &[&stage.name, &state, &waiting, &running, &done, &failed],
         );
     }
     table
-}
-
-fn count(stage: &StageStatus, state: State) -> u64 {
-    stage.items.get(&state).copied().unwrap_or(0)
 }
 
 /// Describes the stages for `/mgmt/v1/config`. Of the variables of a command, only the names are shown.

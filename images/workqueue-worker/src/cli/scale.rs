@@ -17,7 +17,7 @@ use self::failed_starts::FailedStarts;
 use self::policy::Policy;
 use crate::IMAGE;
 use crate::client::Client;
-use crate::config::{Platform, ScaleConfig};
+use crate::config::ScaleArgs;
 use crate::protocol::answer::{AskError, unless_refused};
 
 const LOG_TARGET: &str = "workqueue_worker::scale";
@@ -39,30 +39,20 @@ enum Workers {
 // === impl Scaler ===
 
 impl Scaler {
-    pub(crate) fn new(config: &ScaleConfig, queue: Client) -> Result<Self> {
-        let workers = match &config.platform {
-            Platform::Docker { container, socket } => {
-                Workers::Docker(Box::new(Copies::new(container, socket, copy_rules())?))
-            }
-            Platform::Kubernetes {
-                namespace,
-                deployment,
-                url,
-                service_account,
-            } => {
-                management::needs_restart_on_change(&service_account.join("ca.crt"));
-                let server = ApiServer {
-                    url: url.clone(),
-                    service_account: service_account.clone(),
-                };
-                let namespace = namespace.as_deref();
-                Workers::Kubernetes(Workload::new(
-                    &server,
-                    namespace,
-                    Kind::Deployment,
-                    deployment,
-                )?)
-            }
+    pub(crate) fn new(config: &ScaleArgs, queue: Client) -> Result<Self> {
+        let workers = if let Some((namespace, name)) = &config.deployment {
+            management::needs_restart_on_change(&config.service_account.join("ca.crt"));
+            let server = ApiServer {
+                url: config.kubernetes_url.clone(),
+                service_account: config.service_account.clone(),
+            };
+            let workload = Workload::new(&server, namespace.as_deref(), Kind::Deployment, name)?;
+            Workers::Kubernetes(workload)
+        } else {
+            // The command line requires either --deployment or --container.
+            let container = config.container.as_deref().unwrap_or_default();
+            let copies = Copies::new(container, &config.docker_socket, copy_rules())?;
+            Workers::Docker(Box::new(copies))
         };
         Ok(Self {
             queue,

@@ -7,7 +7,7 @@ use anyhow::Result;
 use queue::ask::Ask;
 use queue::name::decoded;
 use queue::notify::{Event, Target};
-use queue::{Choice, IDS_MAX, KnownItem, StageStatus, State, Status, ask};
+use queue::{Choice, IDS_MAX, KnownItem, State, Status, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -250,12 +250,11 @@ pub(super) fn explain(sentence: &str) {
 
 /// Says why items do not end, as far as the queue knows it.
 fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
-    let count = |stage: &StageStatus, state| stage.items.get(&state).copied().unwrap_or_default();
     let mut reasons = Vec::new();
     if tally.items.left > 0 {
         for stage in &status.stages {
             let waiting = [State::Held, State::Delayed, State::Ready];
-            let waiting: u64 = waiting.iter().map(|state| count(stage, *state)).sum();
+            let waiting: u64 = waiting.iter().map(|state| stage.count(*state)).sum();
             if let (Some(reason), true) = (&stage.paused, waiting > 0) {
                 let name = &stage.name;
                 reasons.push(format!(
@@ -270,12 +269,8 @@ fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
         return reasons;
     }
 
-    let ready: u64 = status.stages.iter().map(|it| count(it, State::Ready)).sum();
-    let leased: u64 = status
-        .stages
-        .iter()
-        .map(|it| count(it, State::Leased))
-        .sum();
+    let ready: u64 = status.stages.iter().map(|it| it.count(State::Ready)).sum();
+    let leased: u64 = status.stages.iter().map(|it| it.count(State::Leased)).sum();
     if tally.items.left > 0 && ready > 0 && leased == 0 {
         reasons.push(
             "items are ready, but no worker takes them; start one with `workqueue-worker work`"

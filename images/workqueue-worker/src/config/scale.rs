@@ -7,72 +7,45 @@ use std::time::Duration;
 use clap::{ArgGroup, ArgMatches, Args, Command, FromArgMatches};
 use management::{ConfigError, Location};
 
-/// The settings of `scale`, checked.
-pub(crate) struct ScaleConfig {
-    pub(crate) min: u64,
-    pub(crate) max: u64,
-    pub(crate) stage: Option<String>,
-    pub(crate) slots: NonZeroU64,
-    pub(crate) every: Duration,
-    pub(crate) down_after: Duration,
-    pub(crate) platform: Platform,
-}
-
-/// Where the workers run.
-pub(crate) enum Platform {
-    Docker {
-        /// Name or id of the container that is copied.
-        container: String,
-        socket: PathBuf,
-    },
-    Kubernetes {
-        /// Without it, the namespace of the service account.
-        namespace: Option<String>,
-        deployment: String,
-        url: String,
-        service_account: PathBuf,
-    },
-}
-
 #[derive(Args)]
-struct ScaleArgs {
+pub(crate) struct ScaleArgs {
     /// Smallest number of workers
     #[arg(long, value_name = "N", default_value_t = 1)]
-    min: u64,
+    pub(crate) min: u64,
     /// Largest number of workers
     #[arg(long, value_name = "N")]
-    max: u64,
+    pub(crate) max: u64,
     /// Count only the items of this stage [default: all stages]
     #[arg(long, value_name = "STAGE")]
-    stage: Option<String>,
+    pub(crate) stage: Option<String>,
     /// How many items each worker processes at the same time, as its --jobs says
     #[arg(long, value_name = "N", default_value = "1")]
-    slots: NonZeroU64,
+    pub(crate) slots: NonZeroU64,
     /// Time between two questions to the queue
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = management::duration::parse)]
-    every: Duration,
+    pub(crate) every: Duration,
     /// Workers are removed only if they were not needed for this time
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = management::duration::parse)]
-    down_after: Duration,
+    pub(crate) down_after: Duration,
     /// With Docker: name of a worker's container, of which copies are started and stopped
     #[arg(long, value_name = "NAME", value_parser = object_name)]
-    container: Option<String>,
+    pub(crate) container: Option<String>,
     /// Unix socket of the Docker Engine
     #[arg(long, value_name = "SOCKET", default_value = "/var/run/docker.sock")]
-    docker_socket: PathBuf,
+    pub(crate) docker_socket: PathBuf,
     /// With Kubernetes: the Deployment of the workers, whose number of replicas is set
     #[arg(long, value_name = "[NAMESPACE/]NAME", value_parser = deployment_name)]
-    deployment: Option<(Option<String>, String)>,
+    pub(crate) deployment: Option<(Option<String>, String)>,
     /// URL of the Kubernetes API server, or of `kubectl proxy`
     #[arg(long, value_name = "URL", default_value = "https://kubernetes.default.svc", value_parser = super::place::http_url)]
-    kubernetes_url: String,
+    pub(crate) kubernetes_url: String,
     /// Folder with the files `token`, `ca.crt` and `namespace` of the pod's service account
     #[arg(
         long,
         value_name = "DIR",
         default_value = "/var/run/secrets/kubernetes.io/serviceaccount"
     )]
-    service_account: PathBuf,
+    pub(crate) service_account: PathBuf,
 }
 
 pub(super) fn command() -> Command {
@@ -84,12 +57,10 @@ pub(super) fn command() -> Command {
         .group(platform)
 }
 
-// === impl ScaleConfig ===
-
-impl ScaleConfig {
+impl ScaleArgs {
     /// Reads the flags of the subcommand.
     pub(crate) fn read(matches: &ArgMatches) -> anyhow::Result<Self> {
-        let args = ScaleArgs::from_arg_matches(matches)?;
+        let args = Self::from_arg_matches(matches)?;
         let wrong =
             |flag: &str, message| ConfigError::message(Location::Flag(flag.into()), message);
         if args.max < args.min {
@@ -100,27 +71,7 @@ impl ScaleConfig {
             return Err(wrong("every", "found 0, expected a time such as 5s".to_owned()).into());
         }
 
-        let platform = match args.deployment {
-            Some((namespace, deployment)) => Platform::Kubernetes {
-                namespace,
-                deployment,
-                url: args.kubernetes_url,
-                service_account: args.service_account,
-            },
-            None => Platform::Docker {
-                container: args.container.unwrap_or_default(),
-                socket: args.docker_socket,
-            },
-        };
-        Ok(Self {
-            min: args.min,
-            max: args.max,
-            stage: args.stage,
-            slots: args.slots,
-            every: args.every,
-            down_after: args.down_after,
-            platform,
-        })
+        Ok(args)
     }
 }
 

@@ -9,18 +9,10 @@ use queue::{Choice, Item, Page, State, ask};
 use super::{Each, Planned};
 use crate::server::broker::Broker;
 
-const UNFINISHED: [State; 5] = [
-    State::Held,
-    State::Delayed,
-    State::Ready,
-    State::Leased,
-    State::Dead,
-];
-
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
 pub(crate) fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
     let wanted: BTreeSet<&str> = planned.iter().map(|it| &*it.id).collect();
-    for items in UNFINISHED
+    for items in State::CANCELLABLE
         .into_iter()
         .flat_map(|state| pages(broker, state))
     {

@@ -124,10 +124,9 @@ pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families:
 
 /// Number of items of a stage that need a worker now.
 fn demand(stage: &StageStatus) -> u64 {
-    let count = |state| stage.items.get(&state).copied().unwrap_or(0);
     match stage.paused {
-        Some(_) => count(State::Leased),
-        None => count(State::Leased) + count(State::Ready),
+        Some(_) => stage.count(State::Leased),
+        None => stage.count(State::Leased) + stage.count(State::Ready),
     }
 }
 

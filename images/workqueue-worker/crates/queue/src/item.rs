@@ -92,7 +92,7 @@ pub struct Item {
     pub expires_ms: u64,
 
     /// Whether the queue remembers the id after it has removed the item.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
     /// Orders the item among the versions of its input. Only set if it was submitted with a `version`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,7 +109,7 @@ pub struct Item {
     /// Number of the current lease. Only the worker with this number can finish the item.
     pub epoch: u64,
     /// Whether the item counts towards the stage's `concurrency`.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub counted: bool,
     /// Position among all items that came from the same submitted item. A `join` or `reduce` gets its
     /// files in this order.
@@ -122,7 +122,7 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unrouted: Vec<String>,
     /// Whether the item is an intermediate step of a `join` or `reduce` with `fan`.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
     /// Failed attempts.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -277,10 +277,10 @@ pub struct Run {
     #[serde(default)]
     pub unrouted: u64,
     /// Whether `notify` was told that the submission has ended.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub notified: bool,
     /// Whether a later submission has taken over or replaced inputs of this one. Its `reduce` stages are cancelled.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub superseded: bool,
 }
 
@@ -319,6 +319,15 @@ impl State {
         Self::Cancelled,
     ];
 
+    /// The states in which an item can be cancelled.
+    pub const CANCELLABLE: [Self; 5] = [
+        Self::Held,
+        Self::Delayed,
+        Self::Ready,
+        Self::Leased,
+        Self::Dead,
+    ];
+
     /// Name of the state in the API and in messages.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -350,10 +359,6 @@ impl Default for Content {
 
 fn is_zero(number: &u64) -> bool {
     *number == 0
-}
-
-fn is_false(truth: &bool) -> bool {
-    !truth
 }
 
 // === impl Run ===

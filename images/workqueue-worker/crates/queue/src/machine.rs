@@ -41,19 +41,16 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use ask::Request;
-pub use causes::{Cause, CauseList};
-pub use events::Events;
 pub use key::is_item;
 pub use known::IDS_MAX;
 pub use message::{
-    Again, Beat, Changed, Checked, Claim, Claimed, Collected, Held, Known, KnownItem, Leftover,
-    Leftovers, Outcome, Page, Pause, PlannedOutput, Receipt, Reply, Report, ScaleQuery, Submission,
-    Submitted, Version,
+    Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Events,
+    Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, Page, Pause, PlannedOutput,
+    Receipt, Reply, Report, RunList, Scale, ScaleQuery, StageStatus, Status, Submission, Submitted,
+    Version,
 };
-pub use select::{Choice, NamedRun, RunList};
-pub use status::{Scale, StageStatus, Status};
 
-use crate::item::{Content, Failure, File, Item, Meta, Part, Run, State, Usage, Verdict};
+use crate::item::{Content, Failure, File, Item, Part, Run, State, Verdict};
 use crate::pipeline::{Kind, Pipeline};
 use crate::records::{INCOMPLETE, Records};
 

@@ -14,42 +14,27 @@ pub fn encoded(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            match c {
-                '%' => text.push_str("%25"),
-                c if c.is_control() => {
-                    let mut buffer = [0; 4];
-                    c.encode_utf8(&mut buffer)
-                        .bytes()
-                        .for_each(|byte| escape(&mut text, byte));
-                }
-                c => text.push(c),
+            if c == '%' || c.is_control() {
+                escape(&mut text, c.encode_utf8(&mut [0; 4]).as_bytes());
+            } else {
+                text.push(c);
             }
         }
-        chunk
-            .invalid()
-            .iter()
-            .for_each(|byte| escape(&mut text, *byte));
+        escape(&mut text, chunk.invalid());
     }
     text
 }
 
-fn escape(text: &mut String, byte: u8) {
-    text.push_str(&format!("%{byte:02x}"));
+/// Uses lower case digits, unlike `percent_encoding`, because stored names and ids have them.
+fn escape(text: &mut String, bytes: &[u8]) {
+    for byte in bytes {
+        text.push_str(&format!("%{byte:02x}"));
+    }
 }
 
 /// Reads the bytes from a text that [`encoded`] has written.
 pub fn decoded(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, more)) = rest.split_first() {
-        let hex = (*first == b'%')
-            .then(|| std::str::from_utf8(more.get(..2)?).ok())
-            .flatten();
-        let byte = hex.and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        bytes.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &more[2..] } else { more };
-    }
-    bytes
+    percent_encoding::percent_decode_str(text).collect()
 }
 
 /// Whether an encoded name stays below the folder in which it is used.

@@ -182,10 +182,7 @@ fn sha256(path: &Path) -> io::Result<String> {
         let length = chunk.len();
         file.consume(length);
     }
-    let digits: Vec<String> = (hasher.finish().as_ref().iter())
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    Ok(digits.concat())
+    Ok(hex::encode(hasher.finish()))
 }
 
 fn ensure_lease(

@@ -78,6 +78,16 @@ pub(crate) struct Description {
 /// The fields that the server has returned.
 struct Values(BTreeMap<&'static str, String>);
 
+impl History {
+    /// The fields that store this history in the description. Later transactions only write `latest`.
+    pub(super) fn fields(&self) -> Result<Fields> {
+        Ok(vec![
+            ("history", serde_json::to_string(self)?),
+            ("latest", String::new()),
+        ])
+    }
+}
+
 // === impl RedisRecords ===
 
 impl RedisRecords {

@@ -3,10 +3,7 @@
 //! The number of transactions cannot tell this. After the server has gone back to an older state, another owner may
 //! have counted up from there. So each state has a list of the owners that have made it, as in a version vector.
 
-use anyhow::Result;
 use serde::{Deserialize, Serialize};
-
-use super::description::Fields;
 
 /// Number of owners that a history names. A state from before the first of them is not recognised as an older one.
 const OWNERS_MAX: usize = 64;
@@ -51,14 +48,6 @@ impl History {
             history.advance(latest);
         }
         history
-    }
-
-    /// The fields that store this history in the description. Later transactions only write `latest`.
-    pub(super) fn fields(&self) -> Result<Fields> {
-        Ok(vec![
-            ("history", serde_json::to_string(self)?),
-            ("latest", String::new()),
-        ])
     }
 
     pub(super) fn latest(&self) -> Option<&Position> {

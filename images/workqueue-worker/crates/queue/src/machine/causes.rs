@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
-use super::{Item, MISSING_ITEM, State, Transaction, key};
+use super::{Cause, CauseList, Item, MISSING_ITEM, State, Transaction, key};
 use crate::records::Record;
 
 /// Failed items that one request reads to find their causes.
@@ -25,33 +23,6 @@ const OTHER_CAUSES: &str = "(other causes)";
 /// Digits in a row from which on a number is taken for a part that differs from item to item, such as a
 /// time or a process id. Exit codes and HTTP statuses are shorter.
 const DIGITS_OF_AN_ID: usize = 4;
-
-/// Failed items, grouped by their causes.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct CauseList {
-    /// The causes with the most items, at most 100.
-    pub causes: Vec<Cause>,
-    /// Number of failed items whose cause was read so far. If it is lower than `dead`, ask again.
-    pub counted: u64,
-    /// Number of all items that were given up.
-    pub dead: u64,
-}
-
-/// Items of a stage that were given up for the same reason.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct Cause {
-    /// Name of the stage.
-    pub stage: String,
-    /// Reason of the last failed attempt, with the last line that the command printed. `…` stands for
-    /// parts that differ between items, such as file names.
-    pub cause: String,
-    /// Number of items.
-    pub items: u64,
-    /// When the first of these items was given up, in milliseconds since 1970.
-    pub first_ms: u64,
-    /// When the last of these items was given up, in milliseconds since 1970.
-    pub last_ms: u64,
-}
 
 /// The groups of all stages, by the numbers that records use for stages.
 #[derive(Debug, Default)]

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use super::{Item, Queue, Reply, Run, Transaction, key, read, write};
-use crate::notify::{Event, EventKind, Notify};
+use super::{Events, Item, Queue, Reply, Run, Transaction, key, read, write};
+use crate::notify::{Event, EventKind};
 use crate::records::Records;
 
 /// Most events that wait for their delivery. Further ones are not stored, so that a webhook that never
@@ -11,15 +11,6 @@ use crate::records::Records;
 const WAITING_MAX: u64 = 10_000;
 /// Number of events in one answer.
 const EVENTS_MAX: usize = 100;
-
-/// Events that were not delivered yet.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Events {
-    /// Commands and webhooks that get the events.
-    pub notify: Notify,
-    /// The first events with their numbers.
-    pub events: Vec<(u64, Event)>,
-}
 
 impl Queue {
     /// A number that changes when there are new events to deliver. 0 stands for none.

@@ -1,13 +1,19 @@
 //! The contents of requests to the queue, and of its replies.
 
+mod choice;
+mod overview;
+
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{CauseList, Events, Failure, File, Item, Meta, Run, RunList, Scale, Status, Usage};
+pub use self::choice::Choice;
+pub use self::overview::{Cause, CauseList, NamedRun, RunList, Scale, StageStatus, Status};
+use crate::item::{Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
+use crate::notify::{Event, Notify};
 use crate::pipeline::{Pipeline, Resources};
 
 /// Asks how many workers are needed.
@@ -82,6 +88,15 @@ pub enum Claimed {
     Items(Vec<Item>),
     /// The worker has another version of the pipeline, and must use this one before it gets items.
     Pipeline(Pipeline),
+}
+
+/// Events that were not delivered yet.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Events {
+    /// Commands and webhooks that get the events.
+    pub notify: Notify,
+    /// The first events with their numbers.
+    pub events: Vec<(u64, Event)>,
 }
 
 /// Result of a submission.
@@ -255,7 +270,7 @@ pub struct Submitted {
     pub ttl_ms: u64,
     /// Whether the queue remembers the id after it has removed the finished item, so that the item is
     /// not processed twice.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
     /// Which results are made again if the queue knows the item. Without a value, none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -361,10 +376,6 @@ pub enum Outcome {
     /// The worker returns the item without a result, for example because it is being stopped. This does
     /// not count as an attempt.
     Released,
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
 
 // === impl Outcome ===

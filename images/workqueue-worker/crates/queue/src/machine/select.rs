@@ -1,13 +1,12 @@
 //! Lists and cancels the items that a user has chosen, and pauses stages.
 
 use anyhow::{Context, Result};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
 use super::causes::cause_of;
 use super::flow::whole;
 use super::{
-    Changed, Content, Item, MISSING_ITEM, Page, Pause, Reply, Run, State, Transaction, key,
+    Changed, Choice, Content, Item, MISSING_ITEM, NamedRun, Page, Pause, Reply, RunList, State,
+    Transaction, key,
 };
 use crate::pipeline::OnDead;
 
@@ -16,71 +15,9 @@ const LOOKED_AT_MAX: usize = 5_000;
 /// The same for a request with a `limit`. Pages in a browser send many of these.
 const LOOKED_AT_WITH_LIMIT_MAX: usize = 200;
 
-/// Chooses items. An item must fulfil all given conditions.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Choice {
-    /// Ids of items.
-    pub ids: Vec<String>,
-    /// Name of a stage.
-    pub stage: Option<String>,
-    /// Name of a submission.
-    pub run: Option<String>,
-    /// State of the items.
-    pub state: Option<State>,
-    /// Text that the reason or the output of the last failed attempt contains.
-    pub error: Option<String>,
-    /// Cause of failed items, as `/v1/causes` lists it.
-    // Earlier versions refuse fields that they do not know, so new ones are only sent if they are used.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cause: Option<String>,
-    /// Text that the id or the name of a file contains. Upper and lower case are the same.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// Largest number of items to list or to change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub limit: Option<u64>,
-    /// Whether to leave out the output of commands and the content of files.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub brief: Option<bool>,
-    /// Value of `next` in the previous answer, to continue a list.
-    pub after: Option<String>,
-}
-
-/// Submissions with their names.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct RunList {
-    /// The submissions.
-    pub submissions: Vec<NamedRun>,
-    /// If there are more submissions: the name after which the next request continues.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<String>,
-}
-
-/// A submission with its name.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct NamedRun {
-    /// Name of the submission.
-    pub name: String,
-    /// Number of its items in each state.
-    #[serde(flatten)]
-    pub run: Run,
-}
-
 // === impl Choice ===
 
 impl Choice {
-    /// Whether all items are chosen.
-    pub fn is_all(&self) -> bool {
-        let all = Self {
-            limit: self.limit,
-            brief: self.brief,
-            after: self.after.clone(),
-            ..Self::default()
-        };
-        *self == all
-    }
-
     /// Whether an item fulfils all conditions.
     fn includes(&self, item: &Item) -> bool {
         let is_equal = |wanted: &Option<String>, value: &str| {
@@ -148,7 +85,8 @@ impl Transaction<'_> {
             Some(_) => LOOKED_AT_WITH_LIMIT_MAX,
             None => LOOKED_AT_MAX,
         };
-        let after = choice.after.as_deref().and_then(unhex).unwrap_or_default();
+        let after = choice.after.as_deref().unwrap_or_default();
+        let after = hex::decode(after).unwrap_or_default();
         for stage in self.stages_in_order_of_keys() {
             let name = &self.queue.pipeline.stages[stage].name;
             if choice.stage.as_ref().is_some_and(|wanted| wanted != name) {
@@ -171,11 +109,11 @@ impl Transaction<'_> {
                     found.extend(Some(item).filter(|item| choice.includes(item)));
                     if to_look_at == 0 || found.len() >= limit {
                         let next = [key.as_slice(), &[0]].concat();
-                        return Ok((found, Some(hex(&next))));
+                        return Ok((found, Some(hex::encode(next))));
                     }
                 }
                 if let Some(next) = unread {
-                    return Ok((found, Some(hex(&next))));
+                    return Ok((found, Some(hex::encode(next))));
                 }
             }
         }
@@ -222,14 +160,7 @@ impl Transaction<'_> {
 
     /// Cancels the chosen items, unless they are done.
     pub(super) fn cancel(&mut self, choice: &Choice) -> Result<Reply> {
-        let states = [
-            State::Held,
-            State::Delayed,
-            State::Ready,
-            State::Leased,
-            State::Dead,
-        ];
-        let (items, next) = self.choose(choice, &states)?;
+        let (items, next) = self.choose(choice, &State::CANCELLABLE)?;
         let changed = items.len() as u64;
         for item in items {
             if let Some(stage) = self.stage_of(&item) {
@@ -325,13 +256,4 @@ fn shorten(item: &mut Item) {
             text.clear();
         }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let pair = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(pair).collect()
 }

@@ -270,7 +270,7 @@ fn usage_is_stored_for_failed_and_successful_attempts() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     bench.submit(&["x"]);
     let usage = |cpu_ms| {
-        Some(Usage {
+        Some(crate::Usage {
             cpu_ms,
             memory_bytes: 1 << 20,
         })

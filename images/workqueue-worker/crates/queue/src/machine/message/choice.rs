@@ -1,0 +1,50 @@
+//! The filter with which requests select items.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::item::State;
+
+/// Chooses items. An item must fulfil all given conditions.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Choice {
+    /// Ids of items.
+    pub ids: Vec<String>,
+    /// Name of a stage.
+    pub stage: Option<String>,
+    /// Name of a submission.
+    pub run: Option<String>,
+    /// State of the items.
+    pub state: Option<State>,
+    /// Text that the reason or the output of the last failed attempt contains.
+    pub error: Option<String>,
+    /// Cause of failed items, as `/v1/causes` lists it.
+    // Earlier versions refuse fields that they do not know, so new ones are only sent if they are used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// Text that the id or the name of a file contains. Upper and lower case are the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Largest number of items to list or to change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u64>,
+    /// Whether to leave out the output of commands and the content of files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub brief: Option<bool>,
+    /// Value of `next` in the previous answer, to continue a list.
+    pub after: Option<String>,
+}
+
+impl Choice {
+    /// Whether all items are chosen.
+    pub fn is_all(&self) -> bool {
+        let all = Self {
+            limit: self.limit,
+            brief: self.brief,
+            after: self.after.clone(),
+            ..Self::default()
+        };
+        *self == all
+    }
+}

@@ -1,0 +1,133 @@
+//! Replies that summarize the queue: its stages, dead-letter queue and submissions.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::ScaleQuery;
+use crate::item::{Run, State};
+
+/// Failed items, grouped by their causes.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct CauseList {
+    /// The causes with the most items, at most 100.
+    pub causes: Vec<Cause>,
+    /// Number of failed items whose cause was read so far. If it is lower than `dead`, ask again.
+    pub counted: u64,
+    /// Number of all items that were given up.
+    pub dead: u64,
+}
+
+/// Items of a stage that were given up for the same reason.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Cause {
+    /// Name of the stage.
+    pub stage: String,
+    /// Reason of the last failed attempt, with the last line that the command printed. `…` stands for
+    /// parts that differ between items, such as file names.
+    pub cause: String,
+    /// Number of items.
+    pub items: u64,
+    /// When the first of these items was given up, in milliseconds since 1970.
+    pub first_ms: u64,
+    /// When the last of these items was given up, in milliseconds since 1970.
+    pub last_ms: u64,
+}
+
+/// Submissions with their names.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct RunList {
+    /// The submissions.
+    pub submissions: Vec<NamedRun>,
+    /// If there are more submissions: the name after which the next request continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// A submission with its name.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct NamedRun {
+    /// Name of the submission.
+    pub name: String,
+    /// Number of its items in each state.
+    #[serde(flatten)]
+    pub run: Run,
+}
+
+/// Number of items in each stage and state.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Status {
+    /// Name of the pipeline.
+    pub pipeline: String,
+    /// The stages, in the order in which files flow.
+    pub stages: Vec<StageStatus>,
+}
+
+/// Status of a stage.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct StageStatus {
+    /// Name of the stage.
+    pub name: String,
+    /// Why the stage is paused. Without a value, it is not.
+    pub paused: Option<String>,
+    /// Number of items in each state.
+    pub items: BTreeMap<State, u64>,
+    /// How long the next item has been ready and waiting for a worker, in milliseconds.
+    pub waited_ms: u64,
+    /// Last line of progress of running items, by their ids.
+    pub progress: BTreeMap<String, String>,
+    /// Number of files that no route of a `split` stage has taken.
+    #[serde(default)]
+    pub unrouted: u64,
+    /// Number of done items that were made before the stage, or the way of its results, was changed.
+    #[serde(default)]
+    pub outdated: u64,
+}
+
+/// The number of workers that are needed, for programs that start and stop workers.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Scale {
+    /// Items that could start at once, if there were enough workers.
+    pub backlog: u64,
+    /// Items that workers are processing.
+    pub inflight: u64,
+    /// How many workers are needed for both.
+    pub desired: u64,
+}
+
+impl StageStatus {
+    /// Number of the stage's items in a state.
+    #[must_use]
+    pub fn count(&self, state: State) -> u64 {
+        self.items.get(&state).copied().unwrap_or(0)
+    }
+}
+
+impl Status {
+    /// Counts the workers that a stage needs, or all stages.
+    ///
+    /// # Errors
+    /// There is no such stage. The text says so to the user.
+    pub fn scale(&self, query: &ScaleQuery) -> Result<Scale, String> {
+        let name = query.stage.as_deref();
+        if let Some(name) = name
+            && !self.stages.iter().any(|stage| stage.name == name)
+        {
+            return Err(format!("there is no stage {name}"));
+        }
+
+        let mut scale = Scale::default();
+        for stage in &self.stages {
+            if name.is_some_and(|name| name != stage.name) {
+                continue;
+            }
+            scale.inflight += stage.count(State::Leased);
+            if stage.paused.is_none() {
+                scale.backlog += stage.count(State::Ready);
+            }
+        }
+        scale.desired = (scale.backlog + scale.inflight).div_ceil(query.slots.get());
+        Ok(scale)
+    }
+}
