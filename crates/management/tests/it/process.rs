@@ -202,7 +202,7 @@ fn a_stuck_request_is_abandoned_and_a_third_signal_aborts() {
     running.child.signal(Signal::SIGINT);
     let (code, log) = running.end();
     assert_eq!(code, Some(0), "{log}");
-    assert!(log.contains("unfinished work is given up\""), "{log}");
+    assert!(log.contains("abandoning unfinished work\""), "{log}");
     let running = Running::start(&["--stuck", "2", "--grace", "1h"]);
     running.until_ready();
     for wanted in ["1", "2"] {

@@ -58,7 +58,7 @@ async fn errors_of_stores_say_what_to_do() {
         (409, "BlobArchived", "", Refused, "archive"),
         (403, "InvalidObjectState", "", Refused, "archive"),
         (501, "NotImplemented", "", NotSupported, "does not support"),
-        (503, "SlowDown", "", Unavailable, "at the moment"),
+        (503, "SlowDown", "", Unavailable, "temporarily"),
         (400, "BadDigest", "", Unavailable, "BadDigest"),
     ] {
         let body = match code {
