@@ -1,29 +1,29 @@
 //! Starts, watches and stops all parts of the process as the configuration says.
 
-pub(crate) mod process;
+mod inputs;
+mod reload;
 mod status;
 #[cfg(test)]
 mod tests;
 mod work;
 
 use std::process::ExitCode;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::FromArgMatches;
 use management::settings::{LogFormat, ProcessEnvironment, Source};
 use management::{
-    Builder, Chart, Critical, Effective, Endpoint, Listener, Loaded, PodReadiness, ReloadOn,
+    Builder, Chart, Critical, Effective, Endpoint, Handle, Loaded, PodReadiness, ReloadOn,
     SharedArgs, Subcommand, docs,
 };
 use tracing::{debug, info, warn};
 
 use crate::config::{self, Args, CheckArgs, Config, JmxArgs, Mode, Request, StatsdArgs};
 use crate::ingest::Ingest;
-use crate::web::AppState;
-use crate::{IMAGE, explain, metrics};
-pub(crate) use process::Process;
-use process::{PushedAddresses, WatchedConfig, live};
+use crate::state::AppState;
+use crate::{IMAGE, explain, metrics, web};
+use reload::Reloader;
 use work::Work;
 
 /// Most threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled input and each
@@ -182,69 +182,76 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     }
     let blocking = config::INPUTS_MAX + config.pull.scrapes_max + BLOCKING_MORE;
     let runtime = handle.start_runtime("io", Some(blocking))?;
-    let listener = Listener::bind("page", &config.web.listen, config.web.connections_max)?;
-    handle.add_listener(&listener);
-    let mode = config.mode;
-    let limits = config.pull;
     let fixed = config.fixed();
-    let watched = config.watched.clone().map(WatchedConfig::new);
-    let (live, ingest_config) = live(config, started, None)?;
-    let pushed = ingest_config.as_ref().map(PushedAddresses::new);
-    let ingest = ingest_config.map(Ingest::bind).transpose()?;
-    let site = Arc::new_cyclic(|site| {
-        let process = Process {
-            request,
-            site: Weak::clone(site),
-            handle: handle.clone(),
-            fixed,
-            started,
-            watched,
-            pushed,
-        };
-        AppState::new(listener, mode, ingest.clone(), live, limits, process)
-    });
+    let push_addresses = config.ingest.as_ref().map(inputs::push_addresses);
+    let app = Arc::new(AppState::bind(&handle, config, started)?);
 
-    let metrics_site = Arc::clone(&site);
-    handle.set_metrics(move |all| metrics::read(&metrics_site, all));
-    handle.set_network(Arc::<AppState>::clone(&site));
-    let health_site = Arc::clone(&site);
+    let metrics_app = Arc::clone(&app);
+    handle.set_metrics(move |all| metrics::read(&metrics_app, all));
+    handle.set_network(Arc::<AppState>::clone(&app));
+    let health_app = Arc::clone(&app);
     let second = Duration::from_secs(1);
     handle.check("inputs", Critical::No, second, second, move || {
-        std::future::ready(process::inputs(&health_site))
+        std::future::ready(inputs::check(&health_app))
     });
-    let config_site = Arc::clone(&site);
-    handle.show("inputs", move || process::describe_inputs(&config_site));
-    let status_site = Arc::clone(&site);
-    handle.add_facts(move |facts| status::describe(&status_site, facts));
+    let config_app = Arc::clone(&app);
+    handle.show("inputs", move || {
+        inputs::describe(&config_app, push_addresses.as_ref())
+    });
+    let status_app = Arc::clone(&app);
+    handle.add_facts(move |facts| status::describe(&status_app, facts));
 
-    info!(http = %site.listener.addr(), "the metrics page is available");
-    if let Some(ingest) = &ingest {
+    info!(http = %app.listener.addr(), "the metrics page is available");
+    if let Some(ingest) = &app.ingest {
         handle.set_charts(PUSHED_CHARTS);
         handle.set_trouble_charts(PUSHED_TROUBLE_CHARTS);
         // The saved series are restored before the first line is read, so that they overwrite no new value. Until
         // then, lines wait in the sockets.
         handle.keep_state(Arc::<Ingest>::clone(ingest));
-        process::read(&handle, ingest)?;
+        start_reader(&handle, ingest)?;
     } else {
         handle.set_charts(PULLED_CHARTS);
         handle.set_trouble_charts(PULLED_TROUBLE_CHARTS);
         handle.without_saved_state(WHY_NO_SAVED_STATE);
     }
     let _entered = runtime.enter();
-    let reload_site = Arc::clone(&site);
-    handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
-        let site = Arc::clone(&reload_site);
-        async move { site.process.apply_reload(loaded).await }
+    let reloader = Arc::new(Reloader {
+        app: Arc::clone(&app),
+        request,
+        fixed,
     });
-    for pulled in &site.live().pulled {
+    handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
+        let reloader = Arc::clone(&reloader);
+        async move {
+            let result = reloader.reload(loaded).await;
+            result.map_err(|error| format!("{error:#}"))
+        }
+    });
+    for pulled in &app.live().pulled {
         pulled.keep_alive();
     }
-    handle.spawn("page", Arc::clone(&site).serve());
+    handle.spawn("page", web::serve(Arc::clone(&app)));
     handle.set_pod_readiness(|| PodReadiness::Ready);
     handle.set_ready(true);
-    let reason = handle.run(Arc::new(Work { site }));
+    let ingest = app.ingest.clone();
+    let reason = handle.run(Arc::new(Work { app }));
     if let Some(ingest) = ingest {
         ingest.join();
     }
     Ok(reason.into())
+}
+
+/// Starts the reader of pushed inputs.
+fn start_reader(handle: &Handle, ingest: &Arc<Ingest>) -> std::io::Result<()> {
+    let tasks = handle.clone();
+    let ingest = Arc::clone(ingest);
+    handle.spawn_thread("ingest", move || {
+        let beat = tasks.heartbeat("ingest");
+        if let Err(error) = ingest.run(|| beat.beat()) {
+            tasks.fail(format!(
+                "reading from the sockets for statsd and Graphite lines failed: {error}"
+            ));
+        }
+    })?;
+    Ok(())
 }

@@ -7,6 +7,7 @@ pub mod args;
 #[cfg(test)]
 mod generated;
 
+mod allowlist;
 mod fingerprint;
 mod inputs;
 mod jmx;
@@ -32,13 +33,14 @@ use management::{ConfigError, Environment, Invocation, LoadError, Location};
 
 use crate::IMAGE;
 use crate::ingest::IngestConfig;
+pub use allowlist::AllowedTarget;
 pub use args::{Args, CheckArgs, JmxArgs, StatsdArgs, command, unlinked};
 pub use fingerprint::Fingerprint;
 pub use keys::INPUTS_MAX;
 pub use native::read_settings;
 pub use pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
 pub use remote::Remote;
-pub use web::{AllowedTarget, Landing, WebConfig};
+pub use web::WebConfig;
 
 /// The flags of this process as they stand now: typed, in the environment, in the file.
 ///

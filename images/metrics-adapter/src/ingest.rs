@@ -9,10 +9,10 @@
 //! `receive` (datagrams), `framing` (streams) and `relay` for what it touches.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use management::{Traffic, TrafficKind, TrafficSource};
+use management::{Traffic, TrafficKind, TrafficSource, lock};
 use mio::Waker;
 
 use statsd::Dialects;
@@ -255,13 +255,11 @@ impl Ingest {
     }
 
     fn lock_last_rejection(&self) -> MutexGuard<'_, Option<Rejection>> {
-        self.last_rejection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.last_rejection)
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.phase)
     }
 
     fn is_stopping(&self) -> bool {

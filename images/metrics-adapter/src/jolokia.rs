@@ -7,16 +7,18 @@
 //! Source: Jolokia reference manual, protocol version 7.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jmx::{AttributeInfo, Number, ObjectName, Value};
 use jmx_rules::{JmxConfig, JvmDetails, Rules, RuntimeProperties, Selection};
+use management::lock;
 use serde_json::{Map, Value as Json, json};
 use tracing::debug;
 
 use crate::config::Remote;
-use crate::pull::{Failure, HttpSource, Scraped};
+use crate::http_source::HttpSource;
+use crate::scrape::{Failure, Scraped, blocking};
 
 #[cfg(test)]
 mod tests;
@@ -27,7 +29,7 @@ const LIST_EVERY: Duration = Duration::from_secs(60);
 /// A JVM with a Jolokia agent.
 #[derive(Debug)]
 pub struct Jolokia {
-    asked: HttpSource,
+    http: HttpSource,
     request: String,
     state: Arc<Mutex<State>>,
 }
@@ -78,7 +80,7 @@ impl Jolokia {
             ..remote.clone()
         };
         Ok(Self {
-            asked: HttpSource::new(&remote, body_bytes_max)?,
+            http: HttpSource::new(&remote, body_bytes_max)?,
             request: request(&state.selection),
             state: Arc::new(Mutex::new(state)),
         })
@@ -89,7 +91,7 @@ impl Jolokia {
     /// # Errors
     /// No answer, or none that is one.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
-        let body = self.asked.post(self.request.clone()).await?;
+        let body = self.http.post(self.request.clone()).await?;
         let beans = match blocking(move || beans(&body)).await? {
             Ok(beans) => beans,
             Err(failure) => self.read_one_by_one().await.map_err(|_| failure)?,
@@ -105,7 +107,7 @@ impl Jolokia {
         }
         let state = Arc::clone(&self.state);
         let scraped = blocking(move || {
-            let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = lock(&state);
             Scraped {
                 families: state.apply(beans),
                 rules: state.rules.counters(),
@@ -120,9 +122,9 @@ impl Jolokia {
     /// of Kafka's clients have.
     async fn read_one_by_one(&self) -> Result<Beans, Failure> {
         let searches = self.request.replace(r#""read""#, r#""search""#);
-        let body = self.asked.post(searches).await?;
+        let body = self.http.post(searches).await?;
         let reads = blocking(move || reads(&body)).await??;
-        let body = self.asked.post(reads).await?;
+        let body = self.http.post(reads).await?;
         blocking(move || {
             let mut answers = answers(&body)?;
             answers.retain(|answer| answer["status"] == 200);
@@ -135,24 +137,13 @@ impl Jolokia {
     }
 
     async fn list(&self) -> Result<Infos, Failure> {
-        let body = self.asked.post(r#"{"type":"list"}"#.to_owned()).await?;
+        let body = self.http.post(r#"{"type":"list"}"#.to_owned()).await?;
         blocking(move || infos(&body)).await?
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Failure> {
-    let result = tokio::task::spawn_blocking(work).await;
-    result.map_err(|error| {
-        Failure(format!(
-            "the scrape stopped because of an internal error: {error}"
-        ))
-    })
 }
 
 // === impl State ===
@@ -160,7 +151,7 @@ async fn blocking<T: Send + 'static>(
 impl State {
     fn needs_list(&mut self, beans: &Beans) -> bool {
         let due = self.listed.is_none_or(|at| at.elapsed() >= LIST_EVERY);
-        let unknown = |(name, _): &(ObjectName, _)| !self.infos.contains_key(&canonical(name));
+        let unknown = |(name, _): &(ObjectName, _)| !self.infos.contains_key(&name.canonical());
         let needed = due && beans.iter().any(unknown);
         if needed {
             self.listed = Some(Instant::now());
@@ -178,7 +169,7 @@ impl State {
             if !self.selection.wants_bean(&name) {
                 continue;
             }
-            let known = self.infos.get(&canonical(&name));
+            let known = self.infos.get(&name.canonical());
             let info = |attribute: &str| {
                 let known = known.and_then(|infos| infos.get(attribute)).cloned();
                 known.unwrap_or_else(|| AttributeInfo {
@@ -361,7 +352,7 @@ fn infos(body: &[u8]) -> Result<Infos, Failure> {
                 };
                 (attribute.clone(), info)
             });
-            infos.insert(canonical(&name), attributes.collect());
+            infos.insert(name.canonical(), attributes.collect());
         }
     }
     Ok(infos)
@@ -385,18 +376,4 @@ fn value(json: &Json) -> Value {
                 .collect(),
         ),
     }
-}
-
-/// The name with its properties in the order of their keys.
-fn canonical(name: &ObjectName) -> String {
-    let mut properties: Vec<(&str, &str)> = name.properties().collect();
-    properties.sort_unstable();
-    let mut text = format!("{}:", name.domain());
-    for (key, value) in properties {
-        text.push_str(key);
-        text.push('=');
-        text.push_str(value);
-        text.push(',');
-    }
-    text
 }

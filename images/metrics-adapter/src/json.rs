@@ -20,7 +20,8 @@ use statsd::mapping::{Action, Mapping, MetricType};
 use tracing::debug;
 
 use crate::config::JsonConfig;
-use crate::pull::{Failure, HttpSource, Scraped};
+use crate::http_source::HttpSource;
+use crate::scrape::{Failure, Scraped, blocking};
 
 #[cfg(test)]
 mod tests;
@@ -37,7 +38,7 @@ const HELP: &str = "Number from a JSON document";
 /// A document that is read again and again.
 #[derive(Debug)]
 pub struct Json {
-    asked: HttpSource,
+    http: HttpSource,
     mapping: Arc<Mapping>,
     prefix: String,
     strict: bool,
@@ -52,7 +53,7 @@ impl Json {
     /// A client that cannot be made.
     pub fn new(config: &JsonConfig, body_bytes_max: usize) -> anyhow::Result<Self> {
         Ok(Self {
-            asked: HttpSource::new(&config.remote, body_bytes_max)?,
+            http: HttpSource::new(&config.remote, body_bytes_max)?,
             mapping: Arc::clone(&config.mapping),
             prefix: config.prefix.clone(),
             strict: config.strict,
@@ -64,18 +65,12 @@ impl Json {
     /// # Errors
     /// Fails if the server does not answer, or if its answer is not a usable JSON document.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
-        let body = self.asked.get().await?;
+        let body = self.http.get().await?;
         let mapping = Arc::clone(&self.mapping);
         let prefix = self.prefix.clone();
         let strict = self.strict;
-        let read = move || families(&body, &prefix, &mapping, strict);
-        // A large document takes longer than other tasks should wait.
-        let families = tokio::task::spawn_blocking(read).await;
-        let families = families.map_err(|error| {
-            Failure(format!(
-                "reading the JSON document stopped because of an internal error: {error}"
-            ))
-        })??;
+        // Parsing a large document would delay other tasks.
+        let families = blocking(move || families(&body, &prefix, &mapping, strict)).await??;
         Ok(Scraped {
             families,
             ..Scraped::default()

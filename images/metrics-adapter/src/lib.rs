@@ -21,11 +21,16 @@ pub mod ingest;
 
 pub mod collector;
 
+mod http_source;
 pub mod jolokia;
 pub mod json;
 pub mod pull;
+pub mod scrape;
 
+mod auth;
 pub mod explain;
+mod state;
+mod watched_rules;
 pub mod web;
 
 pub mod metrics;

@@ -18,14 +18,16 @@ use management::{Families, Load, Metric, Traffic, TrafficKind, TrafficSource};
 use crate::IMAGE;
 use crate::config::Mode;
 use crate::ingest::Counters;
-use crate::web::{self, AppState};
+use crate::state::{self, AppState};
+
+const BUILD_INFO_HELP: &str = "Always 1; the version label is the version of metrics-adapter";
 
 /// Declares the adapter's own metrics, for the reference page. The declarations are collected from an adapter whose
 /// counters are all zero.
 #[must_use]
 pub fn declared() -> Vec<Metric> {
     let mut own = Families::default();
-    adapter::page(&web::Counters::default(), Load::default(), 0, &mut own);
+    adapter::page(&state::Counters::default(), Load::default(), 0, &mut own);
     adapter::reloads([("", 0); 2], &mut own);
     adapter::inputs(&[], 0, &mut own);
     adapter::pushed(
@@ -45,79 +47,63 @@ pub fn declared_as_statsd_exporter() -> Vec<Metric> {
 }
 
 /// Collects the metrics that the probe port serves.
-pub(crate) fn read(site: &AppState, all: &mut Families) {
-    let live = site.live();
+pub(crate) fn read(app: &AppState, all: &mut Families) {
+    let live = app.live();
     adapter::page(
-        &site.counters,
-        site.listener.load(),
-        site.listener.tls_failed(),
+        &app.counters,
+        app.listener.load(),
+        app.listener.tls_failed(),
         all,
     );
-    adapter::reloads(site.process.handle.reloads(), all);
+    adapter::reloads(app.handle.reloads(), all);
     adapter::inputs(&live.pulled, live.probes.sessions().len(), all);
-    if let Some(ingest) = &site.ingest {
+    if let Some(ingest) = &app.ingest {
         let counters = ingest.counters();
-        let registry = registry(site);
+        let registry = ingest.registry().lock().counters();
         adapter::pushed(&counters, &registry, all);
-        if site.mode != Mode::Statsd {
-            add_statsd_exporter_metrics(site, &counters, registry.series, all);
+        if app.mode != Mode::Statsd {
+            statsd::read(&counters, registry.series, app.handle.reloads(), all);
         }
     }
 }
 
-/// The exporter's own metrics on the page of `statsd_exporter`.
-pub(crate) fn statsd(site: &AppState) -> Vec<Family> {
-    let Some(ingest) = &site.ingest else {
-        return Vec::new();
-    };
+/// The metrics that the imitated exporter reports about itself on the metrics port, except `jmx_scrape_*`.
+pub(crate) fn of_exporter(app: &AppState) -> Vec<Family> {
     let mut all = Families::default();
-    add_statsd_exporter_metrics(site, &ingest.counters(), registry(site).series, &mut all);
-    let labels = &["branch", "revision", "version"];
-    build_info(
-        "statsd_exporter_build_info",
-        labels,
-        ["", "", IMAGE.version],
-        &mut all,
-    );
+    let reloads = app.handle.reloads();
+    match (app.mode, &app.ingest) {
+        (Mode::Statsd, Some(ingest)) => {
+            let series = ingest.registry().lock().counters().series;
+            statsd::read(&ingest.counters(), series, reloads, &mut all);
+            all.gauges(
+                "statsd_exporter_build_info",
+                &["branch", "revision", "version"],
+                BUILD_INFO_HELP,
+                [(["", "", IMAGE.version], 1.0)],
+            );
+        }
+        (Mode::Jmx, _) => {
+            let [(_, successes), (_, failures)] = reloads;
+            all.counter(
+                "jmx_config_reload_failure_total",
+                "Failed reloads of the rules file",
+                failures,
+            );
+            all.counter(
+                "jmx_config_reload_success_total",
+                "Successful reloads of the rules file",
+                successes,
+            );
+            all.gauges(
+                "jmx_exporter_build_info",
+                &["name", "version"],
+                BUILD_INFO_HELP,
+                [(["jmx_prometheus_standalone", IMAGE.version], 1.0)],
+            );
+        }
+        _ => {}
+    }
     families(all)
-}
-
-/// The exporter's own metrics on the page of `jmx_exporter`, except those of scrapes.
-pub(crate) fn jmx(site: &AppState) -> Vec<Family> {
-    let [(_, successes), (_, failures)] = site.process.handle.reloads();
-    let mut all = Families::default();
-    all.counter(
-        "jmx_config_reload_failure_total",
-        "Reloads of the rules file that failed; the previous rules stayed in use",
-        failures,
-    );
-    all.counter(
-        "jmx_config_reload_success_total",
-        "Successful reloads of the rules file",
-        successes,
-    );
-    let labels = ["jmx_prometheus_standalone", IMAGE.version];
-    build_info(
-        "jmx_exporter_build_info",
-        &["name", "version"],
-        labels,
-        &mut all,
-    );
-    families(all)
-}
-
-fn build_info<const N: usize>(
-    name: &'static str,
-    labels: &'static [&'static str; N],
-    values: [&str; N],
-    all: &mut Families,
-) {
-    all.gauges(
-        name,
-        labels,
-        "Always 1; the label version has the version of metrics-adapter",
-        [(values, 1.0)],
-    );
 }
 
 /// Converts metrics of the `management` crate to families that the metrics page can show.
@@ -142,23 +128,6 @@ fn families(all: Families) -> Vec<Family> {
         });
     }
     families
-}
-
-fn registry(site: &AppState) -> registry::Counters {
-    let Some(ingest) = &site.ingest else {
-        return registry::Counters::default();
-    };
-    ingest.registry().lock().counters()
-}
-
-/// Adds the metrics that `statsd_exporter` has about itself.
-fn add_statsd_exporter_metrics(
-    site: &AppState,
-    counters: &Counters,
-    series: [u64; 4],
-    all: &mut Families,
-) {
-    statsd::read(counters, series, site.process.handle.reloads(), all);
 }
 
 // === impl AppState ===

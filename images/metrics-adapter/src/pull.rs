@@ -13,7 +13,6 @@
 mod answer;
 mod close;
 mod probes;
-mod remote;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -31,12 +30,11 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use crate::config::{PullLimits, PulledConfig};
+use crate::scrape::{Failure, Scraped};
 pub use answer::{Answer, merge};
 pub use close::close;
 pub use probes::{ProbeError, Probes};
-pub(crate) use remote::HttpSource;
 use source::Source;
-pub use source::{Failure, Scraped};
 use waiting::Waiting;
 
 /// How often an idle connection is kept alive: well below the minute at which a JDK's client does

@@ -7,15 +7,15 @@ use management::facts::{Facts, Level, Table, rough_size};
 
 use crate::ingest::{Ingest, ListenerCounters, RelayCounters};
 use crate::pull::Pulled;
-use crate::web::AppState;
+use crate::state::AppState;
 
 /// Adds the results of the last scrapes and the counters of the sockets. No input is scraped for this.
-pub(super) fn describe(site: &AppState, facts: &mut Facts) {
-    let live = site.live();
-    facts.add(Level::Ok, "metrics page", &site.listener.addr().to_string());
+pub(super) fn describe(app: &AppState, facts: &mut Facts) {
+    let live = app.live();
+    facts.add(Level::Ok, "metrics page", &app.listener.addr().to_string());
     add_scraped("Pulled inputs", &live.pulled, facts);
     add_scraped("Targets", &live.probes.sessions(), facts);
-    if let Some(ingest) = &site.ingest {
+    if let Some(ingest) = &app.ingest {
         let listeners = ingest.listener_counters();
         add_listeners(&listeners, facts);
         if listeners.iter().any(|listener| listener.is_rejecting) {

@@ -14,32 +14,18 @@ fn args() -> Args {
     Args::from_arg_matches(&command.get_matches_from(Vec::<String>::new())).unwrap()
 }
 
-fn site(file: &std::path::Path) -> AppState {
+fn bind(file: &std::path::Path) -> AppState {
     let request = Request::Own {
         args: args(),
         file: Some(file.to_owned()),
     };
-    let config = Config::load(&request, &BTreeMap::<String, String>::new()).unwrap();
-    let mode = config.mode;
-    let limits = config.pull;
-    let started = Instant::now();
-    let fixed = config.fixed();
-    let (live, _) = live(config, started, None).unwrap();
+    let mut config = Config::load(&request, &BTreeMap::<String, String>::new()).unwrap();
+    config.web.listen = "127.0.0.1:0".to_owned();
     let mut shared = SharedArgs::defaults(&IMAGE);
     shared.probe_addr = ([127, 0, 0, 1], 0).into();
     shared.admin_addr = ([127, 0, 0, 1], 0).into();
     let handle = Builder::detached(IMAGE, &shared).unwrap().start().unwrap();
-    let process = Process {
-        request,
-        site: Weak::new(),
-        handle,
-        fixed,
-        started,
-        watched: None,
-        pushed: None,
-    };
-    let listener = Listener::bind("page", "127.0.0.1:0", 8).unwrap();
-    AppState::new(listener, mode, None, live, limits, process)
+    AppState::bind(&handle, config, Instant::now()).unwrap()
 }
 
 #[test]
@@ -56,7 +42,7 @@ fn sessions_of_probe_targets_are_closed_at_shutdown() {
     let target = format!("127.0.0.1:{}", fake.port);
     let text = format!("modules:\n  m: {{type: jmx}}\ntargets: [\"{target}\"]\n");
     std::fs::write(&file, text).unwrap();
-    let site = Arc::new(site(&file));
+    let app = Arc::new(bind(&file));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -67,12 +53,12 @@ fn sessions_of_probe_targets_are_closed_at_shutdown() {
         answer: now + Duration::from_secs(60),
         said: false,
     };
-    let live = site.live();
+    let live = app.live();
     let answer = runtime
         .block_on(live.probes.probe(&target, None, deadlines))
         .unwrap();
     assert_eq!(answer.error, None);
     assert_eq!(fake.calls(methods::CLOSE), []);
-    Work { site }.close();
+    Work { app }.close();
     assert_eq!(fake.calls(methods::CLOSE).len(), 1);
 }

@@ -6,39 +6,39 @@ use std::sync::atomic::Ordering;
 use management::Drain;
 
 use crate::pull;
-use crate::web::AppState;
+use crate::state::AppState;
 
 /// The work that the management interface pauses and drains.
 pub(super) struct Work {
-    pub(super) site: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
 }
 
 impl Drain for Work {
     fn stop_accepting(&self) {
-        self.site.listener.close();
+        self.app.listener.close();
     }
 
     /// Refuses scrapes. Pushed lines are still read, because the kernel would drop datagrams otherwise.
     fn pause(&self) {
-        self.site.is_paused.store(true, Ordering::Relaxed);
+        self.app.is_paused.store(true, Ordering::Relaxed);
     }
 
     fn resume(&self) {
-        self.site.is_paused.store(false, Ordering::Relaxed);
+        self.app.is_paused.store(false, Ordering::Relaxed);
     }
 
     fn close(&self) {
-        if let Some(ingest) = &self.site.ingest {
+        if let Some(ingest) = &self.app.ingest {
             ingest.stop();
         }
-        let live = self.site.live();
+        let live = self.app.live();
         let mut inputs = live.probes.sessions();
         inputs.extend(live.pulled.iter().cloned());
         pull::close(&inputs);
     }
 
     fn undrain(&self) -> Result<(), String> {
-        let listener = &self.site.listener;
+        let listener = &self.app.listener;
         listener
             .reopen()
             .map_err(|error| format!("{}: {error}", listener.addr()))

@@ -5,18 +5,15 @@ use std::sync::Arc;
 
 use jmx::session::Target;
 use jmx_rules::JmxConfig;
-use jmx_rules::config::{
-    BasicAuthentication, HashFunction, JmxTls, Naming, PasswordCheck, StoreFile,
-};
+use jmx_rules::config::{JmxTls, Naming, StoreFile};
 use keystore::{KeystoreError, NameCheck, Store, TlsOptions, foreign_ciphers};
 use management::settings::yaml::read_file;
 use management::{ConfigError, Environment, Location};
 
 use super::args::{Args, JmxArgs};
 use super::pulled::{PulledConfig, PulledKind};
-use super::web::{Landing, WebConfig};
+use super::web::WebConfig;
 use super::{Config, Fingerprint, Mode, is_listen};
-use crate::web::auth::{Algorithm, Hash, User};
 
 pub(super) fn load(
     args: &Args,
@@ -60,9 +57,8 @@ pub(super) fn load(
     let web = WebConfig {
         listen,
         metrics_path: http.metrics_path.clone(),
-        landing: Landing::Jmx,
         tls: http_tls(path, &rules)?,
-        users: http.basic.iter().map(user).collect(),
+        users: http.basic.iter().cloned().collect(),
         connections_max: super::size(args.connections_max),
         ..WebConfig::default()
     };
@@ -190,41 +186,4 @@ fn store(file: &StoreFile) -> Store {
         type_name: file.kind.clone(),
         password: file.password.clone(),
     }
-}
-
-fn user(basic: &BasicAuthentication) -> User {
-    let name = basic.username.clone();
-    let hash = match &basic.check {
-        PasswordCheck::Plain(password) => Hash::Plain(password.clone()),
-        PasswordCheck::Digest {
-            hash,
-            expected,
-            salt,
-        } => Hash::Salted {
-            algorithm: match hash {
-                HashFunction::Sha1 => Algorithm::Sha1,
-                HashFunction::Sha256 => Algorithm::Sha256,
-                HashFunction::Sha512 => Algorithm::Sha512,
-            },
-            hash: expected.clone(),
-            salt: salt.clone(),
-            iterations: 1,
-        },
-        PasswordCheck::Pbkdf2 {
-            hash,
-            expected,
-            salt,
-            iterations,
-        } => Hash::Salted {
-            algorithm: match hash {
-                HashFunction::Sha1 => Algorithm::Pbkdf2Sha1,
-                HashFunction::Sha256 => Algorithm::Pbkdf2Sha256,
-                HashFunction::Sha512 => Algorithm::Pbkdf2Sha512,
-            },
-            hash: expected.clone(),
-            salt: salt.clone(),
-            iterations: *iterations,
-        },
-    };
-    User { name, hash }
 }

@@ -2,14 +2,14 @@
 
 pub(super) mod inputs;
 
+use jmx_rules::config::Algorithm;
 use management::settings::values::{Deferred, Entries, FilePath, List, Number, Texts, Union};
 use management::settings::{scalar, schema};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use self::inputs::{AnyInput, AnyModule, InputKeys};
-use super::web::AllowedTarget;
-use crate::web::auth::Algorithm;
+use super::allowlist::AllowedTarget;
 
 /// Most inputs.
 pub const INPUTS_MAX: usize = 100;

@@ -11,7 +11,10 @@ use management::settings::values::Texts;
 use statsd::Dialects;
 use statsd::mapping::Mapping;
 
-use super::keys::inputs::{GraphiteKeys, ListenKeys, StatsdKeys};
+use super::keys::inputs::{
+    CACHE_SIZE, GRAPHITE_TTL, GraphiteKeys, ListenKeys, READ_BUFFER, RELAY_PACKET_BYTES_MAX,
+    StatsdKeys,
+};
 use super::{Args, is_listen, mapping, size};
 use crate::ingest::IngestConfig;
 
@@ -21,13 +24,6 @@ const ALL: Dialects = Dialects {
     librato: true,
     signalfx: true,
 };
-/// Lines remembered, unless a file says otherwise. A line that is not costs five times as much.
-pub(super) const CACHE_SIZE: usize = 65_536;
-/// Receive buffer asked for, unless a file or flag says otherwise: the system's default holds some
-/// hundred datagrams, a burst has thousands.
-pub(super) const READ_BUFFER: usize = 4 << 20;
-pub(super) const GRAPHITE_TTL: Duration = Duration::from_secs(300);
-pub(super) const RELAY_PACKET_BYTES_MAX: usize = 1400;
 
 /// An empty plan: nothing is listened on.
 pub(super) fn plan(args: &Args) -> IngestConfig {

@@ -8,8 +8,9 @@ use statsd::Dialects;
 use statsd::mapping::Mapping;
 
 use super::args::{Args, StatsdArgs};
-use super::pushed::{self, READ_BUFFER};
-use super::web::{Landing, WebConfig};
+use super::keys::inputs::READ_BUFFER;
+use super::pushed;
+use super::web::WebConfig;
 use super::{Config, Mode, is_listen, mapping};
 use crate::ingest::IngestConfig;
 
@@ -91,7 +92,6 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
         listen: flags.listen.clone(),
         metrics_path: flags.telemetry_path.clone(),
         lifecycle: switches.lifecycle,
-        landing: Landing::Statsd,
         connections_max: super::size(args.connections_max),
         ..WebConfig::default()
     };

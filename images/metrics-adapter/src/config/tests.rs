@@ -4,8 +4,8 @@ use clap::{Command, FromArgMatches};
 use management::settings::Field;
 use management::settings::yaml::Node;
 
+use super::allowlist::AllowedTarget;
 use super::args::Switches;
-use super::web::AllowedTarget;
 use super::*;
 
 fn switches(words: &[&str]) -> Result<Switches, clap::Error> {

@@ -73,7 +73,7 @@ fn a_list_gives_types_and_descriptions() {
     }}}});
     let infos = infos(body.to_string().as_bytes()).unwrap();
     let name = ObjectName::parse("a:name=y,type=X").unwrap();
-    let info = &infos[&canonical(&name)]["Count"];
+    let info = &infos[&name.canonical()]["Count"];
     assert_eq!(
         (info.declared.as_str(), info.description.as_str()),
         ("long", "how many")

@@ -9,9 +9,9 @@ use statsd::registry;
 
 use crate::ingest::{self, GRAPHITE_REASONS, ListenerCounters, RelayCounters};
 use crate::pull::{self, Pulled};
-use crate::web;
+use crate::state;
 
-pub(super) fn page(page: &web::Counters, requests: Load, tls_failed: u64, all: &mut Families) {
+pub(super) fn page(page: &state::Counters, requests: Load, tls_failed: u64, all: &mut Families) {
     all.counter(
         "metrics_adapter_page_requests_total",
         "HTTP requests received on the port of the metrics page",

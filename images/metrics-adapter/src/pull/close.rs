@@ -1,8 +1,9 @@
 //! Closes the connections of all pulled inputs when the process ends.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use management::lock;
 use tracing::debug;
 
 use super::Pulled;
@@ -24,12 +25,7 @@ pub fn close(inputs: &[Arc<Pulled>]) {
     for _ in 0..threads {
         let goodbyes = Arc::clone(&goodbyes);
         let running = running.clone();
-        let next = move || {
-            goodbyes
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .pop()
-        };
+        let next = move || lock(&goodbyes).pop();
         let thread = std::thread::Builder::new().name("close_session".to_owned());
         let thread = thread.spawn(move || {
             let _running = running;

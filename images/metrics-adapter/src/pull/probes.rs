@@ -1,8 +1,9 @@
 //! Scrapes the targets that requests to `/probe` name, if they are allowed.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use management::lock;
 use tokio::sync::Semaphore;
 
 use super::{Answer, Deadlines, Origin, Pulled};
@@ -106,7 +107,7 @@ impl Probes {
     /// Sessions kept.
     #[must_use]
     pub fn sessions(&self) -> Vec<Arc<Pulled>> {
-        let sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let sessions = lock(&self.sessions);
         sessions
             .iter()
             .map(|session| Arc::clone(&session.pulled))
@@ -150,7 +151,7 @@ impl Probes {
         port: u16,
     ) -> Result<Arc<Pulled>, ProbeError> {
         let target = target.to_ascii_lowercase();
-        let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = lock(&self.sessions);
         let known = sessions
             .iter()
             .position(|it| it.module == module.name && it.target == target);

@@ -1,34 +1,21 @@
 //! Reads an input over JMX, Jolokia or JSON.
 
-use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use exposition::Family;
 use jmx::attach::{self, Selector, SignalBackoff};
 use jmx::session::Target;
-use jmx_rules::{JmxConfig, RuleCounters};
+use jmx_rules::JmxConfig;
+use management::lock;
 
 use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind};
 use crate::jolokia::Jolokia;
 use crate::json::Json;
+use crate::scrape::{Failure, Scraped, blocking};
 
 /// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its answer or with its connection.
 const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
-
-/// Result of a scrape.
-#[derive(Debug, Default)]
-pub struct Scraped {
-    /// Families in the order of their names.
-    pub families: Vec<Family>,
-    /// Counters of the rules. All are zero for an input without rules.
-    pub rules: RuleCounters,
-}
-
-/// Why there is nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure(pub String);
 
 /// A JVM that is looked for among the processes, until it is found and as often as it goes.
 #[derive(Debug)]
@@ -47,16 +34,6 @@ pub(super) enum Source {
     Jolokia(Arc<Jolokia>),
     Json(Arc<Json>),
 }
-
-// === impl Failure ===
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Failure {}
 
 // === impl Source ===
 
@@ -95,21 +72,11 @@ impl Source {
         match self {
             Self::Jmx(collector) => {
                 let collector = Arc::clone(collector);
-                blocking(move || {
-                    let mut collector = collector.lock().unwrap_or_else(PoisonError::into_inner);
-                    read(&mut collector)
-                })
-                .await
+                blocking(move || read(&mut lock(&collector))).await?
             }
             Self::Attach(attached) => {
                 let attached = Arc::clone(attached);
-                blocking(move || {
-                    attached
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .scrape(end)
-                })
-                .await
+                blocking(move || lock(&attached).scrape(end)).await?
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,
@@ -142,23 +109,7 @@ impl Source {
         };
         let _ = tokio::task::spawn_blocking(beat).await;
     }
-}
 
-impl Drop for Source {
-    /// Closes the session, which the server would otherwise keep for two minutes. Closing blocks,
-    /// so it must not run on a thread of the runtime.
-    fn drop(&mut self) {
-        let Some(close_session) = self.closer() else {
-            return;
-        };
-        match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(close_session)),
-            Err(_) => close_session(),
-        }
-    }
-}
-
-impl Source {
     /// Returns a function that closes the connection, unless a scrape is using it.
     pub(super) fn closer(&self) -> Option<Box<dyn FnOnce() + Send>> {
         match self {
@@ -185,16 +136,18 @@ impl Source {
     }
 }
 
-/// Runs what blocks on a thread that may.
-async fn blocking(
-    scrape: impl FnOnce() -> Result<Scraped, Failure> + Send + 'static,
-) -> Result<Scraped, Failure> {
-    let result = tokio::task::spawn_blocking(scrape).await;
-    result.map_err(|error| {
-        Failure(format!(
-            "the scrape stopped because of an internal error: {error}"
-        ))
-    })?
+impl Drop for Source {
+    /// Closes the session, which the server would otherwise keep for two minutes. Closing blocks,
+    /// so it must not run on a thread of the runtime.
+    fn drop(&mut self) {
+        let Some(close_session) = self.closer() else {
+            return;
+        };
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) => drop(runtime.spawn_blocking(close_session)),
+            Err(_) => close_session(),
+        }
+    }
 }
 
 fn read(collector: &mut Collector) -> Result<Scraped, Failure> {

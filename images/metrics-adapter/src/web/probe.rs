@@ -5,16 +5,17 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use exposition::{Family, Kind, Labels, Page};
 
-use super::page::{self, PageEncoding};
-use super::{AppState, Counters, Live, response};
+use super::render::{self, Encoding};
+use super::response;
 use crate::pull::{Deadlines, ProbeError};
+use crate::state::{AppState, Counters, Live};
 
-pub(super) async fn answer(
-    site: &AppState,
+pub(super) async fn respond(
+    app: &AppState,
     live: &Live,
     request: &Parts,
     deadlines: Deadlines,
-    encoding: PageEncoding,
+    encoding: Encoding,
 ) -> Response {
     let query = response::query(request);
     let parameter = |name: &str| {
@@ -29,7 +30,7 @@ pub(super) async fn answer(
         Ok(answer) => answer,
         Err(ProbeError::Busy) => {
             return response::busy(
-                site,
+                app,
                 "too many targets are being scraped at the same time; try again\n",
             );
         }
@@ -62,8 +63,8 @@ pub(super) async fn answer(
         "1 if the target answered, else 0",
         success,
     ));
-    page::pulled_families(site, &mut page, &[answer]).await;
-    Counters::count(&site.counters.scrapes);
-    let body = page::finish(page, encoding).await;
-    response::response(site, request, body, encoding)
+    render::pulled_families(app, &mut page, &[answer]).await;
+    Counters::count(&app.counters.scrapes);
+    let body = render::finish(page, encoding).await;
+    response::response(app, request, body, encoding)
 }

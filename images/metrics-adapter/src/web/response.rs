@@ -7,7 +7,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use management::Slot;
 
-use super::{AppState, Counters, page};
+use super::render;
+use crate::state::{AppState, Counters};
 
 /// Returns the decoded parameters of a query in their order. An invalid query has none.
 pub(super) fn query(request: &Parts) -> Vec<(String, String)> {
@@ -16,15 +17,15 @@ pub(super) fn query(request: &Parts) -> Vec<(String, String)> {
 
 /// The answer with a page.
 pub(super) fn response(
-    site: &AppState,
+    app: &AppState,
     request: &Parts,
     body: Vec<u8>,
-    encoding: page::PageEncoding,
+    encoding: render::Encoding,
 ) -> Response {
     let count = std::sync::atomic::Ordering::Relaxed;
-    site.counters.bytes_out.fetch_add(body.len() as u64, count);
+    app.counters.bytes_out.fetch_add(body.len() as u64, count);
     let body = match request.extensions.get::<Slot>() {
-        Some(slot) => Body::from(site.sending.send(body, slot.clone())),
+        Some(slot) => Body::from(app.sending.send(body, slot.clone())),
         None => Body::from(body),
     };
     let mut response = Response::new(body);
@@ -46,8 +47,8 @@ pub(super) fn response(
     response
 }
 
-pub(super) fn busy(site: &AppState, text: &'static str) -> Response {
-    Counters::count(&site.counters.busy);
+pub(super) fn busy(app: &AppState, text: &'static str) -> Response {
+    Counters::count(&app.counters.busy);
     (
         StatusCode::SERVICE_UNAVAILABLE,
         [(header::RETRY_AFTER, "1")],

@@ -1,6 +1,7 @@
 //! Answers requests by their method and path.
 
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -8,33 +9,33 @@ use axum::response::{IntoResponse, Response};
 
 use management::{Problem, refuse_browsers};
 
-use super::auth::Verdict;
 use super::response::{busy, query, response};
-use super::{AppState, Counters, Live, page, probe};
-use crate::config::Landing;
+use super::{probe, render};
+use crate::auth::Verdict;
+use crate::config::{Mode, PullLimits};
+use crate::pull::Deadlines;
+use crate::state::{AppState, Counters, Live};
 
 /// Header with the timeout of the scraper.
 const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
 
-pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
-    let mut live = site.live();
+pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
+    let mut live = app.live();
     let credentials = text(&request.headers, header::AUTHORIZATION.as_str());
     let mut verdict = live.auth.verify(credentials).await;
-    // A file that has changed may name other users, so that it is read for strangers too; but they
-    // cannot make us read it more than once.
+    // A changed file may list new users, so unauthenticated requests trigger a reload too, but only once per change.
+    let is_admitted = verdict == Verdict::Admitted;
     if verdict != Verdict::Busy
-        && site
-            .process
-            .reload_if_changed(verdict == Verdict::Admitted)
-            .await
+        && let Some(watched) = &app.watched
+        && watched.reload_if_changed(&app.handle, is_admitted).await
     {
-        live = site.live();
+        live = app.live();
         verdict = live.auth.verify(credentials).await;
     }
     match verdict {
         Verdict::Admitted => {}
         Verdict::Refused => {
-            Counters::count(&site.counters.unauthorized);
+            Counters::count(&app.counters.unauthorized);
             let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"/\"")];
             return (
                 StatusCode::UNAUTHORIZED,
@@ -45,7 +46,7 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
         }
         Verdict::Busy => {
             return busy(
-                site,
+                app,
                 "too many passwords are being checked at the same time; try again\n",
             );
         }
@@ -54,15 +55,15 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
     let changing = matches!(request.method, Method::PUT | Method::POST);
     let path = request.uri.path();
     let is_scrape = path == live.web.metrics_path || path == "/probe" && live.probes.is_enabled();
-    if is_scrape && reading && site.is_paused.load(Ordering::Relaxed) {
+    if is_scrape && reading && app.is_paused.load(Ordering::Relaxed) {
         return Problem::paused().into_response();
     }
     match path {
-        _ if path == live.web.metrics_path && reading => metrics(site, &live, request).await,
-        "/-/healthy" | "/-/ready" if reading => health_text(path, live.web.landing).into_response(),
+        _ if path == live.web.metrics_path && reading => metrics(app, &live, request).await,
+        "/-/healthy" | "/-/ready" if reading => health_text(path, app.mode).into_response(),
         "/-/reload" | "/-/quit" if live.web.lifecycle && changing => {
             match refuse_browsers(&request.headers, false) {
-                Ok(()) => change(site, path == "/-/quit").await,
+                Ok(()) => change(app, path == "/-/quit").await,
                 Err(refusal) => refusal.into_response(),
             }
         }
@@ -72,11 +73,11 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
         )
             .into_response(),
         "/probe" if live.probes.is_enabled() && reading => {
-            let deadlines = site.deadlines(text(&request.headers, TIMEOUT_HEADER));
-            let encoding = page::PageEncoding::of(&request.headers);
-            probe::answer(site, &live, request, deadlines, encoding).await
+            let deadlines = deadlines(&app.limits, &request.headers);
+            let encoding = render::Encoding::of(&request.headers);
+            probe::respond(app, &live, request, deadlines, encoding).await
         }
-        "/" if reading => landing(&live).into_response(),
+        "/" if reading => landing(app, &live).into_response(),
         _ if path == live.web.metrics_path => (
             StatusCode::METHOD_NOT_ALLOWED,
             [(header::ALLOW, "GET, HEAD")],
@@ -86,24 +87,42 @@ pub(super) async fn answer(site: &AppState, request: &Parts) -> Response {
     }
 }
 
-async fn metrics(site: &AppState, live: &Live, request: &Parts) -> Response {
-    let deadlines = site.deadlines(text(&request.headers, TIMEOUT_HEADER));
-    let encoding = page::PageEncoding::of(&request.headers);
+async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
+    let deadlines = deadlines(&app.limits, &request.headers);
+    let encoding = render::Encoding::of(&request.headers);
     let asked = query(request)
         .into_iter()
         .filter(|(key, _)| key == "name[]");
     let asked = asked.map(|(_, name)| name).collect();
-    let body = page::render(site, live, deadlines, encoding, asked).await;
-    response(site, request, body, encoding)
+    let body = render::render(app, live, deadlines, encoding, asked).await;
+    response(app, request, body, encoding)
 }
 
-async fn change(site: &AppState, quit: bool) -> Response {
+/// Computes how long a request waits for pull inputs.
+fn deadlines(limits: &PullLimits, headers: &HeaderMap) -> Deadlines {
+    let now = Instant::now();
+    let timeout = text(headers, TIMEOUT_HEADER)
+        .and_then(|text| text.trim().parse().ok())
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let wait = match timeout {
+        // If the timeout is shorter than the margin, inputs get half of it.
+        Some(timeout) => timeout.saturating_sub(limits.margin).max(timeout / 2),
+        None => limits.timeout,
+    };
+    Deadlines {
+        now,
+        answer: now + wait.min(limits.timeout_max),
+        said: timeout.is_some(),
+    }
+}
+
+async fn change(app: &AppState, quit: bool) -> Response {
     if quit {
-        site.process.quit();
+        app.handle.shutdown();
         return "Requesting termination... Goodbye!\n".into_response();
     }
-    match site.process.reload().await {
-        Ok(()) => "the configuration was reloaded\n".into_response(),
+    match app.handle.reload("request", false).await {
+        Ok(_) => "the configuration was reloaded\n".into_response(),
         Err(error) => {
             let text =
                 format!("reloading failed, and the previous configuration stays in use: {error}\n");
@@ -112,20 +131,20 @@ async fn change(site: &AppState, quit: bool) -> Response {
     }
 }
 
-fn health_text(path: &str, landing: Landing) -> &'static str {
-    match (landing, path) {
-        (Landing::Statsd, "/-/healthy") => "Statsd Exporter is Healthy.\n",
-        (Landing::Statsd, _) => "Statsd Exporter is Ready.\n",
+fn health_text(path: &str, mode: Mode) -> &'static str {
+    match (mode, path) {
+        (Mode::Statsd, "/-/healthy") => "Statsd Exporter is Healthy.\n",
+        (Mode::Statsd, _) => "Statsd Exporter is Ready.\n",
         (_, "/-/healthy") => "Exporter is healthy.\n",
         _ => "Exporter is ready.\n",
     }
 }
 
-fn landing(live: &Live) -> impl IntoResponse {
-    let title = match live.web.landing {
-        Landing::Own => "metrics-adapter",
-        Landing::Statsd => "StatsD Exporter",
-        Landing::Jmx => "JMX Exporter",
+fn landing(app: &AppState, live: &Live) -> impl IntoResponse {
+    let title = match app.mode {
+        Mode::Own => "metrics-adapter",
+        Mode::Statsd => "StatsD Exporter",
+        Mode::Jmx => "JMX Exporter",
     };
     let path = management::escape_html(&live.web.metrics_path);
     let html = format!(

@@ -6,9 +6,11 @@
 mod connection;
 mod http;
 mod keys;
-pub(super) mod rule;
+mod rule;
+mod templates;
 #[cfg(test)]
 mod tests;
+mod user;
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,15 +23,14 @@ use settings::yaml::{Node, Value, integer};
 use settings::{ConfigError, Environment, Location, Secret};
 
 pub use connection::{JmxTls, StoreFile};
-pub use http::{
-    BasicAuthentication, HashFunction, HttpServerConfig, HttpThreads, HttpTls, PasswordCheck,
-};
+pub use http::{HttpServerConfig, HttpTls};
 pub use keys::RulesFileKeys;
 pub use rule::{ExtraMetric, ExtraValue, MetricCustomizer, RuleConfig, RuleKind};
+pub(crate) use templates::Templates;
+pub use user::{Algorithm, Password, User};
 
 use self::keys::BeanNames;
 use super::pattern::Pattern;
-use super::template::broken_templates;
 
 /// Keys for which `jmx_exporter` refuses null. An empty `rules:` would otherwise show all beans.
 const NEVER_NULL: [&str; 8] = [
@@ -222,7 +223,8 @@ impl JmxConfig {
                 let location = Location::File(file.to_owned(), Some(rule.pattern_line));
                 ConfigError::message(location, format!("rules[{index}].pattern: {message}"))
             })?;
-            if let Some(what) = broken_templates(rule, pattern.as_ref()) {
+            // jmx_exporter notices a missing group only when the rule matches, so this is a warning.
+            if let Err(what) = Templates::new(rule, pattern.as_ref()) {
                 self.warnings
                     .push(format!("{}: rules[{index}].{what}", rule.line));
             }

@@ -5,14 +5,13 @@ mod variant;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use super::config::{JmxConfig, RuleConfig, RuleKind};
+use super::config::{JmxConfig, RuleConfig, RuleKind, Templates};
 use super::flatten::short;
 use super::flatten::{BeanText, Scalar, ScalarPath};
 use super::names::{safe, safe_label, snake_case};
 use super::number::java_double;
 use super::pattern::{Captures, NEVER, Pattern, StepLimitHits};
 use super::prefilter::{ALPHABET, Prefilter};
-use super::template::Templates;
 use variant::Variant;
 
 /// All rules, compiled.

@@ -114,7 +114,7 @@ impl Selection {
             && !self.exclude.iter().any(|pattern| pattern.matches(name))
             && name.as_str() != "jdk.management.jfr:type=FlightRecorder"
             && (self.include_attributes.is_empty()
-                || self.include_attributes.contains_key(&canonical(name)))
+                || self.include_attributes.contains_key(&name.canonical()))
     }
 
     /// Whether an attribute of a wanted bean is to be read.
@@ -150,7 +150,7 @@ impl Selection {
         if named.iter().all(|map| map.is_empty()) {
             return true;
         }
-        let bean = canonical(name);
+        let bean = name.canonical();
         let has = |map: &HashMap<String, HashSet<String>>| {
             map.get(&bean)
                 .is_some_and(|names| names.contains(&attribute.name))
@@ -169,7 +169,7 @@ impl Selection {
         let mut changed = false;
         for (info, value) in values {
             if matches!(value, Value::Other(_)) {
-                let names = self.learnt.entry(canonical(name)).or_default();
+                let names = self.learnt.entry(name.canonical()).or_default();
                 changed |= names.insert(info.name.clone());
             }
         }
@@ -181,7 +181,7 @@ impl Selection {
         if self.learnt.is_empty() {
             return;
         }
-        let alive: HashSet<String> = alive.iter().map(canonical).collect();
+        let alive: HashSet<String> = alive.iter().map(ObjectName::canonical).collect();
         self.learnt.retain(|bean, _| alive.contains(bean));
     }
 }
@@ -189,23 +189,9 @@ impl Selection {
 fn by_bean(given: &[BeanAttributes]) -> HashMap<String, HashSet<String>> {
     let mut out: HashMap<String, HashSet<String>> = HashMap::new();
     for BeanAttributes { bean, attributes } in given {
-        out.entry(canonical(bean))
+        out.entry(bean.canonical())
             .or_default()
             .extend(attributes.iter().cloned());
-    }
-    out
-}
-
-/// The name with its properties sorted by key.
-fn canonical(name: &ObjectName) -> String {
-    let mut properties: Vec<(&str, &str)> = name.properties().collect();
-    properties.sort_unstable();
-    let mut out = name.domain().to_owned();
-    for (index, (key, value)) in properties.iter().enumerate() {
-        out.push(if index == 0 { ':' } else { ',' });
-        out.push_str(key);
-        out.push('=');
-        out.push_str(value);
     }
     out
 }

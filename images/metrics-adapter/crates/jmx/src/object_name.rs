@@ -107,6 +107,21 @@ impl ObjectName {
             })
     }
 
+    /// The name with its properties sorted by key, like Java's `getCanonicalName`.
+    #[must_use]
+    pub fn canonical(&self) -> String {
+        let mut properties: Vec<(&str, &str)> = self.properties().collect();
+        properties.sort_unstable();
+        let mut text = self.domain().to_owned();
+        for (index, (key, value)) in properties.iter().enumerate() {
+            text.push(if index == 0 { ':' } else { ',' });
+            text.push_str(key);
+            text.push('=');
+            text.push_str(value);
+        }
+        text
+    }
+
     /// Whether both have the same domain and properties, in whatever order.
     #[must_use]
     pub fn same(&self, other: &Self) -> bool {

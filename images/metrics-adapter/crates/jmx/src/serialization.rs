@@ -10,7 +10,7 @@
 //!
 //! Source: Java Object Serialization Specification, chapter 6.
 
-mod class;
+mod frame;
 mod graph;
 mod input;
 mod reader;

@@ -22,6 +22,7 @@ mod cardinality;
 mod cell;
 mod expiry;
 mod families;
+mod gauge_parts;
 mod gauge_sum;
 mod histogram;
 mod intern;

@@ -1,6 +1,7 @@
 //! The keys of inputs and modules. The key `type` decides which of these structs are read from the same mapping.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use management::settings::values::{
     Bytes, Deferred, Entries, FilePath, Number, Texts, Time, Union,
@@ -11,7 +12,13 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 
 use super::TlsKeys;
-use crate::config::pushed::{CACHE_SIZE, GRAPHITE_TTL, READ_BUFFER, RELAY_PACKET_BYTES_MAX};
+
+/// Default number of cached statsd lines. A cache miss costs five times as much as a hit.
+pub(crate) const CACHE_SIZE: usize = 65_536;
+/// Default receive buffer. The kernel's default holds a few hundred datagrams, but a burst has thousands.
+pub(crate) const READ_BUFFER: usize = 4 << 20;
+pub(crate) const GRAPHITE_TTL: Duration = Duration::from_secs(300);
+pub(crate) const RELAY_PACKET_BYTES_MAX: usize = 1400;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct InputKeys {

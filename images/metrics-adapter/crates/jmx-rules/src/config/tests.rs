@@ -365,10 +365,7 @@ fn variables_stand_for_whole_texts_only() {
 #[test]
 fn the_http_server() {
     let defaults = good("").http;
-    assert_eq!(
-        (defaults.metrics_path.as_str(), defaults.threads.maximum),
-        ("/metrics", 10)
-    );
+    assert_eq!(defaults.metrics_path, "/metrics");
     let config = good(
         "
 httpServer:
@@ -386,16 +383,14 @@ httpServer:
     )
     .http;
     assert_eq!(config.metrics_path, "/m");
-    assert_eq!((config.threads.minimum, config.threads.maximum), (2, 4));
-    assert_eq!(config.request_max, Some(Duration::from_secs(7)));
     let tls = config.tls.unwrap();
     assert!(tls.mutual && tls.trust_store.is_some());
     assert_eq!(tls.alias, "localhost");
     let basic = config.basic.unwrap();
-    assert_eq!(basic.username, "Prometheus");
+    assert_eq!(basic.name, "Prometheus");
     assert_eq!(
-        basic.check,
-        PasswordCheck::Plain(Secret::from("s3cret".to_owned()))
+        basic.password,
+        Password::Plain(Secret::from("s3cret".to_owned()))
     );
 }
 
@@ -403,24 +398,23 @@ httpServer:
 fn hashed_passwords() {
     let check = |text: &str| {
         let text = format!("httpServer: {{authentication: {{basic: {{username: u, {text}}}}}}}");
-        parse(&text).map(|config| config.http.basic.unwrap().check)
+        parse(&text).map(|config| config.http.basic.unwrap().password)
     };
     let digest = check("algorithm: SHA-256, passwordHash: '0A:fF', salt: pepper").unwrap();
-    let expected = vec![10, 255];
-    let salt = "pepper".to_owned();
     assert_eq!(
         digest,
-        PasswordCheck::Digest {
-            hash: HashFunction::Sha256,
-            expected,
-            salt
+        Password::Hashed {
+            algorithm: Algorithm::Sha256,
+            hash: vec![10, 255],
+            salt: "pepper".to_owned(),
+            iterations: 1,
         }
     );
     let derived = "algorithm: PBKDF2WithHmacSHA512, salt: s";
     let hash = "00112233445566778899aabbccddeeff";
-    let PasswordCheck::Pbkdf2 {
+    let Password::Hashed {
         iterations,
-        expected,
+        hash: expected,
         ..
     } = check(&format!("{derived}, passwordHash: {hash}x").replace("x", "")).unwrap()
     else {

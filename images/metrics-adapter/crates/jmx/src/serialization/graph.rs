@@ -1,6 +1,6 @@
 //! The objects of a Java stream. They refer to each other by index, so they may form cycles.
 
-use super::reader::Frame;
+use super::frame::Frame;
 
 /// No node, item or class.
 pub(super) const NONE: u32 = u32::MAX;

@@ -1,11 +1,13 @@
 //! Parses a Java stream into a graph of objects. Nested objects wait in [`Frame`]s on the heap. Only the content of
 //! class descriptors is read by recursion, whose depth is limited.
 
+mod class;
 mod pieces;
 
 use std::io::Read;
 
-use super::class::{BLOCK_DATA, EXTERNALIZABLE, SERIALIZABLE, WRITE_METHOD};
+use self::class::{BLOCK_DATA, EXTERNALIZABLE, SERIALIZABLE, WRITE_METHOD};
+use super::frame::{Frame, Stage};
 use super::graph::{Class, Content, Graph, Handle, Link, NONE, Node, NodeId, Slot, Span};
 use super::{HEADER, Input, JavaError, Limits, Problem, tag};
 
@@ -23,27 +25,6 @@ pub struct Reader<'a, R> {
     limits: &'a Limits,
     /// Descriptors under way.
     pub(super) nested: u32,
-}
-
-/// A node that is not complete.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Frame {
-    node: u32,
-    /// The class whose part is being read; of an array, its class.
-    class: u32,
-    stage: Stage,
-    /// The last item of the node.
-    tail: u32,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    /// The field that comes next.
-    Fields(u32),
-    /// Data that `writeObject` wrote, up to an end mark.
-    Custom,
-    /// Elements to come.
-    Elements(u32),
 }
 
 // === impl Reader ===

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::cell::Cell;
-use super::{Refused, Registry, Seconds, SeriesId, saturating_add};
+use super::{Seconds, saturating_add};
 
 /// Estimated bytes of a part in the map, without its name.
 const PART_BYTES: usize = 80;
@@ -51,74 +50,8 @@ struct Part {
     expires_at: Seconds,
 }
 
-// === impl Registry ===
-
-impl Registry {
-    /// Changes one part of a gauge, whose value is then the sum of its parts. `part` tells the parts apart. Nothing
-    /// happens if the series has gone or is not a gauge.
-    ///
-    /// # Errors
-    /// [`Refused::Limit`] if the part is new, and there is no memory for it or the gauge has as many parts as a metric
-    /// may have series.
-    pub fn change_part(
-        &mut self,
-        id: SeriesId,
-        part: &str,
-        change: GaugeChange,
-        now: Seconds,
-    ) -> Result<(), Refused> {
-        self.remove_expired_parts(id, now);
-        let has_room = self.has_room(GaugeSum::bytes_for([part, ""]), 0);
-        let parts_max = self.limits.family_series_max;
-        let Some(slot) = self.touch(id, now) else {
-            return Ok(());
-        };
-        let expires_at = expiry(now, slot.ttl);
-
-        if let Cell::Gauge(value) = slot.cell {
-            if !has_room {
-                return Err(Refused::Limit);
-            }
-            let mut sum = GaugeSum::default();
-            if value != 0.0 {
-                sum.change("", GaugeChange::Set(value), expires_at);
-            }
-            slot.cell = Cell::GaugeSum(Box::new(sum));
-        }
-        let Cell::GaugeSum(sum) = &mut slot.cell else {
-            return Ok(());
-        };
-
-        let is_known = part.is_empty() || sum.parts.contains_key(part);
-        let result = if is_known || (has_room && sum.parts.len() < parts_max) {
-            sum.change(part, change, expires_at);
-            Ok(())
-        } else {
-            Err(Refused::Limit)
-        };
-        self.recount(id.index);
-        result
-    }
-
-    fn remove_expired_parts(&mut self, id: SeriesId, now: Seconds) {
-        if let Some(slot) = self.touch(id, now)
-            && let Cell::GaugeSum(sum) = &mut slot.cell
-            && now >= sum.next_expiry
-        {
-            sum.remove_expired(now);
-            self.recount(id.index);
-        }
-    }
-
-    /// Changes the part of a sum that has no dropped label, for which no limit applies.
-    #[cold]
-    pub(super) fn change_unnamed_part(&mut self, id: SeriesId, change: GaugeChange, now: Seconds) {
-        let _ = self.change_part(id, "", change, now);
-    }
-}
-
 /// The second in which a part expires. Like a series, it never expires early.
-fn expiry(now: Seconds, ttl: Seconds) -> Seconds {
+pub(super) fn expiry(now: Seconds, ttl: Seconds) -> Seconds {
     match ttl {
         0 => NEVER,
         ttl => now.saturating_add(ttl).saturating_add(1),
@@ -158,6 +91,14 @@ impl GaugeSum {
         self.parts.len()
     }
 
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.parts.contains_key(name)
+    }
+
+    pub(super) fn may_have_expired_parts(&self, now: Seconds) -> bool {
+        now >= self.next_expiry
+    }
+
     /// Bytes on the heap.
     pub(super) fn bytes(&self) -> usize {
         Self::bytes_for([]) + self.part_bytes
@@ -173,7 +114,7 @@ impl GaugeSum {
         parts.filter(move |(_, part)| now < part.expires_at)
     }
 
-    fn change(&mut self, name: &str, change: GaugeChange, expires_at: Seconds) {
+    pub(super) fn change(&mut self, name: &str, change: GaugeChange, expires_at: Seconds) {
         let previous = self.parts.get(name).map_or(0.0, |part| part.value);
         let value = match change {
             GaugeChange::Set(value) => value,
@@ -187,7 +128,7 @@ impl GaugeSum {
         self.next_expiry = self.next_expiry.min(expires_at);
     }
 
-    fn remove_expired(&mut self, now: Seconds) {
+    pub(super) fn remove_expired(&mut self, now: Seconds) {
         self.parts.retain(|_, part| now < part.expires_at);
         self.part_bytes = self.parts.keys().map(|name| part_bytes(name)).sum();
         let expiries = self.parts.values().map(|part| part.expires_at);

@@ -15,6 +15,7 @@ pub(crate) struct HttpServerKeys {
     /// Limit of requests at the same time.
     pub(crate) threads: Option<ThreadsKeys>,
     /// Longest time for a request, in seconds.
+    #[expect(dead_code, reason = "validated for compatibility")]
     pub(crate) maximum_request_seconds: Option<Number<1, MAX>>,
     /// TLS of the page.
     pub(crate) ssl: Option<ServerSslKeys>,

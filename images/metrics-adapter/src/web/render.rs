@@ -5,21 +5,25 @@
 
 use std::borrow::{Borrow, Cow};
 use std::io::Write;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use exposition::{Family, Format, Kind, Page};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use management::lock;
 use statsd::registry::Cursor;
 use tokio::task::JoinSet;
 use tracing::warn;
 
-use super::{AppState, Counters, Live};
 use crate::config::Mode;
+use crate::metrics;
 use crate::pull::{Answer, Deadlines, merge};
+use crate::state::{AppState, Counters, Live};
+
+const LOG_TARGET: &str = "metrics_adapter::web::page";
 
 /// Series that are written while the registry is locked, which takes about a tenth of a millisecond.
 const SLICE_SERIES: usize = 512;
@@ -32,14 +36,14 @@ const LOGGED_NAMES_MAX: usize = 64;
 
 /// Format and compression of an answer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PageEncoding {
+pub(super) struct Encoding {
     pub(super) format: Format,
     pub(super) gzip: bool,
 }
 
-// === impl PageEncoding ===
+// === impl Encoding ===
 
-impl PageEncoding {
+impl Encoding {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let mut accept = String::new();
         for value in headers.get_all(header::ACCEPT) {
@@ -87,25 +91,25 @@ fn takes_gzip<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> bool {
 
 /// Returns the body of a page. `names` has the metrics that the client asks for, and is empty for all.
 pub(super) async fn render(
-    site: &AppState,
+    app: &AppState,
     live: &Live,
     deadlines: Deadlines,
-    encoding: PageEncoding,
+    encoding: Encoding,
     names: Vec<String>,
 ) -> Vec<u8> {
     let start = Instant::now();
     let answers = pulled(live, deadlines).await;
     // The limit on connections also limits how many requests wait here.
-    let _permit = site.renders.acquire().await;
+    let _permit = app.renders.acquire().await;
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
     let mut page = Page::new(encoding.format)
-        .plain_bounds(site.mode == Mode::Statsd)
+        .plain_bounds(app.mode == Mode::Statsd)
         .asked(names);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
-    families(&mut page, &site.process.families()).await;
+    families(&mut page, &metrics::of_exporter(app)).await;
     let before = page.left_out();
-    if let Some(ingest) = &site.ingest {
+    if let Some(ingest) = &app.ingest {
         let mut cursor = Cursor::default();
         loop {
             let done = {
@@ -119,14 +123,14 @@ pub(super) async fn render(
         }
     }
     let pushed = page.left_out();
-    site.counters
+    app.counters
         .pushed_left_out
         .fetch_add(pushed - before, Ordering::Relaxed);
-    pulled_families(site, &mut page, &answers).await;
+    pulled_families(app, &mut page, &answers).await;
     let body = finish(page, encoding).await;
-    Counters::count(&site.counters.scrapes);
+    Counters::count(&app.counters.scrapes);
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
-    site.counters
+    app.counters
         .scrape_micros
         .fetch_add(micros, Ordering::Relaxed);
     body
@@ -168,19 +172,17 @@ fn joined<'a>(counters: &Counters, answers: &'a [Answer]) -> Vec<Cow<'a, Family>
 
 /// Writes pulled metrics. Series that are left out, mostly because another metric has their name, are counted, and each
 /// name is logged once.
-pub(super) async fn pulled_families(site: &AppState, page: &mut Page, answers: &[Answer]) {
+pub(super) async fn pulled_families(app: &AppState, page: &mut Page, answers: &[Answer]) {
     let before = page.left_out();
-    let refused = families(page, &joined(&site.counters, answers)).await;
-    site.counters
+    let refused = families(page, &joined(&app.counters, answers)).await;
+    app.counters
         .pulled_left_out
         .fetch_add(page.left_out() - before, Ordering::Relaxed);
     for name in refused {
-        let mut logged_names = site
-            .logged_names
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut logged_names = lock(&app.logged_names);
         if logged_names.len() < LOGGED_NAMES_MAX && logged_names.insert(name.clone()) {
             warn!(
+                target: LOG_TARGET,
                 metric = name,
                 "leaving out series of a pulled metric: another metric has their name, or their \
                  value is not allowed"
@@ -213,7 +215,7 @@ async fn families<F: Borrow<Family>>(page: &mut Page, families: &[F]) -> Vec<Str
 
 /// Returns the body of a page. A small one gets the format of gzip too, because the header says so, but is not
 /// compressed.
-pub(super) async fn finish(page: Page, encoding: PageEncoding) -> Vec<u8> {
+pub(super) async fn finish(page: Page, encoding: Encoding) -> Vec<u8> {
     let body = page.finish();
     if !encoding.gzip {
         return body;

@@ -2,9 +2,9 @@
 
 use std::io::Read;
 
-use super::graph::{Class, Field, Handle, NONE, Span};
-use super::reader::Reader;
-use super::{JavaError, Problem, tag};
+use super::super::graph::{Class, Field, Handle, NONE, Span};
+use super::super::{JavaError, Problem, tag};
+use super::Reader;
 
 /// `writeObject` of the class added data of its own.
 pub(super) const WRITE_METHOD: u8 = 0x01;

@@ -6,8 +6,8 @@ use anyhow::Context;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, RequestBuilder};
 
-use super::Failure;
 use crate::config::Remote;
+use crate::scrape::Failure;
 
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
@@ -92,13 +92,5 @@ impl HttpSource {
         Err(Failure(format!(
             "the server responded with status {status}{colon}{said}"
         )))
-    }
-}
-
-// === impl Failure ===
-
-impl From<http_client::Error> for Failure {
-    fn from(error: http_client::Error) -> Self {
-        Self(error.to_string())
     }
 }

@@ -1,13 +1,15 @@
+use management::Secret;
+
 use super::*;
 
 fn header(name: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))
 }
 
-fn user(hash: Hash) -> User {
+fn user(password: Password) -> User {
     User {
         name: "prom".to_owned(),
-        hash,
+        password,
     }
 }
 
@@ -28,7 +30,7 @@ async fn every_way_to_hash_admits_the_password_and_no_other() {
     ];
     for (name, hash) in hashes {
         let algorithm = Algorithm::parse(name).unwrap();
-        let hash = Hash::salted(algorithm, hash, "sea", Some(1000)).unwrap();
+        let hash = Password::hashed(algorithm, hash, "sea", Some(1000)).unwrap();
         let auth = Auth::new(vec![user(hash)]);
         assert!(admitted(&auth, "prom", "pa:ss").await, "{name}");
         assert!(admitted(&auth, "prom", "pa:ss").await, "{name}, remembered");
@@ -56,7 +58,7 @@ async fn without_users_no_password_is_needed() {
 
 #[tokio::test]
 async fn a_malformed_authorization_header_is_refused() {
-    let auth = Auth::new(vec![user(Hash::Plain(Secret::from("x".to_owned())))]);
+    let auth = Auth::new(vec![user(Password::Plain(Secret::from("x".to_owned())))]);
     let colonless = format!("Basic {}", STANDARD.encode("prom"));
     for wrong in [
         "",
@@ -81,10 +83,10 @@ fn a_hash_is_pairs_of_hexadecimal_digits() {
         ("zz", None),
         ("", None),
     ] {
-        let hash = Hash::salted(Algorithm::Sha1, text, "", None);
+        let hash = Password::hashed(Algorithm::Sha1, text, "", None);
         let found = hash.map(|hash| match hash {
-            Hash::Salted { hash, .. } => hash.len(),
-            Hash::Plain(_) => 0,
+            Password::Hashed { hash, .. } => hash.len(),
+            Password::Plain(_) => 0,
         });
         assert_eq!(found, length, "{text}");
     }

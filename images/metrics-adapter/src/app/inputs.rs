@@ -1,0 +1,73 @@
+//! Reports the inputs to the health checks and to `/mgmt/v1/config`.
+
+use serde_json::{Value, json};
+
+use crate::ingest::IngestConfig;
+use crate::state::AppState;
+
+/// Health check that fails with the names of the pulled inputs whose last scrape failed.
+pub(super) fn check(app: &AppState) -> Result<(), String> {
+    let live = app.live();
+    let down: Vec<&str> = live
+        .pulled
+        .iter()
+        .filter(|pulled| pulled.is_up() == Some(false))
+        .map(|pulled| pulled.name())
+        .collect();
+    if down.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
+            "the last scrape of these inputs failed: {}",
+            down.join(", ")
+        ))
+    }
+}
+
+/// Describes the configured addresses of the push inputs, which a reload cannot change.
+pub(super) fn push_addresses(config: &IngestConfig) -> Value {
+    json!({
+        "statsd": {
+            "udp": config.udp,
+            "tcp": config.tcp,
+            "unixgram": config.unixgram.as_ref().map(|path| path.to_string_lossy()),
+            "relay": config.relay,
+        },
+        "graphite": {"udp": config.graphite_udp, "tcp": config.graphite_tcp},
+    })
+}
+
+/// Describes the inputs for `/mgmt/v1/config`.
+pub(super) fn describe(app: &AppState, push_addresses: Option<&Value>) -> Value {
+    let live = app.live();
+    let counters = app
+        .ingest
+        .as_ref()
+        .map(|ingest| ingest.counters())
+        .unwrap_or_default();
+    let pushed = counters.listeners.iter().map(|it| {
+        let protocol = it.protocol.as_str();
+        let transport = it.transport.as_str();
+        json!({"protocol": protocol, "transport": transport, "address": it.address})
+    });
+    let pulled = live.pulled.iter();
+    let pulled = pulled.map(|it| json!({"name": it.name(), "address": it.config().kind.address()}));
+    let mut inputs = json!({
+        "pushed": pushed.collect::<Vec<_>>(),
+        "relays": counters.relays.iter().map(|it| &it.target).collect::<Vec<_>>(),
+        "rules": counters.statsd_rules,
+        "pulled": pulled.collect::<Vec<_>>(),
+        "modules": live.probes.modules().collect::<Vec<_>>(),
+    });
+
+    if let Some(addresses) = push_addresses {
+        for (protocol, rules) in [
+            ("statsd", counters.statsd_rules),
+            ("graphite", counters.graphite_rules),
+        ] {
+            inputs[protocol] = addresses[protocol].clone();
+            inputs[protocol]["rules"] = rules.into();
+        }
+    }
+    inputs
+}

@@ -1,0 +1,166 @@
+//! The state of a running adapter, which request handlers, reloads and the management interface share.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use management::{Handle, Listener, Pages, lock};
+use tokio::sync::Semaphore;
+
+use crate::auth::Auth;
+use crate::config::{Config, Mode, PullLimits, WebConfig};
+use crate::ingest::{Ingest, IngestConfig};
+use crate::pull::{Origin, Probes, Pulled};
+use crate::watched_rules::WatchedRules;
+
+/// Maximum number of scrape responses that are rendered concurrently.
+const RENDERS_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct AppState {
+    pub handle: Handle,
+    /// Listener of the metrics port.
+    pub listener: Listener,
+    /// The exporter that the adapter imitates, if any.
+    pub mode: Mode,
+    /// Reader of push inputs, if there are any.
+    pub ingest: Option<Arc<Ingest>>,
+    /// Limits of pull inputs.
+    pub limits: PullLimits,
+    /// The rules file that each request checks for changes, in `jmx_exporter` mode.
+    pub watched: Option<WatchedRules>,
+    pub started: Instant,
+    pub counters: Counters,
+    /// Whether scrapes are refused because of a pause.
+    pub is_paused: AtomicBool,
+    /// Responses that are being sent.
+    pub sending: Pages,
+    pub renders: Semaphore,
+    /// Pulled metrics whose omitted series have been logged.
+    pub logged_names: Mutex<BTreeSet<String>>,
+    live: Mutex<Arc<Live>>,
+}
+
+/// The part of the configuration that a reload can replace.
+#[derive(Debug)]
+pub(crate) struct Live {
+    /// Pull inputs in configuration order.
+    pub pulled: Vec<Arc<Pulled>>,
+    /// Targets of `/probe`.
+    pub probes: Arc<Probes>,
+    pub auth: Auth,
+    pub web: WebConfig,
+}
+
+/// Counters of the page since the start of the process.
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    /// Pages written.
+    pub scrapes: AtomicU64,
+    /// Time for writing them in microseconds, including the time that pulled inputs took to answer.
+    pub scrape_micros: AtomicU64,
+    /// Bytes sent in bodies.
+    pub bytes_out: AtomicU64,
+    /// Requests without valid credentials.
+    pub unauthorized: AtomicU64,
+    /// Requests refused because there were too many.
+    pub busy: AtomicU64,
+    /// Families of pulled inputs that were left out or joined, because a family of another type has their name.
+    pub family_conflicts: AtomicU64,
+    /// Series of pulled inputs that were left out, because another series has their labels.
+    pub series_dropped: AtomicU64,
+    /// Pushed series that were left out of pages, see [`Page::left_out`]. Each page counts them again.
+    ///
+    /// [`Page::left_out`]: exposition::Page::left_out
+    pub pushed_left_out: AtomicU64,
+    /// Pulled series that were left out of pages.
+    pub pulled_left_out: AtomicU64,
+}
+
+// === impl AppState ===
+
+impl AppState {
+    /// Binds the metrics port and the sockets of push inputs. Nothing is read from them yet.
+    pub(crate) fn bind(handle: &Handle, config: Config, started: Instant) -> anyhow::Result<Self> {
+        let listener = Listener::bind("page", &config.web.listen, config.web.connections_max)?;
+        handle.add_listener(&listener);
+        let mode = config.mode;
+        let limits = config.pull;
+        let watched = config.watched.clone().map(WatchedRules::new);
+        let (live, ingest_config) = Live::new(config, started, None)?;
+
+        Ok(Self {
+            handle: handle.clone(),
+            listener,
+            mode,
+            ingest: ingest_config.map(Ingest::bind).transpose()?,
+            limits,
+            watched,
+            started,
+            counters: Counters::default(),
+            is_paused: AtomicBool::new(false),
+            sending: Pages::default(),
+            renders: Semaphore::new(RENDERS_MAX),
+            logged_names: Mutex::default(),
+            live: Mutex::new(Arc::new(live)),
+        })
+    }
+
+    /// The active configuration.
+    pub(crate) fn live(&self) -> Arc<Live> {
+        Arc::clone(&lock(&self.live))
+    }
+
+    /// Replaces the configuration. Requests in flight keep the old one.
+    pub(crate) fn replace(&self, live: Live) {
+        *lock(&self.live) = Arc::new(live);
+    }
+}
+
+// === impl Live ===
+
+impl Live {
+    /// Creates the inputs of a configuration. Inputs that are unchanged since `previous` keep their connections, last
+    /// results and counters. Also returns the settings of push inputs, whose sockets are bound only once.
+    pub(crate) fn new(
+        config: Config,
+        started: Instant,
+        previous: Option<&Self>,
+    ) -> anyhow::Result<(Self, Option<IngestConfig>)> {
+        let limits = config.pull;
+        let pulled = config.pulled.into_iter().map(|pulled| {
+            let known = previous.into_iter().flat_map(|live| &live.pulled);
+            let mut origin = Origin::new(started);
+            if let Some(known) = known.into_iter().find(|known| known.name() == pulled.name) {
+                if known.config().is_same(&pulled) {
+                    return Ok(Arc::clone(known));
+                }
+                origin.counters = Arc::clone(known.counters());
+            }
+            Pulled::new(pulled, limits, origin)
+        });
+        let modules = config.modules;
+        let targets = config.targets;
+        let probes = match previous.map(|live| &live.probes) {
+            Some(probes) if probes.is_of(&modules, &targets) => Arc::clone(probes),
+            Some(probes) => Arc::new(probes.with(modules, targets)),
+            None => Arc::new(Probes::new(modules, targets, limits)),
+        };
+        let live = Self {
+            pulled: pulled.collect::<anyhow::Result<_>>()?,
+            probes,
+            auth: Auth::new(config.web.users.clone()),
+            web: config.web,
+        };
+        Ok((live, config.ingest))
+    }
+}
+
+// === impl Counters ===
+
+impl Counters {
+    pub(crate) fn count(counter: &AtomicU64) {
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
