@@ -1,6 +1,6 @@
-//! Has what the proxy needs to be let in by the servers of a pool: TLS and passwords.
+//! The TLS settings and passwords with which the proxy connects to the servers of a pool.
 //!
-//! The files with certificates and passwords are read for each new connection. So a changed file counts at once, and
+//! The files with certificates and passwords are read for each new connection. So a changed file takes effect at once, and
 //! open connections stay as they are.
 
 mod connector;

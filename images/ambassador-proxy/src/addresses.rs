@@ -13,7 +13,7 @@ use crate::source::{PoolSource, name_of};
 use crate::workers::{ServedPool, Workers};
 
 /// Resolves the host names that are new in these pools. The addresses are kept for as long as the result exists.
-pub(crate) async fn look_ahead(pools: &[PoolSource]) -> Vec<Arc<Name>> {
+pub(crate) async fn resolve_new_names(pools: &[PoolSource]) -> Vec<Arc<Name>> {
     let servers = pools.iter().flat_map(|pool| pool.effective().servers);
     let names = servers.filter_map(|server| name_of(&server.address));
     let mut tasks = JoinSet::new();

@@ -24,9 +24,8 @@ use crate::config::{self, Config, Pools};
 use crate::reload::{reload, report_findings};
 use crate::stats_port::StatsPort;
 use crate::worker::Worker;
-use crate::workers::{ServedPool, Workers, WorkersConfig};
+use crate::workers::{ServedPool, Workers};
 use crate::{addresses, discovery, docs, health_check, metrics};
-use work::Work;
 
 /// How long the workers may still send replies after the shutdown has ended, before the process ends.
 const LAST_REPLIES_MAX: Duration = management::CLEANUP_TIME;
@@ -34,7 +33,7 @@ const LAST_REPLIES_MAX: Duration = management::CLEANUP_TIME;
 /// Most connections to the statistics port. A further one replaces the one that has been idle for longest.
 const STATISTICS_CONNECTIONS_MAX: usize = 64;
 
-/// The answer to `ctl state`.
+/// The response to `ctl state`.
 const NO_SAVED_STATE: &str = "ambassador-proxy keeps no data, so it has no state to save; all keys are on \
     the Redis or memcached servers, so back up those servers instead";
 
@@ -76,8 +75,7 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
         .context("missing argument --config FILE: the file that describes the pools")?;
     if !path.exists() {
         // `config::load` has accepted a missing file at the default path, because some commands need none.
-        let expected =
-            "the configuration file does not exist; give the path of yours with --config";
+        let expected = "the configuration file does not exist; mount it at /etc/ambassador-proxy/nutcracker.yml, or set its path with --config";
         return Err(ConfigError::message(Location::File(path, None), expected).into());
     }
 
@@ -118,13 +116,10 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     warn_of_high_memory_limit(args.memory_max);
     let runtime = handle.start_runtime("io", None)?;
     let pools = runtime.block_on(discovery::prepare(pools, &[]));
-    let resolved_names = runtime.block_on(addresses::look_ahead(&pools));
+    let resolved_names = runtime.block_on(addresses::resolve_new_names(&pools));
 
-    let config = WorkersConfig {
-        count: args.worker_count(),
-        bytes_max: usize::try_from(args.memory_max).unwrap_or(usize::MAX),
-    };
-    let (workers, threads) = Workers::bind(config, pools, |index| {
+    let memory_max = usize::try_from(args.memory_max).unwrap_or(usize::MAX);
+    let (workers, threads) = Workers::bind(args.worker_count(), memory_max, pools, |index| {
         let heartbeat = handle.heartbeat(&format!("worker-{index}"));
         Box::new(move || heartbeat.beat())
     })?;
@@ -149,7 +144,7 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     }
     background::tell_parent(&args)?;
     handle.set_ready(true);
-    let reason = handle.run(Arc::new(Work::new(workers)));
+    let reason = handle.run(workers);
     wait_for_last_replies(threads);
     if let Some(pid_file) = &args.pid_file {
         // The file may have been deleted already.
@@ -236,7 +231,7 @@ fn check_servers(workers: &Workers) -> Result<(), String> {
     for pool in workers.pools() {
         if let Some(error) = pool.source.discovery_error() {
             return Err(format!(
-                "no Sentinel or cluster node names the primaries of pool {}: {error}",
+                "failed to discover the primaries of pool {}: {error}",
                 pool.conf.name
             ));
         }
@@ -255,7 +250,7 @@ fn check_servers(workers: &Workers) -> Result<(), String> {
         for (server, link) in pool.servers().filter(|(server, _)| server.is_live()) {
             if let Some(reason) = link.failure_reason() {
                 return Err(format!(
-                    "server {} of pool {} fails, and so do its requests: {reason}",
+                    "server {} of pool {} is failing: {reason}",
                     server.label, pool.conf.name
                 ));
             }

@@ -47,21 +47,21 @@ pub(crate) async fn prepare(pools: Pools, served: &[ServedPool]) -> Vec<PoolSour
         let previous = served.iter().find(|old| old.conf.name == conf.name);
         let previous = previous.map(|old| old.source.clone());
         let source = PoolSource::new(conf, previous.as_ref());
-        tasks.spawn(look_first(source.clone(), previous));
+        tasks.spawn(initial_refresh(source.clone(), previous));
         sources.push(source);
     }
     tasks.join_all().await;
     sources
 }
 
-async fn look_first(source: PoolSource, previous: Option<PoolSource>) {
+async fn initial_refresh(source: PoolSource, previous: Option<PoolSource>) {
     let Some(discovery) = source.discovery.as_deref() else {
         return;
     };
     if discovery.topology().is_some() {
         return;
     }
-    if timeout(FIRST_ANSWER_WITHIN, look(&source, discovery))
+    if timeout(FIRST_ANSWER_WITHIN, refresh(&source, discovery))
         .await
         .is_err()
     {
@@ -135,7 +135,7 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
             expecting_until = Instant::now() + EXPECTING_FOR;
         }
 
-        if look(&source, &discovery).await {
+        if refresh(&source, &discovery).await {
             for server in serve(&workers, &source).await {
                 disconnects.spawn(disconnect_later(Arc::clone(&workers), server));
             }
@@ -153,7 +153,7 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
 }
 
 /// Asks once, and stores the answer. Returns whether the workers need it.
-async fn look(source: &PoolSource, discovery: &Discovery) -> bool {
+async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
     let pool = &source.configured.name;
     let known = discovery.topology();
     let found = match &source.configured.sentinel {
@@ -169,10 +169,7 @@ async fn look(source: &PoolSource, discovery: &Discovery) -> bool {
     };
 
     if discovery.set_error(None) {
-        info!(
-            pool,
-            "the Sentinels or cluster nodes name the primaries again"
-        );
+        info!(pool, "primary discovery recovered");
     }
     let known = known.unwrap_or_default();
     if found.primaries != known.primaries {
@@ -189,7 +186,7 @@ async fn look(source: &PoolSource, discovery: &Discovery) -> bool {
 
 fn note_error(source: &PoolSource, discovery: &Discovery, error: ServerError) {
     if !discovery.set_error(Some(error.clone())) {
-        warn!(pool = source.configured.name, %error, "no Sentinel or cluster node names the primaries; keeping the known ones and trying again");
+        warn!(pool = source.configured.name, %error, "primary discovery failed on all Sentinels or cluster nodes; keeping the known primaries and retrying");
     }
 }
 
@@ -200,7 +197,7 @@ fn list(topology: &Topology) -> String {
 
 /// Gives the workers the primaries that were found. Returns the servers that have stopped being primaries.
 async fn serve(workers: &Workers, source: &PoolSource) -> Vec<Arc<Server>> {
-    let _resolved_names = addresses::look_ahead(std::slice::from_ref(source)).await;
+    let _resolved_names = addresses::resolve_new_names(std::slice::from_ref(source)).await;
     workers.apply_discovery()
 }
 

@@ -22,41 +22,35 @@ pub(crate) fn splice_all(text: &str) -> Result<String, MarkerError> {
 /// The table of all Redis commands, grouped by how the proxy handles them.
 fn commands() -> String {
     let treatment = |route| match route {
-        Route::Key(_) | Route::Scan => "sent to the server of the key or channel",
+        Route::Key(_) | Route::Scan => "routed by key or channel",
         Route::Keys(Layout::Streams) => {
-            "sent to the server of the keys, with `BLOCK` on an own connection; refused if the keys are on different servers"
+            "keys must share a server; `BLOCK` uses a dedicated connection"
         }
-        Route::Keys(_) => {
-            "sent to the server of the keys; refused if the keys are on different servers"
-        }
-        Route::SplitArray | Route::SplitSum | Route::SplitPairs => {
-            "split: each server gets its keys, and the client gets one reply"
-        }
-        Route::Anywhere => "sent to one server, because any of them can reply",
+        Route::Keys(_) => "keys must share a server",
+        Route::SplitArray | Route::SplitSum | Route::SplitPairs => "split across servers",
+        Route::Anywhere => "sent to any server",
         Route::Blocking(_) | Route::Watch => {
-            "sent to the server of the keys on an own connection; refused if the keys are on different servers"
+            "keys must share a server; uses a dedicated connection"
         }
         Route::Subscribe(_) | Route::Unsubscribe(_) => {
-            "sent to the servers of the channels on own connections"
+            "routed by channel, on dedicated connections"
         }
         Route::Keyless(Keyless::Script) => {
-            "`LOAD`, `EXISTS` and `FLUSH` are sent to all servers; `KILL` and `DEBUG` are refused"
+            "`LOAD`, `EXISTS` and `FLUSH` go to all servers; `KILL` and `DEBUG` are rejected"
         }
         Route::Keyless(Keyless::Keys | Keyless::Count) => {
             "sent to all servers; needs `keyspace_commands: true` if there are several"
         }
         Route::Keyless(Keyless::Flush) => "sent to all servers; needs `keyspace_commands: true`",
         Route::Keyless(Keyless::PubSub) => {
-            "sent to the servers of the channels; `NUMSUB` is refused if they are on different servers"
+            "routed by channel; `NUMSUB` channels must share a server"
         }
         Route::Keyless(Keyless::Function | Keyless::Wait | Keyless::Other) => {
-            "served if the pool has one server, except for `FUNCTION KILL`"
+            "single-server pools only; `FUNCTION KILL` is rejected"
         }
-        Route::ScanServers => "sent to one server after the other, as the cursor says",
-        Route::Transaction => {
-            "begin and end a transaction, which is sent as a whole to the server of its keys; keys on different servers need `split_transactions: true`"
-        }
-        Route::Local(_) => "answered by the proxy",
+        Route::ScanServers => "iterates over all servers",
+        Route::Transaction => "keys must share a server, unless `split_transactions: true`",
+        Route::Local(_) => "handled by the proxy",
         Route::Refused(why) => why,
     };
     let mut groups: Vec<(&str, bool, Vec<&str>)> = Vec::new();
@@ -68,10 +62,10 @@ fn commands() -> String {
             None => groups.push((text, is_refused, vec![command.name])),
         }
     }
-    let mut table = String::from("| Treatment | Commands |\n| --- | --- |\n");
+    let mut table = String::from("| Handling | Commands |\n| --- | --- |\n");
     for (text, is_refused, mut names) in groups {
         names.sort_unstable();
-        let prefix = if is_refused { "refused: " } else { "" };
+        let prefix = if is_refused { "rejected: " } else { "" };
         table += &format!("| {prefix}{text} | {} |\n", names.join(" "));
     }
     table

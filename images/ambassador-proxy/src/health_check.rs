@@ -18,7 +18,7 @@ use crate::access::ServerError;
 use crate::session::{Role, Target};
 use crate::workers::{ServedPool, Workers};
 
-/// Least pause between two questions to a server.
+/// Least pause between two probes of a server.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Longest wait for a reply if the pool has no timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const OLD_VERSION_PAUSE: Duration = Duration::from_secs(10);
 
 /// The request that a health check sends to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Question {
+enum Probe {
     /// Any server that works replies without an error.
     Ping,
     Version,
@@ -67,7 +67,7 @@ async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize) {
             sleep(Duration::from_millis(left_ms)).await;
             check_ejected(&pool, index, &workers).await;
         } else if server.version().is_none() {
-            ask_version(&pool, index).await;
+            query_version(&pool, index).await;
         } else if link.is_failing() {
             check_failing(&pool, index).await;
         } else {
@@ -79,7 +79,7 @@ async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize) {
                 Duration::MAX
             };
             if timeout(pause, link.check_wanted.notified()).await.is_err() {
-                ask_version(&pool, index).await;
+                query_version(&pool, index).await;
             }
             continue;
         }
@@ -101,10 +101,7 @@ async fn watch_replies(pool: ServedPool, index: usize) {
 
 /// Waits for [`RETRY_PAUSE`]. Returns whether the server has replied to a client meanwhile, and has not failed since.
 async fn replies_to_clients(pool: &ServedPool, index: usize) -> bool {
-    let replies = || -> u64 {
-        let workers = pool.counters.iter();
-        workers.map(|it| it.servers[index].responses.get()).sum()
-    };
+    let replies = || pool.server_total(index, |it| &it.responses);
     let previous_replies = replies();
     sleep(RETRY_PAUSE).await;
 
@@ -117,7 +114,7 @@ async fn replies_to_clients(pool: &ServedPool, index: usize) -> bool {
 async fn check_failing(pool: &ServedPool, index: usize) {
     let (has_replied, result) = tokio::join!(
         replies_to_clients(pool, index),
-        ask(pool, index, Question::Ping)
+        query(pool, index, Probe::Ping)
     );
     let link = &pool.links[index];
     match result {
@@ -130,25 +127,25 @@ async fn check_failing(pool: &ServedPool, index: usize) {
 /// Takes an ejected server back if it replies.
 async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
     let server = &pool.health.servers[index];
-    match ask(pool, index, Question::Ping).await {
+    match query(pool, index, Probe::Ping).await {
         Ok(_) => {
             pool.links[index].note_recovery();
-            pool.health.take_back(index);
-            info!(server = %server.label, pool = pool.conf.name, "an ejected server answers again; it gets requests as before");
+            pool.health.restore(index);
+            info!(server = %server.label, pool = pool.conf.name, "ejected server recovered and is back in its pool");
         }
         Err(error) => {
             pool.links[index].note_error(&error);
             pool.health.health_check_failed(index, workers.now_ms());
-            debug!(server = %server.label, pool = pool.conf.name, %error, "an ejected server does not answer yet; trying again later");
+            debug!(server = %server.label, pool = pool.conf.name, %error, "ejected server failed its health check; retrying later");
         }
     }
 }
 
 /// Asks a server for its version and stores it.
-async fn ask_version(pool: &ServedPool, index: usize) {
+async fn query_version(pool: &ServedPool, index: usize) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
-    match ask(pool, index, Question::Version).await {
+    match query(pool, index, Probe::Version).await {
         Ok(version) => {
             server.set_version(version.parse().unwrap_or(Version::UNKNOWN));
             if server.is_live() {
@@ -168,8 +165,8 @@ async fn ask_version(pool: &ServedPool, index: usize) {
     }
 }
 
-/// Connects to a server and asks it. Returns the text of the reply, which for [`Question::Version`] is the version.
-async fn ask(pool: &ServedPool, index: usize, question: Question) -> Result<String, ServerError> {
+/// Connects to a server and asks it. Returns the text of the reply, which for [`Probe::Version`] is the version.
+async fn query(pool: &ServedPool, index: usize, probe: Probe) -> Result<String, ServerError> {
     let server = &pool.health.servers[index];
     let target = Target {
         address: &server.address,
@@ -177,7 +174,7 @@ async fn ask(pool: &ServedPool, index: usize, question: Question) -> Result<Stri
         access: &pool.source.access,
         timeout: pool.conf.timeout.unwrap_or(DEFAULT_TIMEOUT),
     };
-    match exchange(target, &pool.conf, question).await {
+    match exchange(target, &pool.conf, probe).await {
         Ok(reply) => Ok(reply),
         Err(error) => Err(target.explain(error).await),
     }
@@ -186,24 +183,24 @@ async fn ask(pool: &ServedPool, index: usize, question: Question) -> Result<Stri
 async fn exchange(
     target: Target<'_>,
     conf: &PoolConfig,
-    question: Question,
+    probe: Probe,
 ) -> Result<String, ServerError> {
     let mut session = target.open_and_log_in().await?;
     if conf.sentinel.is_some() && session.role().await == Role::Other {
         return Err(Failure::NotPrimary.into());
     }
     if conf.protocol == Protocol::Memcache {
-        let line = session.ask_line("version\r\n").await?;
+        let line = session.query_line("version\r\n").await?;
         let version = line.strip_prefix("VERSION ").map(str::to_owned);
-        return version.ok_or_else(|| ServerError::unusable(format!("the reply is: {line}")));
+        return version.ok_or_else(|| ServerError::unusable(format!("unexpected reply: {line}")));
     }
-    match question {
-        Question::Ping => {
-            let [reply] = session.ask([&["PING"]]).await?;
+    match probe {
+        Probe::Ping => {
+            let [reply] = session.query([&["PING"]]).await?;
             Ok(reply.checked()?.text().to_owned())
         }
-        Question::Version => {
-            let [reply] = session.ask([&["INFO", "server"]]).await?;
+        Probe::Version => {
+            let [reply] = session.query([&["INFO", "server"]]).await?;
             let info = reply.checked()?;
             Ok(info.info("redis_version").unwrap_or_default().to_owned())
         }

@@ -10,8 +10,8 @@
 //! | `config` | command line and configuration file |
 //! | `worker`, `workers` | the threads that read and write for the core |
 //! | `health_check`, `addresses`, `server_link` | the state and the addresses of servers |
-//! | `access`, `session` | TLS and passwords for the servers, and the proxy's own questions to them |
-//! | `discovery`, `topology`, `source` | the primaries that Sentinels or a cluster name |
+//! | `access`, `session` | TLS and passwords for the servers, and the proxy's own queries |
+//! | `discovery`, `topology`, `source` | the primaries that Sentinels or a cluster report |
 //! | `reload` | loads a changed configuration file |
 //! | `stats_port`, `metrics` | statistics in the formats of nutcracker and Prometheus |
 //! | `locate`, `docs` | the command `locate`, and the tables of the reference page |
@@ -48,8 +48,7 @@ pub const IMAGE: Image = Image {
     name: "ambassador-proxy",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "ambassador",
-    about: "Proxy that spreads the keys of one memcached or Redis address over many servers, as \
-        twemproxy does",
+    about: "Sharding proxy for Redis and memcached, compatible with twemproxy",
     probe_port: 9621,
     admin_port: 9622,
 };

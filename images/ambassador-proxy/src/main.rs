@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 // The proxy uses the system's allocator. mimalloc keeps freed buffers for a second, so that the process needed five
-// times as much memory as `--memory-max` (docs/decisions/0003-large-values.md).
+// times as much memory as `--memory-max` (docs/design-decisions.md).
 
 fn main() -> ExitCode {
     ambassador_proxy::app::main()

@@ -11,8 +11,8 @@ use crate::stats_port::{add_up, pool_values, server_values};
 use crate::worker::Handle;
 use crate::workers::{ServedPool, Workers};
 
-/// Old names for the metrics of [`WorkerStats`], in the same order. Dashboards and alerts may use them.
-const OLD_WORKER_NAMES: [&str; 9] = [
+/// Aliases for the metrics of [`WorkerStats`], in the same order. Dashboards and alerts may use them.
+const WORKER_ALIASES: [&str; 9] = [
     "ambassador_proxy_proxy_accepted_total",
     "ambassador_proxy_proxy_refused_clients_total",
     "ambassador_proxy_proxy_protocol_errors_total",
@@ -23,9 +23,9 @@ const OLD_WORKER_NAMES: [&str; 9] = [
     "ambassador_proxy_proxy_turns_total",
     "ambassador_proxy_proxy_bytes_held",
 ];
-const OLD_NAME: &str = "Second name of a metric; prefer the name that has `proxy_` only once";
+const ALIAS_HELP: &str = "Alias; prefer the name with one `proxy_`";
 
-/// The charts on the page for people.
+/// The charts in the web UI.
 pub(crate) const CHARTS: [Chart; 4] = [
     Chart::new(
         "Requests to servers",
@@ -67,9 +67,11 @@ pub(crate) fn read(
     families.histograms(
         "ambassador_proxy_pool_request_duration_seconds",
         &["pool"],
-        "Time from reading a request for a server until its reply is sent or its client disconnects. \
-         One in 31 requests is sampled, and blocking commands are left out",
-        pools.iter().map(|pool| ([pool.conf.name.as_str()], &pool.latency)),
+        "Latency from reading a request to sending its reply. Samples 1 in 31 forwarded requests, \
+         excluding blocking commands",
+        pools
+            .iter()
+            .map(|pool| ([pool.conf.name.as_str()], &pool.latency)),
     );
 
     let servers = || {
@@ -85,11 +87,11 @@ pub(crate) fn read(
     add_table(families, ServerStats::DESCRIPTIONS, &server_rows);
 
     let sum = add_up(workers.iter().map(|worker| worker.stats.values()));
-    let old_names = OLD_WORKER_NAMES.iter().zip(WorkerStats::DESCRIPTIONS);
-    for (column, (name, description)) in old_names.enumerate() {
+    let aliases = WORKER_ALIASES.iter().zip(WorkerStats::DESCRIPTIONS);
+    for (column, (name, description)) in aliases.enumerate() {
         let metric = Metric {
             name,
-            help: OLD_NAME,
+            help: ALIAS_HELP,
             ..metric_of(description)
         };
         families.put(
@@ -101,23 +103,24 @@ pub(crate) fn read(
     families.gauges(
         "ambassador_proxy_server_live",
         &["pool", "server"],
-        "1 if the server gets requests, 0 while it is ejected because it failed too often",
+        "1 if the server receives requests, 0 while it is ejected",
         servers().map(|(_, _, server, labels)| (labels, server.is_live())),
     );
     families.gauges(
         "ambassador_proxy_server_failing",
         &["pool", "server"],
-        "1 from a failed connection, a timeout or a refused login until the server works again, whether \
-         it is ejected or not; otherwise 0",
+        "1 after a connection error, timeout or authentication failure, until the server recovers",
         servers().map(|(pool, index, server, labels)| {
-            (labels, pool.links[index].is_failing() || server.refuses_login())
+            (
+                labels,
+                pool.links[index].is_failing() || server.refuses_login(),
+            )
         }),
     );
     families.gauges(
         "ambassador_proxy_pool_own_connections",
         &["pool"],
-        "Connections to servers that clients have for themselves, for WATCH, blocking commands and \
-         subscriptions",
+        "Dedicated server connections in use",
         pools.iter().map(|pool| {
             (
                 [pool.conf.name.as_str()],
@@ -129,15 +132,19 @@ pub(crate) fn read(
     families.gauges(
         "ambassador_proxy_pool_discovery_failing",
         &["pool"],
-        "1 while no Sentinel or cluster node names the primaries of the pool, so that a failover would \
-         not be followed; otherwise 0",
-        discovering.map(|pool| ([pool.conf.name.as_str()], pool.source.discovery_error().is_some())),
+        "1 while no Sentinel or cluster node reports the primaries, so a failover would be missed",
+        discovering.map(|pool| {
+            (
+                [pool.conf.name.as_str()],
+                pool.source.discovery_error().is_some(),
+            )
+        }),
     );
     families.gauge("ambassador_proxy_workers", "Worker threads", workers.len());
-    families.gauge("ambassador_proxy_proxy_workers", OLD_NAME, workers.len());
+    families.gauge("ambassador_proxy_proxy_workers", ALIAS_HELP, workers.len());
     families.counter(
         "ambassador_proxy_proxy_reloads_total",
-        "Successful reloads of the configuration, which `mgmt_reloads_total` counts too",
+        "Successful configuration reloads; prefer `mgmt_reloads_total`",
         reloads,
     );
     let ejected_at = |server: &[u64]| {
@@ -148,7 +155,7 @@ pub(crate) fn read(
     families.gauges(
         "ambassador_proxy_server_ejected_at_microseconds",
         &["pool", "server"],
-        "The time of `ambassador_proxy_server_ejected_at_seconds` in microseconds",
+        "Alias of `ambassador_proxy_server_ejected_at_seconds`, in microseconds",
         servers().map(|(pool, index, _, labels)| (labels, ejected_at(&server_values(pool, index)))),
     );
 }
@@ -201,10 +208,6 @@ impl TrafficSource for Workers {
     fn snapshot(&self) -> Vec<Traffic> {
         let mut traffic = Vec::new();
         for pool in self.pools() {
-            let sum = |of: fn(&ServerStats) -> u64| -> u64 {
-                let servers = pool.counters.iter().flat_map(|counters| &counters.servers);
-                servers.map(|server| of(server)).sum()
-            };
             let clients = |of: fn(&PoolStats) -> u64| -> u64 {
                 pool.counters
                     .iter()
@@ -219,34 +222,27 @@ impl TrafficSource for Workers {
                 connections: clients(|stats| {
                     stats.client_eof.get() + stats.client_err.get() + stats.client_connections.get()
                 }),
-                bytes_in: sum(|stats| stats.request_bytes.get()),
-                bytes_out: sum(|stats| stats.response_bytes.get()),
-                messages_in: sum(|stats| stats.requests.get()),
-                messages_out: sum(|stats| stats.responses.get()),
+                bytes_in: pool.total(|it| &it.request_bytes),
+                bytes_out: pool.total(|it| &it.response_bytes),
+                messages_in: pool.total(|it| &it.requests),
+                messages_out: pool.total(|it| &it.responses),
                 errors: clients(|stats| stats.client_err.get() + stats.forward_error.get()),
             });
             for (index, server) in pool.health.servers.iter().enumerate() {
-                let sum = |of: fn(&ServerStats) -> u64| -> u64 {
-                    pool.counters
-                        .iter()
-                        .map(|counters| of(&counters.servers[index]))
-                        .sum()
-                };
+                let total = |counter| pool.server_total(index, counter);
+                let open = total(|it| &it.server_connections);
+                let failed = total(|it| &it.server_err);
                 traffic.push(Traffic {
                     kind: TrafficKind::Upstream,
                     name: format!("{}/{}", pool.conf.name, server.label),
                     address: server.address.to_string(),
-                    open: sum(|stats| stats.server_connections.get()),
-                    connections: sum(|stats| {
-                        stats.server_eof.get()
-                            + stats.server_err.get()
-                            + stats.server_connections.get()
-                    }),
-                    bytes_in: sum(|stats| stats.response_bytes.get()),
-                    bytes_out: sum(|stats| stats.request_bytes.get()),
-                    messages_in: sum(|stats| stats.responses.get()),
-                    messages_out: sum(|stats| stats.requests.get()),
-                    errors: sum(|stats| stats.server_err.get() + stats.server_timedout.get()),
+                    open,
+                    connections: total(|it| &it.server_eof) + failed + open,
+                    bytes_in: total(|it| &it.response_bytes),
+                    bytes_out: total(|it| &it.request_bytes),
+                    messages_in: total(|it| &it.responses),
+                    messages_out: total(|it| &it.requests),
+                    errors: failed + total(|it| &it.server_timedout),
                 });
             }
         }

@@ -27,7 +27,7 @@ pub(crate) async fn reload(
     report_findings(&pools);
     let pools = discovery::prepare(pools, &workers.pools()).await;
     // Without this, requests to servers with new host names would fail until the names are looked up.
-    let _resolved_names = addresses::look_ahead(&pools).await;
+    let _resolved_names = addresses::resolve_new_names(&pools).await;
     let reload = tokio::task::spawn_blocking(move || workers.reload(pools, moved_max));
     let report = reload.await.map_err(|error| error.to_string())?;
     let report = report.map_err(|error| error.to_string())?;

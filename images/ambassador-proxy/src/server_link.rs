@@ -157,7 +157,7 @@ impl ServerLink {
             "the server closed the connection".clone_into(&mut reason);
         }
         let pool = lock(&self.source).configured.name.clone();
-        warn!(server = %self.label, pool, reason, "a server fails; its requests get errors until it works again");
+        warn!(server = %self.label, pool, reason, "server is failing; its requests get errors until it recovers");
         let mut tls_failures = failing.take().map(|it| it.tls_failures).unwrap_or_default();
         tls_failures.extend(tls_failure);
         *failing = Some(Failing {
@@ -171,7 +171,7 @@ impl ServerLink {
     pub(crate) fn note_recovery(&self) {
         if lock(&self.failing).take().is_some() {
             let pool = lock(&self.source).configured.name.clone();
-            info!(server = %self.label, pool, "a server that failed works again");
+            info!(server = %self.label, pool, "server recovered");
         }
     }
 }
@@ -183,7 +183,7 @@ impl ServerHooks for ServerLink {
         }
     }
 
-    fn ask_for_discovery(&self) {
+    fn request_discovery(&self) {
         if let Some(discovery) = &lock(&self.source).discovery {
             discovery.expect_change();
         }
@@ -191,7 +191,7 @@ impl ServerHooks for ServerLink {
 
     fn failed(&self, reason: &dyn Display) {
         self.note_failure(reason, None);
-        self.ask_for_discovery();
+        self.request_discovery();
     }
 
     fn ejected(&self) {

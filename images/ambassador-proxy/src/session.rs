@@ -175,12 +175,12 @@ impl Session {
             }
             refusal = reply;
         }
-        let detail = format!("the login was refused: {refusal}");
+        let detail = format!("authentication failed: {refusal}");
         Err(ServerError::new(Failure::Handshake, detail))
     }
 
     /// Sends Redis commands together, and returns their replies.
-    pub(crate) async fn ask<const N: usize>(
+    pub(crate) async fn query<const N: usize>(
         &mut self,
         commands: [&[&str]; N],
     ) -> Result<[Reply; N], ServerError> {
@@ -199,7 +199,7 @@ impl Session {
     }
 
     pub(crate) async fn role(&mut self) -> Role {
-        let Ok([reply]) = self.ask([&["ROLE"]]).await else {
+        let Ok([reply]) = self.query([&["ROLE"]]).await else {
             return Role::Unknown;
         };
         match reply.items().first().map(Reply::text) {
@@ -210,7 +210,7 @@ impl Session {
     }
 
     /// Sends a memcached command, and returns the first line of the reply.
-    pub(crate) async fn ask_line(&mut self, command: &str) -> Result<String, ServerError> {
+    pub(crate) async fn query_line(&mut self, command: &str) -> Result<String, ServerError> {
         self.send(command.as_bytes()).await?;
         while !self.input.contains(&b'\n') {
             let received = timeout(self.timeout, self.receive()).await;
@@ -222,7 +222,7 @@ impl Session {
 
     /// Waits without a limit for the next reply of a Redis server, such as a published message.
     pub(crate) async fn message(&mut self) -> Result<Reply, ServerError> {
-        let invalid = || ServerError::unusable("the reply is not valid in the protocol of Redis");
+        let invalid = || ServerError::unusable("the reply is not valid RESP");
         let mut scan = ReplyScan::default();
         loop {
             if !self.input.is_empty()

@@ -30,7 +30,7 @@ impl PoolSource {
         };
         access.read_files();
 
-        let previous = previous.filter(|old| asks_the_same(&old.configured, &conf));
+        let previous = previous.filter(|old| has_same_seeds(&old.configured, &conf));
         let discovery = match previous {
             Some(previous) => previous.discovery.clone(),
             None => conf.has_discovery().then(Arc::default),
@@ -82,7 +82,7 @@ impl PoolSource {
 }
 
 /// Whether both configurations ask the same Sentinels or nodes the same question.
-fn asks_the_same(old: &PoolConfig, new: &PoolConfig) -> bool {
+fn has_same_seeds(old: &PoolConfig, new: &PoolConfig) -> bool {
     let old_addresses = old.servers.iter().map(|server| &server.address);
     let new_addresses = new.servers.iter().map(|server| &server.address);
     old.cluster == new.cluster && old.sentinel == new.sentinel && old_addresses.eq(new_addresses)

@@ -26,7 +26,7 @@ use crate::workers::{ServedPool, Workers};
 const HTTP_WAIT: Duration = Duration::from_millis(200);
 /// Longest duration of a connection.
 const CONNECTION_MAX: Duration = Duration::from_secs(10);
-/// The media type of the metrics page.
+/// The media type of `/metrics`.
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4";
 
 /// Serves the statistics of all workers.
@@ -159,9 +159,7 @@ async fn metrics(
 
 /// Number of connections of clients and to servers.
 fn connections(pool: &ServedPool) -> u64 {
-    let servers = pool.counters.iter().flat_map(|counters| &counters.servers);
-    let upstream: u64 = servers.map(|server| server.server_connections.get()).sum();
-    u64::from(pool.health.clients.load(Relaxed)) + upstream
+    u64::from(pool.health.clients.load(Relaxed)) + pool.total(|it| &it.server_connections)
 }
 
 /// The counters of a pool, added up over all workers. Their order is that of [`PoolStats::DESCRIPTIONS`].

@@ -1,6 +1,6 @@
 //! Remembers which servers the Sentinels or the cluster of a pool have named.
 //!
-//! The tasks of [`crate::discovery`] write this state. Workers read it, and ask for a new look.
+//! The tasks of [`crate::discovery`] write this state. Workers read it, and ask for a refresh.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Mutex;
@@ -55,7 +55,7 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
-    /// Asks for a new look, because keys may be on another server.
+    /// Asks for a refresh, because keys may be on another server.
     pub(crate) fn expect_change(&self) {
         self.expects_change.store(true, Relaxed);
         self.wanted.notify_one();
@@ -101,7 +101,7 @@ impl Discovery {
         };
         let previous = logged.insert(address.clone(), error.clone());
         if previous.is_none_or(|previous| previous.failure != error.failure) {
-            warn!(pool, %address, %error, "a Sentinel or cluster node does not name the primaries; asking the others, and this one again later");
+            warn!(pool, %address, %error, "failed to query a Sentinel or cluster node; using the others and retrying later");
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use management::{Latency, NamedMutex};
 use routing::config::{Listen, PoolConfig};
-use routing::counters::PoolCounters;
+use routing::counters::{Counter, PoolCounters, ServerStats};
 use routing::ejection::{PoolHealth, Server};
 use routing::{Budget, PoolPlan};
 use tokio::sync::watch;
@@ -17,15 +17,6 @@ use tokio::sync::watch;
 use crate::server_link::ServerLink;
 use crate::source::PoolSource;
 use crate::worker::{self, Command, Handle, Listener, Worker};
-
-/// Number of workers, and the memory that they may use.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct WorkersConfig {
-    /// Number of workers, at least 1.
-    pub count: usize,
-    /// Most memory for the connections of all workers together, in bytes.
-    pub bytes_max: usize,
-}
 
 /// A pool that the workers serve.
 #[derive(Clone, Debug)]
@@ -48,7 +39,7 @@ pub(crate) struct ServedPool {
 
 /// State that changes with a reload or a shutdown.
 #[derive(Debug)]
-struct Service {
+struct ServingState {
     pools: Vec<ServedPool>,
     /// Whether new clients are accepted.
     accepts_clients: bool,
@@ -71,7 +62,7 @@ pub(crate) enum ReloadError {
     /// More keys would move to other servers than `--reload-moved-max` allows.
     #[error(
         "pool {pool}: the new configuration would move {:.1} % of the keys to other servers, more \
-         than the limit of {:.1} % (--reload-moved-max); to load it all the same, send POST \
+         than the limit of {:.1} % (--reload-moved-max); to apply it anyway, send POST \
          /mgmt/v1/reload?force=true",
         .share * 100.0,
         .limit * 100.0
@@ -97,33 +88,32 @@ pub(crate) enum ReloadError {
 
 #[derive(Debug)]
 pub(crate) struct Workers {
-    config: WorkersConfig,
     handles: Vec<Handle>,
     /// The lock is held while commands are sent, so that a reload and a shutdown reach all workers in the same order.
-    service: NamedMutex<Service>,
+    state: NamedMutex<ServingState>,
     clock: Instant,
     /// Notified after each successful reload, and after discovery has found other servers.
     pub reloaded: watch::Sender<()>,
 }
 
 impl Workers {
-    /// Creates the workers and binds the listeners of all pools. Clients are served when the caller runs the returned
-    /// workers ([`Worker::run`]).
+    /// Creates `count` workers that share `memory_max` bytes, and binds the listeners of all pools. Clients are served
+    /// when the caller runs the returned workers ([`Worker::run`]).
     ///
-    /// `heartbeat` returns the function that the worker with
-    /// this number calls regularly.
+    /// `heartbeat` returns the function that the worker with this number calls regularly.
     ///
     /// # Errors
     /// The address of a pool cannot be bound, or the kernel cannot create an epoll instance.
     pub(crate) fn bind(
-        config: WorkersConfig,
+        count: usize,
+        memory_max: usize,
         pools: Vec<PoolSource>,
         heartbeat: impl Fn(usize) -> Box<dyn Fn() + Send>,
     ) -> Result<(Workers, Vec<Worker>), ReloadError> {
         let clock = Instant::now();
-        let budgets = Budget::divide(config.bytes_max, config.count);
-        let mut threads = Vec::with_capacity(config.count);
-        let mut handles = Vec::with_capacity(config.count);
+        let budgets = Budget::divide(memory_max, count);
+        let mut threads = Vec::with_capacity(count);
+        let mut handles = Vec::with_capacity(count);
         for (index, budget) in budgets.into_iter().enumerate() {
             let seed = clock.elapsed().as_nanos() as u64 + index as u64 + 1;
             let (worker, handle) = Worker::new(budget, seed, clock, heartbeat(index))
@@ -132,11 +122,10 @@ impl Workers {
             handles.push(handle);
         }
         let workers = Workers {
-            config,
             handles,
-            service: NamedMutex::new(
+            state: NamedMutex::new(
                 "pools",
-                Service {
+                ServingState {
                     pools: Vec::new(),
                     accepts_clients: true,
                 },
@@ -146,19 +135,19 @@ impl Workers {
         };
         let listeners = workers.bind_missing_listeners(&pools, &[])?;
         // The threads do not run yet. They will find the pools in their queues of commands.
-        let _ = workers.send_pools(&mut workers.service.lock(), pools, listeners);
+        let _ = workers.send_pools(&mut workers.state.lock(), pools, listeners);
         Ok((workers, threads))
     }
 
     /// The pools that are served.
     pub(crate) fn pools(&self) -> Vec<ServedPool> {
-        self.service.lock().pools.clone()
+        self.state.lock().pools.clone()
     }
 
     /// The pool with this name, if it is served.
     pub(crate) fn pool(&self, name: &str) -> Option<ServedPool> {
-        let service = self.service.lock();
-        service
+        let state = self.state.lock();
+        state
             .pools
             .iter()
             .find(|pool| pool.conf.name == name)
@@ -214,7 +203,7 @@ impl Workers {
         }
 
         let listeners = self.bind_missing_listeners(&pools, &old_pools)?;
-        let receivers = self.send_pools(&mut self.service.lock(), pools, listeners);
+        let receivers = self.send_pools(&mut self.state.lock(), pools, listeners);
         for done in receivers {
             // An error means that the worker has stopped. The process then ends anyway.
             let _ = done.recv();
@@ -225,14 +214,14 @@ impl Workers {
 
     /// Gives the workers the servers that discovery has found. Returns the servers that have left their pools.
     pub(crate) fn apply_discovery(&self) -> Vec<Arc<Server>> {
-        let mut service = self.service.lock();
-        let old_pools = service.pools.clone();
+        let mut state = self.state.lock();
+        let old_pools = state.pools.clone();
         let sources = old_pools.iter().map(|pool| pool.source.clone()).collect();
         let listeners = old_pools.iter().map(|_| None).collect();
-        let _ = self.send_pools(&mut service, sources, listeners);
+        let _ = self.send_pools(&mut state, sources, listeners);
 
         let mut removed = Vec::new();
-        for (old, new) in old_pools.iter().zip(&service.pools) {
+        for (old, new) in old_pools.iter().zip(&state.pools) {
             for (server, link) in old.servers() {
                 if !new.links.iter().any(|kept| Arc::ptr_eq(kept, link)) {
                     link.set_replaced();
@@ -244,11 +233,25 @@ impl Workers {
         removed
     }
 
+    /// Sends a command to every worker.
+    pub(crate) fn broadcast(&self, command: impl Fn() -> Command) {
+        for worker in &self.handles {
+            worker.send(command());
+        }
+    }
+
     /// Closes all connections to a server that has stopped being a primary.
     pub(crate) fn disconnect(&self, server: &Arc<Server>) {
-        for worker in &self.handles {
-            worker.send(Command::Disconnect(Arc::clone(server)));
-        }
+        self.broadcast(|| Command::Disconnect(Arc::clone(server)));
+    }
+
+    /// Binds one listener per worker. `is_bound` says whether the workers still listen on this address.
+    fn bind_pool(&self, pool: &PoolConfig, is_bound: bool) -> Result<Vec<Listener>, ReloadError> {
+        worker::bind(pool, self.handles.len(), is_bound).map_err(|error| ReloadError::Bind {
+            pool: pool.name.clone(),
+            listen: pool.listen.to_string(),
+            error,
+        })
     }
 
     /// Binds the addresses of pools for which the workers have no listeners. Returns for each pool a listener for each
@@ -271,31 +274,26 @@ impl Workers {
             }
             // The address may still be bound for a pool that this one replaces, for example after renaming it.
             let is_bound = previous_user.is_some();
-            let listeners = worker::bind(pool, self.config.count, is_bound);
-            bound.push(Some(listeners.map_err(|error| ReloadError::Bind {
-                pool: pool.name.clone(),
-                listen: pool.listen.to_string(),
-                error,
-            })?));
+            bound.push(Some(self.bind_pool(pool, is_bound)?));
         }
         Ok(bound)
     }
 
     /// Sends the pools to all workers. Each returned receiver gets a message when its worker serves them.
     ///
-    /// During a shutdown, the workers get no listeners. If the shutdown is cancelled, `undrain` binds all addresses.
+    /// During a shutdown, the workers get no listeners. If the shutdown is cancelled, `rebind` binds all addresses.
     fn send_pools(
         &self,
-        service: &mut Service,
+        state: &mut ServingState,
         pools: Vec<PoolSource>,
         listeners: Vec<Option<Vec<Listener>>>,
     ) -> Vec<mpsc::Receiver<()>> {
-        let old_pools: HashMap<&str, &ServedPool> = service
+        let old_pools: HashMap<&str, &ServedPool> = state
             .pools
             .iter()
             .map(|pool| (pool.conf.name.as_str(), pool))
             .collect();
-        let workers = self.config.count;
+        let workers = self.handles.len();
         let mut new_pools = Vec::with_capacity(pools.len());
         for (source, listeners) in pools.into_iter().zip(&listeners) {
             let old = old_pools.get(source.configured.name.as_str()).copied();
@@ -309,7 +307,7 @@ impl Workers {
         let mut per_worker: Vec<Vec<(PoolPlan, Option<Listener>)>> =
             (0..workers).map(|_| Vec::new()).collect();
         for (pool, listeners) in new_pools.iter().zip(listeners) {
-            let mut listeners = listeners.filter(|_| service.accepts_clients);
+            let mut listeners = listeners.filter(|_| state.accepts_clients);
             for (index, plans) in per_worker.iter_mut().enumerate() {
                 let plan = PoolPlan {
                     conf: Arc::clone(&pool.conf),
@@ -325,7 +323,7 @@ impl Workers {
                 plans.push((plan, listeners.as_mut().and_then(Vec::pop)));
             }
         }
-        service.pools = new_pools;
+        state.pools = new_pools;
 
         let mut receivers = Vec::with_capacity(workers);
         for (worker, pools) in self.handles.iter().zip(per_worker) {
@@ -339,32 +337,14 @@ impl Workers {
     /// Tells the workers that the address of a server has changed. Connections to the old address finish their requests
     /// and close.
     pub(crate) fn leave_address(&self, server: &Arc<Server>) {
-        for worker in &self.handles {
-            worker.send(Command::LeaveAddress(Arc::clone(server)));
-        }
-    }
-
-    /// Holds the requests of all clients until [`Workers::resume`]. Replies to earlier requests are still delivered.
-    pub(crate) fn pause(&self) {
-        for worker in &self.handles {
-            worker.send(Command::Pause);
-        }
-    }
-
-    /// Handles the requests that were held since [`Workers::pause`].
-    pub(crate) fn resume(&self) {
-        for worker in &self.handles {
-            worker.send(Command::Resume);
-        }
+        self.broadcast(|| Command::LeaveAddress(Arc::clone(server)));
     }
 
     /// Stops accepting clients. Connected clients are still served.
     pub(crate) fn drain(&self) {
-        let mut service = self.service.lock();
-        service.accepts_clients = false;
-        for worker in &self.handles {
-            worker.send(Command::Drain);
-        }
+        let mut state = self.state.lock();
+        state.accepts_clients = false;
+        self.broadcast(|| Command::Drain);
     }
 
     /// Accepts clients again after [`Workers::drain`].
@@ -372,16 +352,11 @@ impl Workers {
     /// # Errors
     /// The address of a pool cannot be bound: another process uses it, or a worker has not closed its listener yet. No
     /// pool then accepts clients.
-    pub(crate) fn undrain(&self) -> Result<(), ReloadError> {
-        let mut service = self.service.lock();
+    pub(crate) fn rebind(&self) -> Result<(), ReloadError> {
+        let mut state = self.state.lock();
         let mut per_worker: Vec<Vec<Listener>> = self.handles.iter().map(|_| Vec::new()).collect();
-        for pool in &mut service.pools {
-            let listeners = worker::bind(&pool.conf, self.config.count, false);
-            let listeners = listeners.map_err(|error| ReloadError::Bind {
-                pool: pool.conf.name.clone(),
-                listen: pool.conf.listen.to_string(),
-                error,
-            })?;
+        for pool in &mut state.pools {
+            let listeners = self.bind_pool(&pool.conf, false)?;
             pool.bound_address = listeners.first().and_then(Listener::address);
             for (worker, listener) in per_worker.iter_mut().zip(listeners) {
                 worker.push(listener);
@@ -390,15 +365,8 @@ impl Workers {
         for (worker, listeners) in self.handles.iter().zip(per_worker) {
             worker.send(Command::Undrain(listeners));
         }
-        service.accepts_clients = true;
+        state.accepts_clients = true;
         Ok(())
-    }
-
-    /// Disconnects each client as soon as it has its replies. Then the workers stop.
-    pub(crate) fn close(&self) {
-        for worker in &self.handles {
-            worker.send(Command::Close);
-        }
     }
 
     /// Number of clients that were accepted since the start.
@@ -420,9 +388,7 @@ impl Workers {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        for worker in &self.handles {
-            worker.send(Command::Stop);
-        }
+        self.broadcast(|| Command::Stop);
         for pool in self.pools() {
             if let Listen::Unix { path, .. } = &pool.conf.listen {
                 let _ = std::fs::remove_file(path);
@@ -466,6 +432,18 @@ impl ServedPool {
                 .map(|pool| pool.latency.clone())
                 .unwrap_or_default(),
         }
+    }
+
+    /// A counter of the server with this index, summed over all workers.
+    pub(crate) fn server_total(&self, index: usize, counter: fn(&ServerStats) -> &Counter) -> u64 {
+        let workers = self.counters.iter();
+        workers.map(|it| counter(&it.servers[index]).get()).sum()
+    }
+
+    /// A counter of the servers, summed over all servers and workers.
+    pub(crate) fn total(&self, counter: fn(&ServerStats) -> &Counter) -> u64 {
+        let servers = self.counters.iter().flat_map(|it| &it.servers);
+        servers.map(|server| counter(server).get()).sum()
     }
 
     /// Each server with its link, in the order of the configuration.

@@ -114,7 +114,7 @@ impl Login {
             && let Some(file) = &self.file
         {
             passwords.has_logged_fallback = true;
-            warn!(file = %file.display(), "a server refuses the password in the file; the proxy uses an earlier one, which a restart would forget");
+            warn!(file = %file.display(), "a server rejected the password in the file; falling back to an earlier one, which is lost on restart");
         }
     }
 

@@ -18,7 +18,7 @@ use crate::config::args::Args;
 /// Line that the child writes to its standard output when it accepts connections.
 const READY_LINE: &str = "up";
 /// Path of the running program. This path also works after the file of the program was replaced or deleted.
-const OWN_PROGRAM: &str = "/proc/self/exe";
+const CURRENT_EXE: &str = "/proc/self/exe";
 
 /// Starts the child, and waits until it accepts connections or has ended.
 pub(super) fn start(pid_file: Option<&Path>) -> anyhow::Result<ExitCode> {
@@ -26,12 +26,12 @@ pub(super) fn start(pid_file: Option<&Path>) -> anyhow::Result<ExitCode> {
         let missing = !directory.as_os_str().is_empty() && !directory.is_dir();
         anyhow::ensure!(
             !missing,
-            "cannot write the pid file: the folder {} does not exist",
+            "cannot write the pid file: the directory {} does not exist",
             directory.display()
         );
     }
     let mut arguments = std::env::args_os();
-    let mut child = Command::new(OWN_PROGRAM)
+    let mut child = Command::new(CURRENT_EXE)
         .arg0(arguments.next().unwrap_or_default())
         .args(arguments)
         .arg("--background")

@@ -1,9 +1,8 @@
-//! Describes the pools and the health of their servers, for `ctl status` and the page.
+//! Describes the pools and the health of their servers, for `ctl status` and the web UI.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use management::facts::{Facts, Level, Table};
-use routing::counters::ServerStats;
 use routing::ejection::Server;
 
 use crate::server_link::ServerLink;
@@ -53,7 +52,7 @@ pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
 fn describe_pool(pool: &ServedPool) -> String {
     let conf = &pool.conf;
     let kind = match &conf.sentinel {
-        Some(name) => format!(", the primary that Sentinel knows as {name}"),
+        Some(name) => format!(", Sentinel primary {name}"),
         None if conf.cluster => ", a cluster".to_owned(),
         None => String::new(),
     };
@@ -62,15 +61,8 @@ fn describe_pool(pool: &ServedPool) -> String {
 
 fn add_servers(pool: &ServedPool, table: &mut Table) {
     for (index, server) in pool.health.servers.iter().enumerate() {
-        let sum = |read: fn(&ServerStats) -> u64| -> u64 {
-            let workers = pool.counters.iter();
-            workers.map(|worker| read(&worker.servers[index])).sum()
-        };
-        let (level, state) = health(
-            server,
-            &pool.links[index],
-            sum(|stats| stats.responses.get()),
-        );
+        let total = |counter| pool.server_total(index, counter);
+        let (level, state) = health(server, &pool.links[index], total(|it| &it.responses));
         let address = if server.address.is_unknown_primary() {
             "unknown".to_owned()
         } else {
@@ -83,9 +75,9 @@ fn add_servers(pool: &ServedPool, table: &mut Table) {
                 &state,
                 &pool.conf.name,
                 &address,
-                &sum(|stats| stats.requests.get()),
-                &sum(|stats| stats.server_err.get()),
-                &sum(|stats| stats.server_timedout.get()),
+                &total(|it| &it.requests),
+                &total(|it| &it.server_err),
+                &total(|it| &it.server_timedout),
             ],
         );
     }
@@ -93,10 +85,10 @@ fn add_servers(pool: &ServedPool, table: &mut Table) {
 
 fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
     if server.address.is_unknown_primary() {
-        return (Level::Trouble, "not named by any Sentinel yet".to_owned());
+        return (Level::Trouble, "not discovered yet".to_owned());
     }
     if server.refuses_login() {
-        return (Level::Trouble, "refuses the login".to_owned());
+        return (Level::Trouble, "authentication failed".to_owned());
     }
     if !server.is_live() {
         return (Level::Trouble, "ejected after failures".to_owned());
@@ -106,7 +98,7 @@ fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
     }
     match server.failures_in_a_row() {
         0 if replies == 0 => (Level::Ok, "not used yet".to_owned()),
-        0 => (Level::Ok, "answers".to_owned()),
+        0 => (Level::Ok, "responding".to_owned()),
         // A single failure may be a connection that the server has closed.
         1 => (
             Level::Warning,

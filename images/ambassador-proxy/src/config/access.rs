@@ -11,18 +11,17 @@ use serde::Deserialize;
 
 use crate::access::{check_files, server_name};
 
-/// The certificates for connections to the servers. Relative paths begin at the folder of the configuration file.
+/// TLS settings for server connections. Relative paths start at the configuration file's directory.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TlsKeys {
-    /// PEM file with the authorities that sign the certificates of the servers, or with a self-signed certificate.
-    /// Without it, the public authorities are trusted.
+    /// PEM file with CA or self-signed server certificates. Defaults to the system's CA bundle.
     ca: Option<FilePath>,
-    /// PEM file with the certificate that the proxy shows to the servers.
+    /// PEM file with the client certificate, for mutual TLS.
     cert: Option<FilePath>,
     /// PEM file with the private key of `cert`.
     key: Option<FilePath>,
-    /// The name that the certificates of the servers must have. Without it, the host of each server.
+    /// Name expected in every server certificate. Defaults to each server's host.
     server_name: Option<String>,
 }
 
@@ -60,7 +59,7 @@ pub(super) fn tls(value: &Field<'_>) -> Result<Option<TlsConfig>, ConfigError> {
 
 fn tls_mapping(value: &Field<'_>) -> Result<TlsConfig, ConfigError> {
     let keys: TlsKeys = value.deserialize()?;
-    // An empty `ca`, as a template may leave it, must not make the proxy trust the public authorities.
+    // An empty `ca`, as a template may leave it, must not make the proxy trust the public CAs.
     for (_, member) in value.entries()? {
         if member.node().is_null() || member.written() == Some("") {
             return Err(member.invalid_value("one value"));

@@ -21,42 +21,39 @@ const WORKERS_MAX: usize = 64;
 const MIB: u64 = 1 << 20;
 /// Default of `--memory-max` if the container has enough memory.
 const MEMORY_DEFAULT_MAX: u64 = 512 * MIB;
-/// By default, requests and replies get one of so many parts of the container's memory. The other parts are for the
-/// program, its connections, unused room in buffers, and the buffers of the kernel.
+/// By default, requests and replies get the container's memory divided by this number. The rest is for the
+/// binary, its connections, spare buffer capacity and kernel buffers.
 const MEMORY_PARTS: u64 = 4;
 
 /// The flags of this image. Their comments are the texts of `--help`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Number of worker threads. 0 means one for each CPU that the container may use, but at most 4
+    /// Number of worker threads. 0 means one per available CPU, up to 4
     #[arg(long, value_name = "N", default_value = "0", value_parser = workers)]
     pub workers: usize,
 
-    /// Most memory for the requests and replies of all connections, in bytes or with a unit (K, M,
-    /// G). When it is used up, large requests get an error, and clients that do not read their replies
-    /// are disconnected. With less than 2 GiB for the container, the default is a quarter of its memory
+    /// Memory limit for buffered requests and replies, in bytes or with a unit (K, M, G). Above it, large requests fail
+    /// and slow clients are disconnected. Defaults to a quarter of the container's memory, up to 512M
     #[arg(long, value_name = "BYTES", default_value = "512M", value_parser = bytes::within(1 << 20..=u64::MAX))]
     pub memory_max: u64,
 
-    /// Refuse a changed configuration file if it would move more than this share of a pool's keys to
-    /// other servers. From 0 (none) to 1 (all)
+    /// Reject a reload that would remap more than this fraction (0 to 1) of a pool's keys
     #[arg(long, value_name = "SHARE", default_value = "0.5", value_parser = share)]
     pub reload_moved_max: f64,
 
-    /// How often to look up the host names of the servers again. A value below 1s means 1s
+    /// How often to re-resolve server host names; at least 1s
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
     pub dns_interval: Duration,
 
-    /// Check the configuration file and exit with 0 if it is valid, or 1 if not. Prints what nutcracker
-    /// prints
+    /// Validate the configuration like nutcracker: exit with 0 if valid, otherwise 1
     #[arg(short = 't', long)]
     pub test_conf: bool,
 
-    /// Start the proxy in the background, and return when it accepts connections
+    /// Run in the background; return once the proxy accepts connections
     #[arg(short = 'd', long)]
     pub daemonize: bool,
 
-    /// Print the meaning of each value that the statistics port serves, and exit
+    /// Describe the values on the statistics port and exit
     #[arg(short = 'D', long)]
     pub describe_stats: bool,
 
@@ -64,34 +61,32 @@ pub(crate) struct Args {
     #[arg(short = 'V', long)]
     pub version: bool,
 
-    /// Log level as a number, as in nutcracker: 0 to 3 for errors, 4 for warnings, 5 for info, 6 to
-    /// 10 for debug, 11 for trace. --log has priority
+    /// Numeric log level: 0-3 error, 4 warn, 5 info, 6-10 debug, 11 trace. --log takes precedence
     #[arg(short = 'v', long, value_name = "N", default_value = "5",
           value_parser = clap::value_parser!(u8).range(0..=11))]
     pub verbose: u8,
 
-    /// Write the log to this file instead of standard error. SIGHUP opens the file again, which log
-    /// rotation needs
+    /// Log to this file instead of standard error. SIGHUP reopens it
     #[arg(short = 'o', long, value_name = "FILE")]
     pub output: Option<PathBuf>,
 
-    /// Port that serves statistics in nutcracker's JSON format. 0 turns it off
+    /// Port for nutcracker's JSON statistics. 0 disables it
     #[arg(short = 's', long, value_name = "PORT", default_value = "22222")]
     pub stats_port: u16,
 
-    /// IP address on which the statistics port listens
+    /// IP address of the statistics port
     #[arg(short = 'a', long, value_name = "ADDR", default_value = "0.0.0.0")]
     pub stats_addr: IpAddr,
 
-    /// Has no effect: statistics are always up to date. Accepted because nutcracker has this flag
+    /// Ignored; accepted for nutcracker compatibility
     #[arg(short = 'i', long, value_name = "MS", default_value = "30000")]
     pub stats_interval: u64,
 
-    /// Write the process ID to this file, which is deleted when the process ends
+    /// Write the PID to this file, and delete it on exit
     #[arg(short = 'p', long, value_name = "FILE")]
     pub pid_file: Option<PathBuf>,
 
-    /// Has no effect: buffers grow as needed. Accepted because nutcracker has this flag
+    /// Ignored; accepted for nutcracker compatibility
     #[arg(short = 'm', long, value_name = "BYTES", default_value = "16384",
           value_parser = clap::value_parser!(u32).range(512..=16_777_216))]
     pub mbuf_size: u32,
@@ -106,7 +101,7 @@ pub(crate) fn command() -> Command {
     let key = Arg::new("key")
         .required(true)
         .num_args(1..)
-        .help("Keys whose server you want to know");
+        .help("Keys to locate");
     let pool = Arg::new("pool")
         .long("pool")
         .required(true)
@@ -114,9 +109,9 @@ pub(crate) fn command() -> Command {
     let json = Arg::new("json")
         .long("json")
         .action(ArgAction::SetTrue)
-        .help("Print one JSON object for each key");
+        .help("Print one JSON object per key");
     let locate = Command::new("locate")
-        .about("Print which server of a pool has a key, and how the key was placed there")
+        .about("Show which server holds a key, and why")
         .args([pool, json, key]);
     management::command::<Args>(&IMAGE)
         .disable_version_flag(true)
@@ -130,7 +125,7 @@ pub(crate) fn command() -> Command {
         .subcommand(locate.defer(|locate| management::help::show_only(locate, &["config"])))
         .subcommand(management::docs::subcommand())
         .after_help(format!(
-            "All flags of nutcracker {NUTCRACKER_VERSION} (twemproxy) work here too, with the same meaning."
+            "All flags of nutcracker {NUTCRACKER_VERSION} (twemproxy) are accepted."
         ))
 }
 

@@ -1,4 +1,4 @@
-//! Finds keys of a pool that contradict TLS, a login, passthrough, Sentinel or a cluster, or have no effect with them.
+//! Finds keys of a pool that contradict each other, or that have no effect in this kind of pool.
 
 use cache_protocol::Protocol;
 use management::ConfigError;
@@ -27,17 +27,31 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         );
     };
 
+    let is_redis = pool.protocol == Protocol::Redis;
+    let in_this_pool = |key: &str| format!("{key:?} in a {} pool", pool.protocol);
     let redis_keys = [
+        ("redis_auth", pool.redis_auth.is_some()),
+        ("redis_user", pool.redis_user.is_some()),
+        ("resp3", pool.resp3),
         ("cluster", pool.cluster),
         ("passthrough", pool.passthrough),
         ("sentinel", pool.sentinel.is_some()),
         ("server_password_file", pool.server_password_file.is_some()),
     ];
     for (key, is_set) in redis_keys {
-        if is_set && pool.protocol != Protocol::Redis {
-            let found = format!("{key:?} in a {} pool", pool.protocol);
-            refuse(key, &found, "this key only in pools with \"redis: true\"");
+        if is_set && !is_redis {
+            let expected = "this key only in pools with \"redis: true\"";
+            refuse(key, &in_this_pool(key), expected);
         }
+    }
+    if is_redis && pool.flush_all {
+        let expected = "this key only in memcached pools";
+        refuse("flush_all", &in_this_pool("flush_all"), expected);
+    }
+
+    if is_redis && pool.redis_auth.is_none() {
+        let expected = "\"redis_auth\" as well, because a user needs a password";
+        refuse("redis_user", &in_this_pool("redis_user"), expected);
     }
     if pool.server_user.is_some() && pool.server_password_file.is_none() {
         let expected = "\"server_password_file\" as well";
@@ -146,6 +160,13 @@ pub(super) fn warnings(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> 
             &ROUTING_KEYS,
             "passthrough sends every command unchanged on the client's dedicated connection",
         );
+    }
+    if let Some(value) = body.member("redis_db")
+        && pool.protocol != Protocol::Redis
+        && pool.redis_db > 0
+    {
+        let found = "a database number in a memcached pool, where it has no effect";
+        warnings.push(value.unexpected(found, "\"redis: true\" as well"));
     }
     warnings
 }

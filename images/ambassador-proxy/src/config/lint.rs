@@ -15,7 +15,6 @@ use cache_protocol::Protocol;
 use routing::config::{Address, EjectMode, Listen, PoolConfig};
 use routing::placement::{Distribution, Hash};
 use sample::{Load, SAMPLE_KEYS, sample};
-use serde::Serialize;
 
 /// There is a warning if the busiest server gets more than so many times its share of the keys.
 const LOAD_RATIO_MAX: f64 = 1.4;
@@ -26,8 +25,7 @@ const NEIGHBOUR_SHARE_MAX: f64 = 0.5;
 const CONNECTIONS_MAX: u64 = 256;
 
 /// How important a finding is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
     /// The setting may be intended, but has an effect that is easy to overlook.
     Note,
@@ -36,7 +34,7 @@ pub(crate) enum Severity {
 }
 
 /// A setting of a pool that may not do what the user wants.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     /// Name of the pool.
     pub pool: String,
@@ -111,7 +109,7 @@ impl Linter<'_> {
                     "server {label:?} gets no keys: its weight {weight} is too small compared with \
                      those of the other servers (it has 0 of {all} points on the ketama ring)"
                 );
-                self.say(server.line, Severity::Warning, message);
+                self.report(server.line, Severity::Warning, message);
             }
         }
     }
@@ -147,7 +145,7 @@ impl Linter<'_> {
             _ => message.push_str(&format!("; {idle} servers get no keys")),
         }
         message.push_str(advice(hash));
-        self.say(self.pool.line, Severity::Warning, message);
+        self.report(self.pool.line, Severity::Warning, message);
         self.check_neighbours(&loads);
     }
 
@@ -191,7 +189,7 @@ impl Linter<'_> {
             chance * 100.0,
             advice(hash),
         );
-        self.say(self.pool.line, Severity::Note, message);
+        self.report(self.pool.line, Severity::Note, message);
     }
 
     fn check_distribution(&mut self) {
@@ -284,7 +282,7 @@ impl Linter<'_> {
                     "server {:?} has the same address as the server on line {line}: {}",
                     server.label, server.address
                 );
-                self.say(server.line, Severity::Note, message);
+                self.report(server.line, Severity::Note, message);
             }
         }
         self.check_hosts();
@@ -310,7 +308,7 @@ impl Linter<'_> {
                 first.address,
                 first.weight,
             );
-            self.say(first.line, Severity::Note, message);
+            self.report(first.line, Severity::Note, message);
         }
     }
 
@@ -332,7 +330,7 @@ impl Linter<'_> {
             if let Some(kind) = misspelt_address(host) {
                 let message =
                     format!("host {host:?} looks like an {kind} address, but is not a valid one");
-                self.say(line, Severity::Warning, message);
+                self.report(line, Severity::Warning, message);
             }
         }
         let is_open = listen.is_some_and(|(_, host)| host == "0.0.0.0" || host == "::");
@@ -352,14 +350,14 @@ impl Linter<'_> {
     }
 
     fn warn(&mut self, message: String) {
-        self.say(self.pool.line, Severity::Warning, message);
+        self.report(self.pool.line, Severity::Warning, message);
     }
 
     fn note(&mut self, message: String) {
-        self.say(self.pool.line, Severity::Note, message);
+        self.report(self.pool.line, Severity::Note, message);
     }
 
-    fn say(&mut self, line: u64, severity: Severity, message: String) {
+    fn report(&mut self, line: u64, severity: Severity, message: String) {
         self.findings.push(Finding {
             pool: self.pool.name.clone(),
             line,

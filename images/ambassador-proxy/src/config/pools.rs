@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
-use cache_protocol::Protocol;
 use management::settings::yaml::{Key, Node, Value};
 use management::settings::{Field, FileSettings, key_names};
 use management::{ConfigError, Location};
 use routing::config::{Listen, PoolConfig};
 
 use super::keys::PoolKeys;
-use super::values::{SERVER_FORM, server, server_to_ask};
+use super::values::{SERVER_FORM, seed_server, server};
 use super::{Config, Pools, access, conflicts};
 
 /// The key in the configuration file under which the settings of the process stand. If it has `servers`, it is a pool
@@ -187,7 +186,6 @@ impl Reader {
     /// Contradictions are only reported if the keys are valid (`has_valid_keys`). Otherwise a misspelt `redis`, for
     /// example, would cause further errors that confuse the user.
     fn check(&mut self, pool: &PoolConfig, body: &Field<'_>, has_valid_keys: bool) {
-        let redis = pool.protocol == Protocol::Redis;
         let required = [
             ("listen", "the address on which clients connect"),
             ("servers", "a list of servers"),
@@ -197,53 +195,9 @@ impl Reader {
                 self.wrong(pool.line, &pool.name, format!("no {key:?}"), expected);
             }
         }
-        let rules: [(&str, bool, &str); 5] = [
-            (
-                "redis_auth",
-                !redis,
-                "this key only in pools with \"redis: true\"",
-            ),
-            (
-                "redis_user",
-                !redis,
-                "this key only in pools with \"redis: true\"",
-            ),
-            (
-                "redis_user",
-                redis && pool.redis_auth.is_none(),
-                "\"redis_auth\" as well, because a user needs a password",
-            ),
-            (
-                "resp3",
-                pool.resp3 && !redis,
-                "this key only in pools with \"redis: true\"",
-            ),
-            (
-                "flush_all",
-                pool.flush_all && redis,
-                "this key only in memcached pools",
-            ),
-        ];
-        for (key, is_broken, expected) in rules {
-            if let Some(value) = body.member(key)
-                && has_valid_keys
-                && is_broken
-            {
-                let found = format!("{key:?} in a {} pool", pool.protocol);
-                self.problems.push(value.unexpected(found, expected));
-            }
-        }
         if has_valid_keys {
             self.problems.extend(conflicts::errors(pool, body));
             self.warnings.extend(conflicts::warnings(pool, body));
-        }
-        if let Some(value) = body.member("redis_db")
-            && !redis
-            && pool.redis_db > 0
-        {
-            let found = "a database number in a memcached pool, where it has no effect";
-            self.warnings
-                .push(value.unexpected(found, "\"redis: true\" as well"));
         }
     }
 
@@ -271,7 +225,7 @@ impl Reader {
                 .push(value.unexpected("an empty list", "at least one server"));
         }
         let parse = if pool.has_discovery() {
-            server_to_ask
+            seed_server
         } else {
             server
         };

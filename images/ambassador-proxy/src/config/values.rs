@@ -133,7 +133,7 @@ pub(super) fn server(text: &str, line: u64) -> Result<ServerConfig, String> {
 }
 
 /// Reads a Sentinel, or a node of a cluster, for which the weight may be left out.
-pub(super) fn server_to_ask(text: &str, line: u64) -> Result<ServerConfig, String> {
+pub(super) fn seed_server(text: &str, line: u64) -> Result<ServerConfig, String> {
     let with_weight = match text.rsplit_once(' ') {
         Some((address, name)) => format!("{address}:1 {name}"),
         None => format!("{text}:1"),

@@ -37,7 +37,7 @@ pub(super) async fn find(
     let mut last_error = ServerError::unusable("the pool has no nodes");
     loop {
         if let Some(address) = nodes.next() {
-            tasks.spawn(ask_and_log(source.clone(), address, known.cloned()));
+            tasks.spawn(query_and_log(source.clone(), address, known.cloned()));
         }
         let has_asked_all = nodes.len() == 0;
         match timeout(NEXT_NODE_AFTER, tasks.join_next()).await {
@@ -60,7 +60,7 @@ pub(super) async fn find(
     }
 }
 
-async fn ask_and_log(
+async fn query_and_log(
     source: PoolSource,
     address: Address,
     known: Option<Topology>,
@@ -76,7 +76,7 @@ async fn ask_and_log(
         .servers
         .iter()
         .any(|it| it.address == address);
-    let result = match ask(target).await {
+    let result = match query(target).await {
         // In Kubernetes, the address of a node that has ended may be given to any other pod.
         Ok(view) if !is_configured && view.is_of_another_cluster(known.as_ref()) => {
             Err(ServerError::unusable("the node belongs to another cluster"))
@@ -90,13 +90,13 @@ async fn ask_and_log(
     result
 }
 
-async fn ask(target: Target<'_>) -> Result<View, ServerError> {
+async fn query(target: Target<'_>) -> Result<View, ServerError> {
     let mut session = target.open_and_log_in().await?;
     let commands: [&[&str]; 3] = [
         &["CLUSTER", "INFO"],
         &["CLUSTER", "NODES"],
         &["CLUSTER", "SLOTS"],
     ];
-    let [info, nodes, slots] = session.ask(commands).await?;
+    let [info, nodes, slots] = session.query(commands).await?;
     View::read(target.address, &info, nodes.text(), &slots.checked()?)
 }

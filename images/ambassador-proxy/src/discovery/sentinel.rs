@@ -36,7 +36,7 @@ const PROMOTION_COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// The primary that one Sentinel names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Answer {
+struct PrimaryReport {
     primary: Address,
     /// Number of the failover that has made this server the primary.
     epoch: u64,
@@ -48,7 +48,7 @@ pub(super) async fn find(
     name: &str,
     known: Option<&Topology>,
 ) -> Result<Topology, ServerError> {
-    let known = known.map(|known| Answer {
+    let known = known.map(|known| PrimaryReport {
         primary: known.primaries[0].clone(),
         epoch: known.epoch,
     });
@@ -60,10 +60,10 @@ pub(super) async fn find(
     {
         let primary = promotion.replica.clone();
         let epoch = known.epoch.saturating_add(1);
-        return Ok(Answer { primary, epoch }.into());
+        return Ok(PrimaryReport { primary, epoch }.into());
     }
 
-    let mut answers = ask_all(source, name).await?;
+    let mut answers = query_all(source, name).await?;
     if promotion.is_some() {
         // The Sentinels that have answered may not know of the last failover yet.
         answers.extend(known.clone());
@@ -71,7 +71,7 @@ pub(super) async fn find(
     answers.sort_by_key(|answer| Reverse(answer.epoch));
     answers.dedup_by(|a, b| a.primary == b.primary);
 
-    let is_known = |answer: &Answer| {
+    let is_known = |answer: &PrimaryReport| {
         known
             .as_ref()
             .is_some_and(|it| it.primary == answer.primary)
@@ -94,7 +94,7 @@ pub(super) async fn find(
     }
 
     let primary = &answers[0].primary;
-    let detail = format!("Sentinel names {primary}, which says that it is not a primary");
+    let detail = format!("Sentinel reports {primary}, which says that it is not a primary");
     if answers.iter().any(is_known) {
         return Err(ServerError::new(Failure::NotPrimary, detail));
     }
@@ -102,10 +102,10 @@ pub(super) async fn find(
 }
 
 /// Returns at least one answer, or else the error of the Sentinel that has failed last.
-async fn ask_all(source: &PoolSource, name: &str) -> Result<Vec<Answer>, ServerError> {
+async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>, ServerError> {
     let mut tasks = JoinSet::new();
     for server in &source.configured.servers {
-        tasks.spawn(ask_and_log(
+        tasks.spawn(query_and_log(
             source.clone(),
             server.address.clone(),
             name.to_owned(),
@@ -129,12 +129,12 @@ async fn ask_all(source: &PoolSource, name: &str) -> Result<Vec<Answer>, ServerE
     Err(last_error)
 }
 
-async fn ask_and_log(
+async fn query_and_log(
     source: PoolSource,
     address: Address,
     name: String,
-) -> Result<Answer, ServerError> {
-    let result = match ask(&source, &address, &name).await {
+) -> Result<PrimaryReport, ServerError> {
+    let result = match query(&source, &address, &name).await {
         Ok(answer) => Ok(answer),
         Err(error) => Err(target(&source, &address).explain(error).await),
     };
@@ -144,12 +144,16 @@ async fn ask_and_log(
     result
 }
 
-async fn ask(source: &PoolSource, address: &Address, name: &str) -> Result<Answer, ServerError> {
+async fn query(
+    source: &PoolSource,
+    address: &Address,
+    name: &str,
+) -> Result<PrimaryReport, ServerError> {
     let commands: [&[&str]; 2] = [
         &["SENTINEL", "MASTER", name],
         &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name],
     ];
-    let (_, [state, primary]) = open_and_ask(source, address, commands).await?;
+    let (_, [state, primary]) = open_and_query(source, address, commands).await?;
     let primary = primary.checked()?;
     let [host, port] = primary.items() else {
         let detail = format!("the Sentinel knows no primary with the name {name:?}");
@@ -157,12 +161,12 @@ async fn ask(source: &PoolSource, address: &Address, name: &str) -> Result<Answe
     };
     let primary = address_of(host.text(), port.text());
     let primary =
-        primary.ok_or_else(|| ServerError::unusable("the Sentinel names an invalid port"))?;
+        primary.ok_or_else(|| ServerError::unusable("the Sentinel reported an invalid port"))?;
 
     // A user who may only ask for the address gets no epoch.
     let mut fields = state.items().chunks_exact(2);
     let epoch = fields.find(|field| field[0].text() == "config-epoch");
-    Ok(Answer {
+    Ok(PrimaryReport {
         primary,
         epoch: epoch
             .and_then(|field| field[1].text().parse().ok())
@@ -173,7 +177,7 @@ async fn ask(source: &PoolSource, address: &Address, name: &str) -> Result<Answe
 /// Connects to a Sentinel and sends the first commands.
 ///
 /// Without `sentinel_password_file`, the password of the servers is sent only to a Sentinel that asks for one.
-async fn open_and_ask<const N: usize>(
+async fn open_and_query<const N: usize>(
     source: &PoolSource,
     address: &Address,
     commands: [&[&str]; N],
@@ -183,19 +187,19 @@ async fn open_and_ask<const N: usize>(
     if let Some(login) = &access.sentinel_login {
         session.log_in(login).await?;
     }
-    let mut replies = session.ask(commands).await?;
+    let mut replies = session.query(commands).await?;
 
     let wants_login = matches!(&replies[0], Reply::Error(text) if text.starts_with("NOAUTH"));
     if wants_login {
         let remedy = "set sentinel_password_file";
         let Some(login) = &access.login else {
             return Err(ServerError::unusable(format!(
-                "the Sentinel wants a password; {remedy}"
+                "the Sentinel requires a password; {remedy}"
             )));
         };
         let result = session.log_in(login).await;
         result.map_err(|error| ServerError::new(error.failure, format!("{error}; {remedy}")))?;
-        replies = session.ask(commands).await?;
+        replies = session.query(commands).await?;
     }
     Ok((session, replies))
 }
@@ -207,12 +211,13 @@ async fn role(target: Target<'_>) -> Role {
     }
 }
 
-/// Asks for a new look whenever this Sentinel reports a failover. Never returns.
+/// Asks for a refresh whenever this Sentinel reports a failover. Never returns.
 pub(super) async fn listen(source: PoolSource, address: Address) {
     let mut pause = SUBSCRIBE_PAUSE_MIN;
     loop {
         // The regular questions log the errors of a Sentinel.
-        if let Ok((session, [Reply::List(_)])) = open_and_ask(&source, &address, [&SUBSCRIBE]).await
+        if let Ok((session, [Reply::List(_)])) =
+            open_and_query(&source, &address, [&SUBSCRIBE]).await
         {
             pause = SUBSCRIBE_PAUSE_MIN;
             report_failovers(&source, session).await;
@@ -273,8 +278,8 @@ fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
     }
 }
 
-impl From<Answer> for Topology {
-    fn from(answer: Answer) -> Topology {
+impl From<PrimaryReport> for Topology {
+    fn from(answer: PrimaryReport) -> Topology {
         Topology {
             primaries: vec![answer.primary],
             epoch: answer.epoch,

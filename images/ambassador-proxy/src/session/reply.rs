@@ -24,7 +24,7 @@ impl Reply {
     /// The reply itself, unless it is an error.
     pub(crate) fn checked(self) -> Result<Reply, ServerError> {
         match self {
-            Reply::Error(text) => Err(ServerError::unusable(format!("the reply is: {text}"))),
+            Reply::Error(text) => Err(ServerError::unusable(format!("unexpected reply: {text}"))),
             reply => Ok(reply),
         }
     }

@@ -80,7 +80,7 @@ impl Worker {
     fn warn_of_refused_clients(&mut self, error: &dyn std::fmt::Display) {
         if self.now_us >= self.next_accept_warning_us {
             self.next_accept_warning_us = self.now_us + WARNING_INTERVAL_US;
-            tracing::warn!(%error, "cannot serve new clients; they are disconnected or have to wait");
+            tracing::warn!(%error, "failed to accept new clients; they are disconnected or left waiting");
         }
     }
 

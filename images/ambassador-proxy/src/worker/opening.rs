@@ -57,7 +57,7 @@ impl Opening {
         server: &Server,
         buffer: &mut [u8],
     ) -> Result<Progress, ServerError> {
-        if !shake_hands(connection, buffer)? {
+        if !drive_handshake(connection, buffer)? {
             // Redis takes the handshake for the beginning of a command, and waits for the rest.
             return Ok(Progress::WaitsForServer(Failure::TlsMissing));
         }
@@ -138,7 +138,7 @@ impl Opening {
 }
 
 /// Goes on with the TLS handshake. Returns whether it is complete, or the connection has no TLS.
-fn shake_hands(connection: &mut Connection, buffer: &mut [u8]) -> Result<bool, ServerError> {
+fn drive_handshake(connection: &mut Connection, buffer: &mut [u8]) -> Result<bool, ServerError> {
     while let Some(tls) = &mut connection.tls {
         match tls.flush(&mut connection.socket) {
             Ok(()) => {}

@@ -56,8 +56,8 @@ fn all_work_at_their_defaults_with_sentinel_tls_and_a_login() {
     );
     let _sentinel = LoneSentinel::start(GROUP, &format!("127.0.0.1 {primary_port}"), 0, &lines);
 
-    let folder = tempfile::tempdir().unwrap();
-    let password = folder.path().join("password");
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
     fs::write(&password, "secret\n").unwrap();
     let port = free_port();
     let config = format!(

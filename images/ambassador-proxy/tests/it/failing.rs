@@ -24,7 +24,7 @@ fn check_reports(compat: &str) {
     wait_until("the health check names the server", || {
         proxy
             .servers_error()
-            .contains("server only of pool db fails")
+            .contains("server only of pool db is failing")
     });
 
     server.revive();
@@ -35,10 +35,10 @@ fn check_reports(compat: &str) {
         }
         proxy.metric(FAILING) == 0.0
     });
-    proxy.wait_for_log(&["a server that failed works again", "only"]);
-    assert!(proxy.has_logged(0, &["a server fails", "only", "reason="]));
+    proxy.wait_for_log(&["server recovered", "only"]);
+    assert!(proxy.has_logged(0, &["server is failing", "only", "reason="]));
     assert_eq!(
-        proxy.log().matches("a server fails").count(),
+        proxy.log().matches("server is failing").count(),
         1,
         "{}",
         proxy.log()

@@ -74,7 +74,9 @@ fn no_request_fails_whether_the_file_or_the_server_changes_first() {
     assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
     setup.close_connections();
     assert_eq!(client.ask(&["SET", "key", "3"]), OK);
-    setup.proxy.wait_for_log(&["uses an earlier one"]);
+    setup
+        .proxy
+        .wait_for_log(&["falling back to an earlier one"]);
     setup.change_server("two");
     setup.close_connections();
     assert_eq!(client.ask(&["SET", "key", "4"]), OK);

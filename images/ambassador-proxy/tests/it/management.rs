@@ -26,10 +26,10 @@ fn subject() -> Subject {
     }
 }
 
-fn setup(folder: &Path, host: &str) -> Setup {
+fn setup(dir: &Path, host: &str) -> Setup {
     let [redis, locked, memcache, statistics] = std::array::from_fn(|_| free_address());
     let (file, servers) = (
-        folder.join("nutcracker.yml"),
+        dir.join("nutcracker.yml"),
         format!("servers: [\"{host}:1:1 a\"]"),
     );
     let pools = format!(

@@ -31,8 +31,8 @@ fn answers_offered_by_released_versions() {
     offered.add_exit("the version is asked for", &["-V"]);
 
     let [pool, statistics, probe, admin] = std::array::from_fn(|_| free_address());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("nutcracker.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("nutcracker.yml");
     let pools =
         format!("memcache: {{listen: \"{pool}\", servers: [\"127.0.0.1:1:1 a\"], timeout: 100}}\n");
     std::fs::write(&file, pools).unwrap();

@@ -39,19 +39,19 @@ fn commands_of_the_manual_print_what_it_shows() {
         example.replace(&free_ports);
     }
 
-    let folder = tempfile::tempdir().unwrap();
-    run_in_one_shell(&examples, PROGRAM, folder.path()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    run_in_one_shell(&examples, PROGRAM, dir.path()).unwrap();
 }
 
 #[test]
 fn pools_on_the_page_about_servers_pass_the_check_without_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();
     let certificate = authority.sign("proxy");
-    fs::copy(&authority.ca, folder.path().join("ca.crt")).unwrap();
-    fs::copy(certificate.cert, folder.path().join("tls.crt")).unwrap();
-    fs::copy(certificate.key, folder.path().join("tls.key")).unwrap();
-    fs::write(folder.path().join("password"), "secret\n").unwrap();
+    fs::copy(&authority.ca, dir.path().join("ca.crt")).unwrap();
+    fs::copy(certificate.cert, dir.path().join("tls.crt")).unwrap();
+    fs::copy(certificate.key, dir.path().join("tls.key")).unwrap();
+    fs::write(dir.path().join("password"), "secret\n").unwrap();
 
     let page = include_str!("../../../../docs/ambassador-proxy/servers.md");
     let blocks: Vec<&str> = page.split("```yaml\n").skip(1).collect();
@@ -59,11 +59,11 @@ fn pools_on_the_page_about_servers_pass_the_check_without_a_warning() {
     for block in blocks {
         let (pool, _) = block.split_once("```").unwrap();
         fs::write(
-            folder.path().join("pool.yml"),
+            dir.path().join("pool.yml"),
             pool.replace("/run/secrets/redis/", ""),
         )
         .unwrap();
-        let check = run("check -c pool.yml", folder.path());
+        let check = run("check -c pool.yml", dir.path());
         assert!(
             check.stdout.starts_with("pool.yml: ok"),
             "{pool}{}{}",

@@ -23,11 +23,11 @@ enum By {
     Signal,
     /// The file is replaced by another one.
     File,
-    /// The link to the folder of the file is replaced, as Kubernetes does it with a ConfigMap.
+    /// The link to the directory of the file is replaced, as Kubernetes does it with a ConfigMap.
     Link,
 }
 
-/// A folder like that of a ConfigMap, in which the file is a link to a file in `..data`.
+/// A directory like that of a ConfigMap, in which the file is a link to a file in `..data`.
 struct Mount {
     dir: TempDir,
     version: usize,
@@ -319,8 +319,8 @@ fn a_pool_added_during_a_drain_does_not_listen_yet() {
 #[test]
 fn a_listen_path_that_is_in_use_is_not_replaced() {
     let server = Server::redis(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    let (file, socket) = (folder.path().join("notes"), folder.path().join("socket"));
+    let dir = tempfile::tempdir().unwrap();
+    let (file, socket) = (dir.path().join("notes"), dir.path().join("socket"));
     fs::write(&file, "mine").unwrap();
     let listener = UnixListener::bind(&socket).unwrap();
     let port = free_port();

@@ -13,15 +13,15 @@ use crate::support::{Authority, Client, Proxy, free_port, wait_until};
 pub(crate) struct LoneSentinel {
     port: u16,
     process: Child,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl LoneSentinel {
     /// Starts a Sentinel that names `primary`, as the result of the failover `epoch`. `lines` are further settings.
     pub(crate) fn start(name: &str, primary: &str, epoch: u32, lines: &str) -> LoneSentinel {
         let port = free_port();
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("sentinel.conf");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("sentinel.conf");
         let config = format!(
             "bind 127.0.0.1\nport {port}\nsentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n\
              sentinel monitor {name} {primary} 9\nsentinel config-epoch {name} {epoch}\n{lines}"
@@ -35,7 +35,7 @@ impl LoneSentinel {
         LoneSentinel {
             port,
             process,
-            _folder: folder,
+            _dir: dir,
         }
     }
 }
@@ -59,7 +59,7 @@ fn local(redis: &Redis) -> String {
 fn assert_first_request_works(proxy: &Proxy, client: &mut Client) {
     let mut set = || client.ask(&["SET", "first", "1"]) == "+OK\r\n";
     if !set() {
-        proxy.wait_for_log(&["no Sentinel or cluster node names the primaries"]);
+        proxy.wait_for_log(&["primary discovery failed"]);
         wait_until("the primary is found", set);
     }
 }
@@ -140,8 +140,8 @@ fn sentinels_that_are_stale_or_lack_the_name_are_not_believed() {
         LoneSentinel::start(GROUP, &local(&replica), 9, ""),
         LoneSentinel::start(GROUP, &local(&primary), 2, "requirepass watcher\n"),
     ];
-    let folder = tempfile::tempdir().unwrap();
-    let password = folder.path().join("password");
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
     fs::write(&password, "watcher\n").unwrap();
     let ports = sentinels.each_ref().map(|sentinel| sentinel.port);
     let port = free_port();
@@ -200,8 +200,8 @@ fn sentinel_and_primary_work_with_tls_a_host_name_and_one_password() {
         own.cert, own.key, authority.ca
     );
     let _sentinel = LoneSentinel::start(GROUP, &format!("localhost {primary_port}"), 0, &lines);
-    let folder = tempfile::tempdir().unwrap();
-    let password = folder.path().join("password");
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
     fs::write(&password, "secret").unwrap();
     let keys = format!(
         "  tls: {}\n  server_password_file: {}\n",

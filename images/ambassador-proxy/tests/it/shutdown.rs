@@ -125,7 +125,7 @@ fn unanswered_requests_end_when_the_grace_is_over() {
     );
     assert!(client.is_closed());
     assert!(
-        setting.proxy.log().contains("given up in_flight=1"),
+        setting.proxy.log().contains("unfinished work in_flight=1"),
         "{}",
         setting.proxy.log()
     );

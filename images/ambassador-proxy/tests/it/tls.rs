@@ -63,12 +63,12 @@ fn small_and_large_values_pass_through_tls_to_redis_and_memcached() {
         + &pool("cache", ports[1], memcached.port, "tls: true");
 
     // `tls: true` trusts the authorities of the system.
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("nutcracker.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("nutcracker.yml");
     fs::write(&file, config).unwrap();
     let mut command = Command::new(PROGRAM);
     command.env("SSL_CERT_FILE", &authority.ca);
-    let _proxy = Proxy::start_as(command, folder, file, &[]);
+    let _proxy = Proxy::start_as(command, dir, file, &[]);
 
     let setting = |redis| Setting {
         redis,
@@ -124,17 +124,17 @@ fn clients_and_the_log_learn_why_tls_fails() {
             tls(&format!("ca: {}", other.ca)),
             "is not trusted",
         ),
-        (good_port, tls(&ca), "wants a valid client certificate"),
+        (good_port, tls(&ca), "requires a valid client certificate"),
         (
             good_port,
             tls(&with_stranger),
-            "wants a valid client certificate",
+            "requires a valid client certificate",
         ),
         (good_port, "tls: false".to_owned(), "the server expects TLS"),
         (
             good.port,
             tls(&ca) + ", timeout: 300",
-            "does not answer the handshake",
+            "did not respond to the handshake",
         ),
         (old_port, tls(&ca), "has expired"),
         (own.0, tls(&own.1), OK),
@@ -169,7 +169,7 @@ fn clients_and_the_log_learn_why_tls_fails() {
         });
         assert!(has_come && reply.contains(expected), "{keys}: {reply}");
         if *expected != OK {
-            proxy.wait_for_log(&["a server fails", &format!("case-{index}-"), expected]);
+            proxy.wait_for_log(&["server is failing", &format!("case-{index}-"), expected]);
         }
     }
     assert_eq!(good.ask(&["exists", "key"]), "0");
@@ -180,8 +180,8 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
     let [old, new] = [Authority::new(), Authority::new()];
     let (server, server_port) = redis(&old, &old.sign("127.0.0.1"), &[]);
     let in_use = old.sign("proxy");
-    let folder = tempfile::tempdir().unwrap();
-    let ca = folder.path().join("ca.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let ca = dir.path().join("ca.pem");
     fs::copy(&old.ca, &ca).unwrap();
     let port = free_port();
     let keys = format!(
@@ -201,7 +201,7 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
     let next = new.sign("proxy");
     fs::copy(&next.cert, &in_use.cert).unwrap();
     assert_eq!(ask_on_new_connection(&mut client), OK);
-    let check = run(&format!("check -c {}", proxy.file.display()), folder.path());
+    let check = run(&format!("check -c {}", proxy.file.display()), dir.path());
     assert!(
         check
             .stderr

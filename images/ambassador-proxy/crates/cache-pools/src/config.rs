@@ -96,7 +96,7 @@ pub struct SlotRange {
 /// How the caller of the core encrypts connections to servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// File with the certificates of the trusted authorities. `None` means the public authorities.
+    /// File with the certificates of the trusted authorities. `None` means the public CAs.
     pub ca: Option<PathBuf>,
     /// File with the certificate that the proxy shows to servers. Set together with `key`.
     pub cert: Option<PathBuf>,

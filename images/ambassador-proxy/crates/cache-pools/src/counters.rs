@@ -91,46 +91,40 @@ macro_rules! counters {
 counters! {
     /// Counters of a worker for a pool.
     PoolStats ["pool"] {
-        client_eof "counter" "pool_client_eof_total" "Client connections that the client closed",
+        client_eof "counter" "pool_client_eof_total" "Connections closed by the client",
         client_err "counter" "pool_client_err_total"
-            "Client connections that ended with an error, such as a reset or an invalid request",
+            "Client connections closed by an error, such as a reset or an invalid request",
         client_connections "gauge" "pool_client_connections" "Open client connections",
         server_ejects "counter" "pool_server_ejects_total"
-            "How often a server of the pool was ejected, which means that it failed too often and \
-             got no requests for a while",
+            "Server ejections after repeated failures",
         forward_error "counter" "pool_forward_error_total"
-            "Requests that got an error from the proxy, because they could not be sent to a server or \
-             the server did not answer",
+            "Requests that could not be forwarded or got no reply",
         fragments "counter" "pool_fragments_total"
-            "Parts into which requests with several keys were split, one for each server",
+            "Per-server fragments of split multi-key requests",
     }
 }
 
 counters! {
     /// Counters of a worker for a server.
     ServerStats ["pool", "server"] {
-        server_eof "counter" "server_eof_total" "Connections to the server that the server closed",
+        server_eof "counter" "server_eof_total" "Connections closed by the server",
         server_err "counter" "server_err_total"
-            "Connections to the server that failed, for example because it refused or reset them",
+            "Server connection errors, such as refusals and resets",
         server_timedout "counter" "server_timedout_total"
-            "Timeouts while connecting to the server or waiting for its replies. Requests of one \
-             connection that time out together count once",
+            "Connect and reply timeouts. Simultaneous timeouts on one connection count once",
         server_connections "gauge" "server_connections" "Open connections to the server",
         server_ejected_at "timestamp" "server_ejected_at_seconds"
-            "Unix time at which the server was last ejected, which means that it failed too often \
-             and got no requests for a while; 0 if never",
+            "Unix time of the server's last ejection; 0 if never",
         requests "counter" "server_requests_total" "Requests sent to the server",
-        request_bytes "counter" "server_request_bytes_total" "Bytes of requests sent to the server",
+        request_bytes "counter" "server_request_bytes_total" "Request bytes sent to the server",
         responses "counter" "server_responses_total" "Replies received from the server",
         response_bytes "counter" "server_response_bytes_total"
-            "Bytes of replies received from the server",
-        in_queue "gauge" "server_in_queue" "Requests that wait to be sent to the server",
-        in_queue_bytes "gauge" "server_in_queue_bytes"
-            "Bytes of requests that wait to be sent to the server",
-        out_queue "gauge" "server_out_queue"
-            "Requests that were sent to the server and are not answered yet",
+            "Reply bytes received from the server",
+        in_queue "gauge" "server_in_queue" "Requests queued for the server",
+        in_queue_bytes "gauge" "server_in_queue_bytes" "Request bytes queued for the server",
+        out_queue "gauge" "server_out_queue" "Requests awaiting the server's reply",
         out_queue_bytes "gauge" "server_out_queue_bytes"
-            "Always 0; exists because nutcracker's statistics have this value",
+            "Always 0; exists for nutcracker compatibility",
     }
 }
 
@@ -139,23 +133,19 @@ counters! {
     WorkerStats [] {
         accepted "counter" "accepted_total" "Client connections accepted",
         refused_clients "counter" "refused_clients_total"
-            "Client connections refused because the pool had as many clients as client_connections \
-             allows",
-        protocol_errors "counter" "protocol_errors_total"
-            "Requests that were not valid in the protocol of their pool, Redis or memcached",
+            "Clients rejected by the client_connections limit",
+        protocol_errors "counter" "protocol_errors_total" "Malformed Redis or memcached requests",
         slow_clients "counter" "slow_clients_total"
-            "Clients disconnected because they did not read their replies and so delayed others",
+            "Clients disconnected for not reading their replies",
         over_memory "counter" "over_memory_total"
-            "Requests refused and clients disconnected because --memory-max, or the limit for a single client, was reached",
+            "Requests rejected and clients disconnected by --memory-max or the per-client limit",
         stray_replies "counter" "stray_replies_total"
-            "Replies from servers that belonged to no request; their connection was closed",
+            "Unsolicited server replies, which close their connection",
         late_replies "counter" "late_replies_total"
-            "Replies from servers that were discarded because their request had timed out",
-        turns "counter" "turns_total" "Iterations of the event loops of all worker threads",
-        bytes_held "gauge" "held_bytes"
-            "Memory in use for requests and replies of all connections, in bytes",
-        redirects "counter" "redirects_total"
-            "Requests that a node of a Redis Cluster refused with MOVED, ASK or TRYAGAIN, and that the proxy sent again",
+            "Replies discarded because their request had timed out",
+        turns "counter" "turns_total" "Event loop iterations of all workers",
+        bytes_held "gauge" "held_bytes" "Bytes buffered for requests and replies",
+        redirects "counter" "redirects_total" "Requests resent after MOVED, ASK or TRYAGAIN",
     }
 }
 

@@ -25,7 +25,7 @@ pub trait ServerHooks: Any + Debug + Send + Sync {
     fn connection_lost(&self) {}
 
     /// Asks for a new look at the cluster or the Sentinels, because keys of this server may be on another one.
-    fn ask_for_discovery(&self) {}
+    fn request_discovery(&self) {}
 
     /// Notes why a connection to the server, or a request on it, has failed.
     fn failed(&self, _reason: &dyn Display) {}
@@ -64,9 +64,9 @@ pub struct Server {
 pub struct PoolHealth {
     /// In the order of the pool's configuration.
     pub servers: Vec<Arc<Server>>,
-    /// Grows when a server is ejected or taken back, so that workers notice that keys have moved.
+    /// Grows when a server is ejected or restored, so that workers notice that keys have moved.
     epoch: AtomicU64,
-    /// When the next server is taken back without a health check, in ms of the clock of the process. 0 if none is to
+    /// When the next server is restored without a health check, in ms of the clock of the process. 0 if none is to
     /// be.
     next_return_ms: AtomicU64,
     /// How often a server was ejected.
@@ -226,7 +226,7 @@ impl PoolHealth {
             });
         }
         let has_health_checks = pool.compat == Compat::Friendly;
-        // Some of these servers may be ejected. Without health checks, they have to be taken back later.
+        // Some of these servers may be ejected. Without health checks, they have to be restored later.
         let next_return_ms = servers
             .iter()
             .filter(|_| !has_health_checks)
@@ -257,7 +257,7 @@ impl PoolHealth {
             .position(|own| own.label == server.label && own.address == server.address)
     }
 
-    /// A number that grows when a server is ejected or taken back.
+    /// A number that grows when a server is ejected or restored.
     #[inline]
     pub fn epoch(&self) -> u64 {
         self.epoch.load(Relaxed)
@@ -324,7 +324,7 @@ impl PoolHealth {
     }
 
     /// Ends the ejection of server `index`, which gets requests again.
-    pub fn take_back(&self, index: usize) {
+    pub fn restore(&self, index: usize) {
         let server = &self.servers[index];
         server.failures.store(0, SeqCst);
         // The server may have been replaced by one of another version.
@@ -343,19 +343,19 @@ impl PoolHealth {
     /// Takes back servers whose ejection is over, if the pool has no health checks. As with nutcracker, the next
     /// request does this.
     #[inline]
-    pub fn take_back_due(&self, now_ms: u64) {
+    pub fn restore_due(&self, now_ms: u64) {
         let next_ms = self.next_return_ms.load(Relaxed);
         if next_ms != 0 && now_ms > next_ms {
-            self.take_back_all_due(now_ms);
+            self.restore_all_due(now_ms);
         }
     }
 
     #[cold]
-    fn take_back_all_due(&self, now_ms: u64) {
+    fn restore_all_due(&self, now_ms: u64) {
         let mut next_ms = 0;
         for (index, server) in self.servers.iter().enumerate() {
             match server.ejected_until_ms() {
-                Some(until_ms) if until_ms < now_ms => self.take_back(index),
+                Some(until_ms) if until_ms < now_ms => self.restore(index),
                 Some(until_ms) => next_ms = earlier(next_ms, until_ms),
                 None => {}
             }

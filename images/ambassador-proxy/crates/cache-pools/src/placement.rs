@@ -14,7 +14,7 @@ mod tests;
 
 pub(crate) use hash::CRC16_TABLE;
 pub use hash::crc16;
-pub use hash::{Hash, KeyBytes, UnknownName};
+pub use hash::{Hash, KeyBytes};
 pub use ring::{Distribution, Ring, Slot};
 
 /// Number of keys that [`moved_share`] compares. The standard error of its result is at most 0.5 %.
@@ -46,7 +46,7 @@ pub struct Rules {
 
 /// Finds the server of each key in a pool.
 ///
-/// When a server is ejected or taken back, [`Placement::with_live`] creates a new placement.
+/// When a server is ejected or restored, [`Placement::with_live`] creates a new placement.
 #[derive(Clone, Debug)]
 pub struct Placement {
     rules: Rules,

@@ -7,7 +7,7 @@ pub(crate) mod session;
 use cache_protocol::{Protocol, Span, memcache, resp};
 
 use self::flow::FlowControl;
-use self::replies::{Ending, ReplyQueue};
+use self::replies::{CloseState, ReplyQueue};
 use self::session::Session;
 use crate::latency::TimedRequests;
 use crate::limits::{CLIENT_BYTES_MAX, OUT_BYTES_HIGH};
@@ -18,7 +18,8 @@ use crate::state::redirects::{BusySlots, Redirects};
 use crate::state::request::ClientId;
 use crate::state::scanner::{Scanner, StreamedRequest};
 
-/// Capacity that each buffer may keep if the worker has too many clients for [`crate::limits::SPARE_BYTES_MAX`], in bytes.
+/// Capacity that each buffer may keep if the worker has too many clients for [`crate::limits::SPARE_BYTES_MAX`], in
+/// bytes.
 const CROWDED_KEEP_BYTES: usize = 256;
 
 #[derive(Debug)]
@@ -81,7 +82,7 @@ impl Client {
     /// Whether the next request may be handled now.
     #[inline]
     pub(crate) fn takes_requests(&self) -> bool {
-        self.replies.ending() == Ending::Open
+        self.replies.ending() == CloseState::Open
             && self.flow.allows_request(self.replies.in_flight())
             && self.replies.output().len() + self.replies.waiting_bytes() < OUT_BYTES_HIGH
     }
@@ -114,13 +115,14 @@ impl Client {
             || (self.session.blocked().is_some() && self.replies.has_only_one_pending())
     }
 
-    /// Bytes of requests that were received and not sent to a server, and of the keys and channels of own connections.
+    /// Bytes of requests that were received and not sent to a server, and of the keys and channels of dedicated
+    /// connections.
     #[inline]
     pub(crate) fn count_request_bytes(&self) -> usize {
         let transaction = self.session.transaction();
         let transaction_bytes = transaction.map_or(0, |transaction| transaction.footprint());
         let refused_bytes = self.redirects.as_ref().map_or(0, |each| each.footprint());
-        let kept_bytes = transaction_bytes + refused_bytes + self.session.own_bytes();
+        let kept_bytes = transaction_bytes + refused_bytes + self.session.dedicated_bytes();
         if self.remainder.is_empty() {
             return kept_bytes;
         }
@@ -156,11 +158,11 @@ impl Client {
     #[inline]
     pub(crate) fn is_finished(&self) -> bool {
         match self.replies.ending() {
-            Ending::Now => true,
-            Ending::AfterReplies => {
+            CloseState::Now => true,
+            CloseState::AfterReplies => {
                 self.replies.is_drained() && self.passthrough_upstream().is_none()
             }
-            Ending::Open => {
+            CloseState::Open => {
                 self.flow.has_eof() && self.replies.is_drained() && !self.flow.has_unread_requests()
             }
         }
@@ -171,9 +173,9 @@ impl Client {
     #[inline]
     pub(crate) fn accepts_input(&self) -> bool {
         match self.replies.ending() {
-            Ending::Open => true,
-            Ending::AfterReplies => self.streaming.is_some(),
-            Ending::Now => false,
+            CloseState::Open => true,
+            CloseState::AfterReplies => self.streaming.is_some(),
+            CloseState::Now => false,
         }
     }
 

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use slab::Slab;
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::counters::WorkerStats;
@@ -174,7 +174,8 @@ impl Core {
     fn disconnect_slow_clients(&mut self, now_us: u64) {
         self.slow_client_check_us = NEVER;
         for (index, client) in &mut self.clients {
-            if client.flow.blocked_upstreams().is_empty() || client.replies.ending() == Ending::Now
+            if client.flow.blocked_upstreams().is_empty()
+                || client.replies.ending() == CloseState::Now
             {
                 continue;
             }
@@ -190,7 +191,7 @@ impl Core {
 
             if delays_others {
                 self.stats.slow_clients.add(1);
-                client.replies.end(Ending::Now);
+                client.replies.end(CloseState::Now);
                 list_for_flush(client, &mut self.clients_to_flush);
                 tracing::warn!(
                     target: "ambassador_proxy::routing",
@@ -228,7 +229,7 @@ impl Core {
                 client.session.subscriber().is_some() || client.passthrough.is_some();
             if gets_messages && has_stalled {
                 // The subscriber would never get to the end of its messages.
-                client.replies.end(Ending::Now);
+                client.replies.end(CloseState::Now);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
 
@@ -253,7 +254,7 @@ impl Core {
                 && client.streaming.is_none()
                 && now_us >= client.flow.last_input_us() + idle_us;
             if is_idle {
-                client.replies.end(Ending::AfterReplies);
+                client.replies.end(CloseState::AfterReplies);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
         }

@@ -43,7 +43,7 @@ pub enum Failure {
     #[error(
         "too many clients block, watch or subscribe; try again later, or raise the pool's own_connections"
     )]
-    NoOwnConnection,
+    DedicatedLimit,
     /// The nodes of a cluster have refused the request with redirects until its timeout.
     #[error(
         "the request was not executed, because its slot is moving in the cluster; send it again"
@@ -78,10 +78,12 @@ pub enum Failure {
     #[error("TLS failed: the certificate of the server has expired or is not valid yet")]
     TlsExpired,
     /// The server refuses the certificate of the proxy, or the lack of one.
-    #[error("TLS failed: the server wants a valid client certificate; check tls.cert and tls.key")]
+    #[error(
+        "TLS failed: the server requires a valid client certificate; check tls.cert and tls.key"
+    )]
     TlsClientCertificate,
     /// The server has not answered the TLS handshake with TLS.
-    #[error("TLS failed: the server does not answer the handshake; check that its port has TLS")]
+    #[error("TLS failed: the server did not respond to the handshake; check that its port has TLS")]
     TlsMissing,
     /// TLS has failed for any other reason.
     #[error("TLS failed; the log of the proxy has the reason")]

@@ -4,7 +4,7 @@ use cache_protocol::Protocol;
 use cache_protocol::memcache::ReplyKind;
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -216,7 +216,7 @@ pub(crate) enum Handled {
 pub(crate) fn close_after_error(client: &mut Client, upstreams: &mut Upstreams) {
     let pool = upstreams.pool(client.pool);
     pool.plan.counters.pool.client_err.add(1);
-    client.replies.end(Ending::AfterReplies);
+    client.replies.end(CloseState::AfterReplies);
 }
 
 /// Replies with an error to bytes that are not valid in the protocol, and closes the connection,
@@ -228,7 +228,7 @@ pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reaso
     let pool = upstreams.pool(client.pool);
     pool.plan.counters.pool.client_err.add(1);
     if pool.strict {
-        client.replies.end(Ending::Now);
+        client.replies.end(CloseState::Now);
         return;
     }
     let reply = match client.protocol {
@@ -236,5 +236,5 @@ pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reaso
         Protocol::Memcache => format!("CLIENT_ERROR {reason}\r\n"),
     };
     client.replies.answer(reply.as_bytes());
-    client.replies.end(Ending::AfterReplies);
+    client.replies.end(CloseState::AfterReplies);
 }

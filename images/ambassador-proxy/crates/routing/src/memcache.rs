@@ -8,7 +8,7 @@ use cache_protocol::Span;
 use cache_protocol::memcache::{Line, ReplyKind, Verb};
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{fail, forward_to, refuse_bytes, send_fragments, send_to_all, sender};
 use crate::pool::PoolPlan;
@@ -33,7 +33,7 @@ pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8
     if upstreams.pool(client.pool).strict && line.strict_closes {
         let counters = &upstreams.pool(client.pool).plan.counters;
         counters.pool.client_err.add(1);
-        return client.replies.end(Ending::Now);
+        return client.replies.end(CloseState::Now);
     }
     let keys = std::mem::take(&mut scanner.keys);
     handle_line(client, upstreams, frame, line, &keys);
@@ -103,7 +103,7 @@ fn handle_line(
             let stats = stats(upstreams, client.pool);
             client.replies.answer(stats.as_bytes());
         }
-        Verb::Quit => client.replies.end(Ending::AfterReplies),
+        Verb::Quit => client.replies.end(CloseState::AfterReplies),
         Verb::Http => refuse_bytes(client, upstreams, NOT_HTTP),
         Verb::Bad(error) => {
             upstreams.stats.protocol_errors.add(1);

@@ -9,7 +9,7 @@ use cache_protocol::resp::{RequestTail, push_request};
 use cache_protocol::{ProtocolError, Scan};
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::HalfClose;
 use crate::connection::upstreams::Upstreams;
@@ -40,19 +40,19 @@ pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
         resp3: false,
         ..sender(client, 0)
     };
-    let is_ready = client.session.is_authenticated() && client.replies.ending() == Ending::Open;
+    let is_ready = client.session.is_authenticated() && client.replies.ending() == CloseState::Open;
     let Some(state) = client.passthrough.as_mut().filter(|_| is_ready) else {
         return;
     };
 
     let now_us = upstreams.now_us;
     let server = upstreams.pool(client.pool).locate(PLACEHOLDER, now_us);
-    match server.and_then(|server| upstreams.open_own(sender, server, Purpose::Passthrough)) {
+    match server.and_then(|server| upstreams.open_dedicated(sender, server, Purpose::Passthrough)) {
         Ok(upstream) => {
             state.upstream = Some(upstream);
             return;
         }
-        Err(Failure::NoOwnConnection) => {
+        Err(Failure::DedicatedLimit) => {
             upstreams.stats.refused_clients.add(1);
             client.replies.answer(TOO_MANY_CLIENTS);
         }
@@ -205,7 +205,7 @@ pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     let Some(upstream) = upstream.filter(|_| !is_idle(client, upstreams)) else {
         return disconnect(client, upstreams);
     };
-    client.replies.end(Ending::AfterReplies);
+    client.replies.end(CloseState::AfterReplies);
 
     let up = &mut upstreams.connections[upstream as usize];
     up.idle_until_us = up.idle_until_us.min(upstreams.now_us + CLOSING_US_MAX);

@@ -23,7 +23,7 @@ const RECONNECT: RetryPolicy = RetryPolicy {
 };
 /// Most idle connections to each server that are kept for the next large requests.
 const SPARE_MAX: usize = 2;
-/// Most idle connections to each server, for each protocol, that are kept for clients that need one for themselves.
+/// Most idle connections to each server, for each protocol, that are kept for clients that need a dedicated one.
 const IDLE_MAX: usize = 64;
 /// Commands that any server can answer go to the server of this key, as in nutcracker.
 pub(crate) const PLACEHOLDER: &[u8] = b"placeholder";
@@ -51,7 +51,7 @@ pub(crate) struct ServerConnections {
     shared: [Vec<Option<u32>>; 2],
     /// Idle connections that are kept for large requests.
     spare: Vec<u32>,
-    /// Idle connections that are kept for clients that need one for themselves, for RESP2 and for RESP3.
+    /// Idle connections that are kept for clients that need a dedicated one, for RESP2 and for RESP3.
     idle: [Vec<u32>; 2],
     pub(crate) generation: Generation,
     /// `READONLY` replaces no connection before this time, in µs.
@@ -96,7 +96,7 @@ pub(crate) struct Pool {
     placement: Arc<Placement>,
     /// The value of `PoolHealth::epoch` for which `placement` was made.
     epoch: u64,
-    /// The value of `PoolHealth::epoch` for which the own connections of clients were checked.
+    /// The value of `PoolHealth::epoch` for which the dedicated connections of clients were checked.
     checked_epoch: u64,
     /// Whether the pool has `eject_mode: fail_fast`, so that ejected servers keep their keys.
     pub(crate) fail_fast: bool,
@@ -216,7 +216,7 @@ impl Pool {
         Some(Owners { placement, servers })
     }
 
-    /// Whether a server was ejected or taken back since the last call.
+    /// Whether a server was ejected or restored since the last call.
     pub(crate) fn take_change_of_servers(&mut self) -> bool {
         let epoch = self.plan.health.epoch();
         std::mem::replace(&mut self.checked_epoch, epoch) != epoch
@@ -237,7 +237,7 @@ impl Pool {
             return Ok(slots.server(slot_of(key)));
         }
         let health = &self.plan.health;
-        health.take_back_due(now_us / 1000);
+        health.restore_due(now_us / 1000);
         if health.epoch() != self.epoch {
             self.update_placement();
         }
@@ -265,7 +265,7 @@ impl Pool {
         }
     }
 
-    /// Spreads the keys again, after a server was ejected or taken back.
+    /// Spreads the keys again, after a server was ejected or restored.
     #[cold]
     fn update_placement(&mut self) {
         self.epoch = self.plan.health.epoch();
@@ -331,12 +331,12 @@ impl Pool {
         true
     }
 
-    /// Takes an idle connection for a client that needs one for itself, if there is one.
+    /// Takes an idle connection for a client that needs a dedicated one, if there is one.
     pub(crate) fn take_idle(&mut self, server: usize, resp3: bool) -> Option<u32> {
         self.connections[server].idle[usize::from(resp3)].pop()
     }
 
-    /// Keeps an idle connection for the next client that needs one for itself. Returns `false` if there are enough.
+    /// Keeps an idle connection for the next client that needs a dedicated one. Returns `false` if there are enough.
     pub(crate) fn keep_idle(&mut self, server: usize, resp3: bool, upstream: u32) -> bool {
         let idle = &mut self.connections[server].idle[usize::from(resp3)];
         if idle.len() >= IDLE_MAX.min(self.plan.conf.own_connections as usize) {
@@ -363,7 +363,7 @@ impl Pool {
         let health = &self.plan.health;
         if health.count_failure(server, now_us / 1000) {
             let server = &health.servers[server].label;
-            tracing::warn!(target: "ambassador_proxy::routing::pool", %server, "a server failed too often and is ejected; it gets no requests for now");
+            tracing::warn!(target: "ambassador_proxy::routing::pool", %server, "server ejected after repeated failures; it gets no requests until it recovers");
         }
     }
 

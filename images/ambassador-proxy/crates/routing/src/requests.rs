@@ -3,7 +3,7 @@
 use cache_protocol::{Protocol, Scan};
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, refuse_bytes};
 use crate::limits::STREAMING_BYTES;
@@ -46,7 +46,7 @@ pub(crate) fn handle_requests(
         }
         if client.streaming.is_some() {
             used += streaming::pass(client, upstreams, &bytes[used..]);
-            if client.streaming.is_some() || client.replies.ending() != Ending::Open {
+            if client.streaming.is_some() || client.replies.ending() != CloseState::Open {
                 return used;
             }
         }

@@ -14,14 +14,14 @@ use cache_protocol::memcache::{ReplyKind, Verb};
 use cache_protocol::{memcache, resp};
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::upstream::{PendingReply, ReplyTarget};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::{fail, refuse_bytes, sender};
 use crate::limits::{NEVER, STREAMING_BYTES};
 use crate::memcache::reply_kind;
-use crate::redis::admission::{admit, can_be_learnt, closes};
+use crate::redis::admission::{admit, closes, is_discoverable};
 use crate::redis::multi_key::{Server, locate_command};
 use crate::refusal::REQUEST_TOO_LARGE;
 use crate::state::request::WHOLE;
@@ -74,7 +74,7 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
     if let Destination::Closed = destination {
         let pool = upstreams.pool(client.pool);
         pool.plan.counters.pool.client_err.add(1);
-        client.replies.end(Ending::Now);
+        client.replies.end(CloseState::Now);
         return Started::Held;
     }
     if client.replies.in_flight() > 0 {
@@ -162,7 +162,7 @@ fn read_redis(
         spans: &scanner.args,
     };
     let located = match admit(client, upstreams, name, arg_count) {
-        Err(_) if can_be_learnt(client, upstreams, name) => return None,
+        Err(_) if is_discoverable(client, upstreams, name) => return None,
         Err(refusal) => Err(refusal),
         // The commands of a transaction are stored until `EXEC`.
         Ok(_) if client.session.transaction().is_some() => return None,
@@ -221,7 +221,7 @@ fn open(
             fragment: WHOLE,
         },
         kind,
-        kept_bytes: 0,
+        replay_bytes: 0,
         // `update_streaming_deadline` and `complete` set the deadline.
         deadline_us: NEVER,
     });
@@ -240,7 +240,7 @@ pub(crate) fn pass(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8])
         Err(reason) => {
             // The server has received half a request. Its connection is closed with that of the client.
             refuse_bytes(client, upstreams, reason);
-            client.replies.end(Ending::Now);
+            client.replies.end(CloseState::Now);
             return bytes.len();
         }
     };

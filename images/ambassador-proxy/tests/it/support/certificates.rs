@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tempfile::TempDir;
 
-/// An authority, with a folder for its files.
+/// An authority, with a directory for its files.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    folder: TempDir,
+    dir: TempDir,
     /// Path of the authority's certificate.
     pub(crate) ca: String,
 }
@@ -23,17 +23,17 @@ pub(crate) struct Certificate {
 
 impl Authority {
     pub(crate) fn new() -> Authority {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         // memcached reads the files as the user `nobody`.
-        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params
             .distinguished_name
-            .push(DnType::CommonName, folder.path().to_str().unwrap());
+            .push(DnType::CommonName, dir.path().to_str().unwrap());
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        let ca = write(&folder, &issuer.pem());
-        Authority { issuer, folder, ca }
+        let ca = write(&dir, &issuer.pem());
+        Authority { issuer, dir, ca }
     }
 
     /// A valid certificate for this host name or IP address.
@@ -73,15 +73,15 @@ impl Authority {
 
     fn store(&self, certificate: &rcgen::Certificate, key: &KeyPair) -> Certificate {
         Certificate {
-            cert: write(&self.folder, &certificate.pem()),
-            key: write(&self.folder, &key.serialize_pem()),
+            cert: write(&self.dir, &certificate.pem()),
+            key: write(&self.dir, &key.serialize_pem()),
         }
     }
 }
 
-fn write(folder: &TempDir, text: &str) -> String {
+fn write(dir: &TempDir, text: &str) -> String {
     static FILES: AtomicU32 = AtomicU32::new(0);
-    let path = folder
+    let path = dir
         .path()
         .join(format!("{}.pem", FILES.fetch_add(1, Relaxed)));
     fs::write(&path, text).unwrap();

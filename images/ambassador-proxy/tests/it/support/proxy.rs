@@ -43,7 +43,7 @@ impl Proxy {
         Proxy::start_on(dir, file, flags)
     }
 
-    /// Starts the proxy with an existing configuration file. The folder is deleted with the returned value.
+    /// Starts the proxy with an existing configuration file. The directory is deleted with the returned value.
     pub(crate) fn start_on(dir: TempDir, file: PathBuf, flags: &[&str]) -> Self {
         Proxy::start_as(Command::new(PROGRAM), dir, file, flags)
     }

@@ -217,7 +217,7 @@ pub(crate) fn nutcracker_checks(file: &Path) -> Output {
 }
 
 fn program() -> PathBuf {
-    // Debian installs nutcracker in a folder that is not in the `PATH` of ordinary users.
+    // Debian installs nutcracker in a directory that is not in the `PATH` of ordinary users.
     let places = [
         "/usr/sbin/nutcracker",
         "/usr/local/sbin/nutcracker",

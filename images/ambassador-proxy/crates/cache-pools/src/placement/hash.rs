@@ -1,13 +1,12 @@
 //! The twelve hash functions of nutcracker. Each calculates a number of 32 bits from a key.
 //!
 //! Some of them read keys as the type `char` of C, which is signed on x86 and unsigned on ARM. So nutcracker has other
-//! hashes on ARM for keys with bytes above 0x7f. [`KeyBytes`] chooses one of the two, whatever the processor of the
-//! proxy is.
+//! hashes on ARM for keys with bytes above 0x7f. [`KeyBytes`] chooses one of the two, regardless of the CPU that
+//! the proxy runs on.
 
 mod functions;
 
 use std::fmt;
-use std::str::FromStr;
 
 pub(crate) use functions::CRC16_TABLE;
 pub use functions::crc16;
@@ -56,14 +55,6 @@ pub enum KeyBytes {
     Unsigned,
 }
 
-/// Error for a name that does not exist.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected one of {}", .expected.join(", "))]
-pub struct UnknownName {
-    /// The names that exist.
-    pub expected: &'static [&'static str],
-}
-
 // === impl Hash ===
 
 impl Hash {
@@ -99,11 +90,6 @@ impl Hash {
         "jenkins",
     ];
 
-    /// The name in configuration files.
-    pub const fn name(self) -> &'static str {
-        Self::NAMES[self as usize]
-    }
-
     /// The hash of a key. An empty key has the hash 0 with all functions.
     #[inline]
     pub fn of(self, key: &[u8], bytes: KeyBytes) -> u32 {
@@ -138,47 +124,22 @@ impl Hash {
 
 impl fmt::Display for Hash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for Hash {
-    type Err = UnknownName;
-
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        let position = Self::NAMES.iter().position(|known| *known == name);
-        position.map(|index| Self::ALL[index]).ok_or(UnknownName {
-            expected: &Self::NAMES,
-        })
+        f.write_str(Self::NAMES[*self as usize])
     }
 }
 
 // === impl KeyBytes ===
 
 impl KeyBytes {
-    /// The names in configuration files.
+    /// All variants, in the order of the enum.
+    pub const ALL: [KeyBytes; 2] = [KeyBytes::Signed, KeyBytes::Unsigned];
+
+    /// The names of [`KeyBytes::ALL`] in configuration files.
     pub const NAMES: [&'static str; 2] = ["signed", "unsigned"];
 }
 
 impl fmt::Display for KeyBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            KeyBytes::Signed => "signed",
-            KeyBytes::Unsigned => "unsigned",
-        })
-    }
-}
-
-impl FromStr for KeyBytes {
-    type Err = UnknownName;
-
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        match name {
-            "signed" => Ok(KeyBytes::Signed),
-            "unsigned" => Ok(KeyBytes::Unsigned),
-            _ => Err(UnknownName {
-                expected: &Self::NAMES,
-            }),
-        }
+        f.write_str(Self::NAMES[*self as usize])
     }
 }

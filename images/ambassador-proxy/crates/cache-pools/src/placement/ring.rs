@@ -7,10 +7,9 @@
 //! gives the same result and needs little memory even for very large weights.
 
 use std::fmt;
-use std::str::FromStr;
 
+use super::Member;
 use super::hash::md5_points;
-use super::{Member, UnknownName};
 
 /// Number of points on the ring of `ketama` for a server of average weight.
 const POINTS_PER_SERVER: f32 = 160.0;
@@ -93,28 +92,16 @@ pub enum Slot {
 // === impl Distribution ===
 
 impl Distribution {
-    /// The names in configuration files, in the order of the enum.
+    /// All distributions, in the order of the enum.
+    pub const ALL: [Distribution; 3] = [Self::Ketama, Self::Modula, Self::Random];
+
+    /// The names of [`Distribution::ALL`] in configuration files.
     pub const NAMES: [&'static str; 3] = ["ketama", "modula", "random"];
 }
 
 impl fmt::Display for Distribution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(Self::NAMES[*self as usize])
-    }
-}
-
-impl FromStr for Distribution {
-    type Err = UnknownName;
-
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        match name {
-            "ketama" => Ok(Distribution::Ketama),
-            "modula" => Ok(Distribution::Modula),
-            "random" => Ok(Distribution::Random),
-            _ => Err(UnknownName {
-                expected: &Self::NAMES,
-            }),
-        }
     }
 }
 

@@ -40,8 +40,8 @@ fn hashes_agree_with_the_golden_vectors() {
         let [hash, bytes, key, expected] = fields[..] else {
             panic!("four fields expected: {fields:?}")
         };
-        let hash: Hash = hash.parse().unwrap();
-        let found = hash.of(key.as_bytes(), bytes.parse().unwrap());
+        let hash = named(&Hash::ALL, hash);
+        let found = hash.of(key.as_bytes(), named(&KeyBytes::ALL, bytes));
         assert_eq!(found.to_string(), expected, "{hash} {bytes} {key}");
     }
 }
@@ -65,8 +65,8 @@ fn placements_agree_with_the_golden_vectors() {
             panic!("five fields expected: {fields:?}")
         };
         let rules = Rules {
-            hash: hash.parse().unwrap(),
-            distribution: distribution.parse().unwrap(),
+            hash: named(&Hash::ALL, hash),
+            distribution: named(&Distribution::ALL, distribution),
             ..Rules::default()
         };
         let placement = Placement::new(rules, pools[pool].clone());
@@ -168,17 +168,18 @@ fn an_empty_key_hashes_to_zero() {
 }
 
 #[test]
-fn names_round_trip() {
-    for hash in Hash::ALL {
-        assert_eq!(hash.to_string().parse(), Ok(hash));
-    }
-    for name in Distribution::NAMES {
-        assert_eq!(name.parse::<Distribution>().unwrap().to_string(), name);
-    }
-    for name in KeyBytes::NAMES {
-        assert_eq!(name.parse::<KeyBytes>().unwrap().to_string(), name);
-    }
-    assert!("FNV1A_64".parse::<Hash>().is_err());
+fn variants_are_listed_in_the_order_of_their_names() {
+    assert_eq!(Hash::ALL.map(|it| it.to_string()), Hash::NAMES);
+    assert_eq!(
+        Distribution::ALL.map(|it| it.to_string()),
+        Distribution::NAMES
+    );
+    assert_eq!(KeyBytes::ALL.map(|it| it.to_string()), KeyBytes::NAMES);
+}
+
+/// The variant that has this name in configuration files.
+fn named<T: Copy + ToString>(variants: &[T], name: &str) -> T {
+    *variants.iter().find(|it| it.to_string() == name).unwrap()
 }
 
 #[test]

@@ -30,7 +30,7 @@ enum Slot {
 
 /// Whether and when the proxy closes the connection of a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Ending {
+pub(crate) enum CloseState {
     /// The connection stays open.
     #[default]
     Open,
@@ -45,7 +45,7 @@ pub(crate) enum Ending {
 pub(crate) struct ReplyQueue {
     /// Bytes to send to the client.
     out: Buffer,
-    ending: Ending,
+    ending: CloseState,
     /// Whether a request was left without a reply. The client would take any later reply for the missing one.
     has_gap: bool,
     /// Number of the last request after whose failure the connection is closed.
@@ -82,7 +82,7 @@ impl ReplyQueue {
     }
 
     #[inline]
-    pub(crate) fn ending(&self) -> Ending {
+    pub(crate) fn ending(&self) -> CloseState {
         self.ending
     }
 
@@ -117,7 +117,7 @@ impl ReplyQueue {
     pub(crate) fn discard(&mut self) {
         self.close_after_partial_reply();
         self.out.clear(0);
-        self.end(Ending::Now);
+        self.end(CloseState::Now);
     }
 
     /// Number of requests whose replies were not sent completely.
@@ -146,11 +146,11 @@ impl ReplyQueue {
     /// Whether the connection is closed as soon as the present output was sent.
     #[inline]
     pub(crate) fn ends_with_output(&self) -> bool {
-        self.ending == Ending::AfterReplies && self.slots.is_empty() && !self.out.is_empty()
+        self.ending == CloseState::AfterReplies && self.slots.is_empty() && !self.out.is_empty()
     }
 
     /// Sets when the connection is closed, unless it is to be closed earlier.
-    pub(crate) fn end(&mut self, ending: Ending) {
+    pub(crate) fn end(&mut self, ending: CloseState) {
         self.ending = self.ending.max(ending);
     }
 
@@ -247,7 +247,7 @@ impl ReplyQueue {
     pub(crate) fn fail(&mut self, seq: u64, failure: &[u8]) {
         self.reply(seq, failure);
         if self.closes_on_failure == Some(seq) {
-            self.end(Ending::AfterReplies);
+            self.end(CloseState::AfterReplies);
         }
     }
 
@@ -351,7 +351,7 @@ impl ReplyQueue {
         let slots_left = seq.saturating_sub(self.first_seq);
         self.slots.truncate(slots_left as usize);
         self.has_gap = true;
-        self.end(Ending::AfterReplies);
+        self.end(CloseState::AfterReplies);
     }
 
     /// Whether a part of the reply to request `seq` was sent to the client already.
@@ -366,7 +366,7 @@ impl ReplyQueue {
         self.small_replies = Vec::new();
         self.small_reply_count = 0;
         self.slot_bytes = 0;
-        self.end(Ending::AfterReplies);
+        self.end(CloseState::AfterReplies);
     }
 
     /// Moves the replies that no earlier reply holds back to the output.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cache_protocol::description::Description;
 
 use crate::failure::Failure;
-use crate::state::ownership::Claim;
+use crate::state::ownership::PinnedConnection;
 use crate::state::subscriber::Subscriber;
 use crate::state::transaction::Transaction;
 
@@ -29,18 +29,18 @@ pub(crate) struct Session {
     transaction: Option<Box<Transaction>>,
     /// Set if a `WATCH` has failed since the last transaction.
     watch_failure: Option<WatchFailure>,
-    /// The own connection on which a blocking command waits.
-    blocked: Option<Box<Claim>>,
-    /// The own connection that has got `WATCH`.
-    watch: Option<Box<Claim>>,
+    /// The dedicated connection on which a blocking command waits.
+    blocked: Option<Box<PinnedConnection>>,
+    /// The dedicated connection that has got `WATCH`.
+    watch: Option<Box<PinnedConnection>>,
     subscriber: Option<Box<Subscriber>>,
     /// The answers of a server about the next request, whose command is not in the table.
-    answers: Option<Box<Answers>>,
+    answers: Option<Box<LookupReplies>>,
 }
 
 /// The answers of a server about the next request of a client.
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct LookupReplies {
     /// The description of the command, when the answer to `COMMAND INFO` was read.
     pub(crate) description: Option<Arc<Description>>,
     /// The answer to the last question.
@@ -117,30 +117,31 @@ impl Session {
 
 impl Session {
     #[inline]
-    pub(crate) fn blocked(&self) -> Option<&Claim> {
+    pub(crate) fn blocked(&self) -> Option<&PinnedConnection> {
         self.blocked.as_deref()
     }
 
-    pub(crate) fn take_blocked(&mut self) -> Option<Box<Claim>> {
+    pub(crate) fn take_blocked(&mut self) -> Option<Box<PinnedConnection>> {
         self.blocked.take()
     }
 
-    pub(crate) fn block(&mut self, claim: Box<Claim>) {
+    pub(crate) fn block(&mut self, claim: Box<PinnedConnection>) {
         self.blocked = Some(claim);
     }
 
     #[inline]
-    pub(crate) fn watch(&self) -> Option<&Claim> {
+    pub(crate) fn watch(&self) -> Option<&PinnedConnection> {
         self.watch.as_deref()
     }
 
-    pub(crate) fn take_watch(&mut self) -> Option<Box<Claim>> {
+    pub(crate) fn take_watch(&mut self) -> Option<Box<PinnedConnection>> {
         self.watch.take()
     }
 
     /// The claim of the present `WATCH`, or else a new one on this connection.
-    pub(crate) fn begin_watch(&mut self, upstream: u32) -> &mut Claim {
-        self.watch.get_or_insert_with(|| Claim::new(upstream))
+    pub(crate) fn begin_watch(&mut self, upstream: u32) -> &mut PinnedConnection {
+        self.watch
+            .get_or_insert_with(|| PinnedConnection::new(upstream))
     }
 
     #[inline]
@@ -161,9 +162,9 @@ impl Session {
         self.subscriber.get_or_insert_default()
     }
 
-    /// Bytes of the keys and channels for which the client has own connections.
+    /// Bytes of the keys and channels for which the client has dedicated connections.
     #[inline]
-    pub(crate) fn own_bytes(&self) -> usize {
+    pub(crate) fn dedicated_bytes(&self) -> usize {
         self.blocked.as_ref().map_or(0, |claim| claim.bytes)
             + self.watch.as_ref().map_or(0, |claim| claim.bytes)
             + self
@@ -176,18 +177,18 @@ impl Session {
 // === Command discovery ===
 
 impl Session {
-    pub(crate) fn expect_answers(&mut self, description: Option<Arc<Description>>) {
-        self.answers = Some(Box::new(Answers {
+    pub(crate) fn expect_lookup_replies(&mut self, description: Option<Arc<Description>>) {
+        self.answers = Some(Box::new(LookupReplies {
             description,
-            ..Answers::default()
+            ..LookupReplies::default()
         }));
     }
 
-    pub(crate) fn answers_mut(&mut self) -> Option<&mut Answers> {
+    pub(crate) fn lookup_replies_mut(&mut self) -> Option<&mut LookupReplies> {
         self.answers.as_deref_mut()
     }
 
-    pub(crate) fn take_answers(&mut self) -> Option<Box<Answers>> {
+    pub(crate) fn take_lookup_replies(&mut self) -> Option<Box<LookupReplies>> {
         self.answers.take()
     }
 }

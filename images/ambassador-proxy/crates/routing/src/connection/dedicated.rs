@@ -1,8 +1,8 @@
 //! Connections to servers that a single client has for itself: for a blocking command, for `WATCH`, or for
 //! subscriptions.
 //!
-//! A request on an own connection waits for the replies to the client's earlier requests, and later requests wait for
-//! its reply. So servers execute them in the order of the client, although they take different connections.
+//! A request on a dedicated connection waits for the replies to the client's earlier requests, and later requests wait
+//! for its reply. So servers execute them in the order of the client, although they take different connections.
 //!
 //! A connection is used again only if the server has confirmed that no state of the client is left on it.
 //! Otherwise it is closed, which ends a blocking command, a `WATCH` and all subscriptions.
@@ -16,13 +16,13 @@ use super::upstreams::Upstreams;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::limits::NEVER;
-use crate::state::ownership::{Claim, Owner, Permit, Purpose};
+use crate::state::ownership::{Owner, Permit, PinnedConnection, Purpose};
 use crate::state::request::{Sender, WHOLE};
 
-/// How long a connection is kept for the next client that needs one for itself, in µs.
+/// How long a connection is kept for the next client that needs a dedicated one, in µs.
 const IDLE_US_MAX: u64 = 5_000_000;
 
-impl Claim {
+impl PinnedConnection {
     /// Whether the connection leads to the server that has the keys at present.
     pub(crate) fn is_valid(&self, upstreams: &mut Upstreams) -> bool {
         let Some(server) = upstreams.server_of(self.upstream) else {
@@ -50,7 +50,7 @@ pub(crate) fn expect_reply(client: &mut Client) -> ReplyTarget {
 
 impl Upstreams {
     /// Gets a connection to `server` for one client: an idle one, or a new one.
-    pub(crate) fn open_own(
+    pub(crate) fn open_dedicated(
         &mut self,
         sender: Sender,
         server: usize,
@@ -75,7 +75,7 @@ impl Upstreams {
     }
 
     /// Sends commands on a particular connection. `write` appends the bytes, and `targets` get the replies.
-    pub(crate) fn send_own(
+    pub(crate) fn send_dedicated(
         &mut self,
         upstream: u32,
         sender: Sender,
@@ -98,12 +98,12 @@ impl Upstreams {
             up.pending_replies.push_back(PendingReply {
                 target,
                 kind: ReplyKind::Line,
-                kept_bytes: 0,
+                replay_bytes: 0,
                 deadline_us,
             });
         }
         if let Some(last) = up.pending_replies.back_mut() {
-            last.kept_bytes += up.kept.take_new_length();
+            last.replay_bytes += up.replay.take_new_length();
         }
         self.next_deadline_us = self.next_deadline_us.min(deadline_us);
         self.account_upstream(upstream);
@@ -111,7 +111,7 @@ impl Upstreams {
 
     /// The present index of the server to which a connection leads. `None` if the server has left its pool.
     ///
-    /// `Upstream::server_index` is also `None` after a change of the password, which an own connection outlives.
+    /// `Upstream::server_index` is also `None` after a change of the password, which a dedicated connection outlives.
     pub(crate) fn server_of(&mut self, upstream: u32) -> Option<usize> {
         let up = &self.connections[upstream as usize];
         let pool = self.pools[up.pool].as_ref()?;
@@ -120,7 +120,7 @@ impl Upstreams {
     }
 
     /// Notes that the client has sent the command which ends its use of a connection.
-    pub(crate) fn finish_own(&mut self, upstream: u32) {
+    pub(crate) fn finish_dedicated(&mut self, upstream: u32) {
         if let Some(owner) = &mut self.connections[upstream as usize].owner {
             owner.purpose = Purpose::Finishing;
             owner.permit = None;
@@ -128,7 +128,7 @@ impl Upstreams {
     }
 
     /// Keeps a connection on which no state of its client is left for the next client, or closes it.
-    pub(crate) fn release_own(&mut self, upstream: u32) {
+    pub(crate) fn release_dedicated(&mut self, upstream: u32) {
         let up = &mut self.connections[upstream as usize];
         up.owner = None;
 
@@ -137,15 +137,15 @@ impl Upstreams {
         let resp3 = up.resp3;
         let server = up.server_index.filter(|_| is_reusable);
         if !server.is_some_and(|server| self.pool(pool).keep_idle(server, resp3, upstream)) {
-            return self.close_own(upstream);
+            return self.close_dedicated(upstream);
         }
         let idle_until_us = self.now_us + IDLE_US_MAX;
         self.connections[upstream as usize].idle_until_us = idle_until_us;
         self.next_deadline_us = self.next_deadline_us.min(idle_until_us);
     }
 
-    /// Closes an own connection. Commands that were not written are discarded, and no client gets an error.
-    pub(crate) fn close_own(&mut self, upstream: u32) {
+    /// Closes a dedicated connection. Commands that were not written are discarded, and no client gets an error.
+    pub(crate) fn close_dedicated(&mut self, upstream: u32) {
         let up = &mut self.connections[upstream as usize];
         up.owner = None;
         up.pending_replies.clear();
@@ -155,15 +155,15 @@ impl Upstreams {
     }
 }
 
-/// Closes all own connections of a client. A blocking command gets no reply.
+/// Closes all dedicated connections of a client. A blocking command gets no reply.
 pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
     let claims = [client.session.take_blocked(), client.session.take_watch()];
     for claim in claims.into_iter().flatten() {
-        upstreams.close_own(claim.upstream);
+        upstreams.close_dedicated(claim.upstream);
     }
     close_subscriptions(client, upstreams);
     if let Some(upstream) = (client.passthrough.as_mut()).and_then(|state| state.upstream.take()) {
-        upstreams.close_own(upstream);
+        upstreams.close_dedicated(upstream);
     }
 }
 
@@ -192,7 +192,7 @@ pub(crate) fn close_subscriptions(client: &mut Client, upstreams: &mut Upstreams
     let mut is_incomplete = subscriber.change.is_some();
     for link in subscriber.links {
         is_incomplete |= link.message_seq.is_some();
-        upstreams.close_own(link.upstream);
+        upstreams.close_dedicated(link.upstream);
     }
     if is_incomplete {
         client.flow.release();

@@ -44,7 +44,7 @@ impl Upstream {
         self.pending_replies.push_back(PendingReply {
             target,
             kind: ReplyKind::Line,
-            kept_bytes: 0,
+            replay_bytes: 0,
             deadline_us: self.request_deadline_us(now_us),
         });
         self.handshake_replies += 1;

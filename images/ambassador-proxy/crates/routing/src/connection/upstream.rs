@@ -15,7 +15,7 @@ use crate::memory::buffer::Buffer;
 use crate::pool::Pool;
 use crate::state::continuity::RunId;
 use crate::state::ownership::{Owner, Purpose};
-use crate::state::replay_buffer::KeptRequests;
+use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::ClientId;
 
 /// Longest time to connect to a server if the pool has no timeout, in µs.
@@ -55,8 +55,8 @@ pub(crate) enum ReplyTarget {
 pub(crate) struct PendingReply {
     pub(crate) target: ReplyTarget,
     pub(crate) kind: ReplyKind,
-    /// Length of the request in `Upstream::kept`, in bytes. 0 if it was not kept.
-    pub(crate) kept_bytes: u32,
+    /// Length of the request in `Upstream::replay`, in bytes. 0 if it was not kept.
+    pub(crate) replay_bytes: u32,
     /// The request times out if the reply has not arrived by then, in µs. [`NEVER`] means no limit.
     pub(crate) deadline_us: u64,
 }
@@ -101,7 +101,7 @@ pub(crate) struct Upstream {
     /// Whether the server is a node of a Redis Cluster.
     pub(crate) is_cluster: bool,
     /// The requests that such a node may still refuse with a redirect.
-    pub(crate) kept: KeptRequests,
+    pub(crate) replay: ReplayBuffer,
     /// How many bytes at the front of `out` belong to the handshake. The requests behind them wait
     /// until the server has replied to the handshake.
     pub(crate) handshake_bytes: usize,
@@ -173,7 +173,7 @@ impl Upstream {
             half_close: HalfClose::No,
             expects_close: false,
             is_cluster: pool.is_cluster(),
-            kept: KeptRequests::default(),
+            replay: ReplayBuffer::default(),
             handshake_bytes: 0,
             handshake_replies: 0,
             pending_replies: VecDeque::new(),
@@ -216,7 +216,7 @@ impl Upstream {
 
     /// Whether requests are kept until their replies arrive. A subscriber keeps the names of its channels itself.
     #[inline]
-    pub(crate) fn keeps_requests(&self) -> bool {
+    pub(crate) fn buffers_for_replay(&self) -> bool {
         let is_subscribing = |owner: &Owner| owner.purpose == Purpose::Subscribing;
         self.is_cluster && !self.owner.as_ref().is_some_and(is_subscribing)
     }
@@ -320,7 +320,7 @@ impl Upstream {
     #[inline]
     pub(crate) fn footprint(&self) -> usize {
         let pending_bytes = self.pending_replies.len() * PENDING_REPLY_BYTES;
-        self.out.held_bytes() + self.kept.footprint() + self.remainder.len() + pending_bytes
+        self.out.held_bytes() + self.replay.footprint() + self.remainder.len() + pending_bytes
     }
 
     /// Frees the capacity that a long queue has left, because the budget counts only the entries in use.

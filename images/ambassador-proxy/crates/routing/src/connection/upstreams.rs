@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::limits::{NEVER, STREAMING_BYTES_HIGH, UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
 use crate::memory::budget::Budget;
 use crate::pool::Pool;
-use crate::state::replay_buffer::KeptRequests;
+use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::{ClientId, ExpectedReply, Sender};
 use crate::state::split::SplitPlan;
 
@@ -169,8 +169,8 @@ impl Upstreams {
         let previous_bytes = up.out.len();
         write(up.out.tail());
         let request_bytes = (up.out.len() - previous_bytes) as u64;
-        if up.keeps_requests() {
-            up.kept.add(&up.out.pending()[previous_bytes..]);
+        if up.buffers_for_replay() {
+            up.replay.add(&up.out.pending()[previous_bytes..]);
         }
 
         if let Some(expected) = expected {
@@ -182,7 +182,7 @@ impl Upstreams {
                     fragment: expected.fragment,
                 },
                 kind: expected.kind,
-                kept_bytes: up.kept.take_new_length(),
+                replay_bytes: up.replay.take_new_length(),
                 deadline_us,
             });
             self.next_deadline_us = self.next_deadline_us.min(deadline_us);
@@ -301,7 +301,7 @@ impl Upstreams {
         let spare_bytes = self.budget.spare_bytes_for(2 * shared);
         let up = &mut self.connections[upstream as usize];
         up.out.keep_capacity(spare_bytes);
-        up.kept.keep_capacity(spare_bytes);
+        up.replay.keep_capacity(spare_bytes);
         Ok(upstream)
     }
 
@@ -366,7 +366,7 @@ impl Upstreams {
         }
         let was_in_use = up.is_ready();
         up.is_closed = true;
-        up.kept = KeptRequests::default();
+        up.replay = ReplayBuffer::default();
         account(up, &mut self.budget);
         let pool = up.pool;
         if let Some(server) = up.server_index {

@@ -7,7 +7,7 @@ use cache_protocol::Protocol;
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::dedicated;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
@@ -134,7 +134,7 @@ impl Core {
         }
         if client.is_over_limit() {
             self.stats.over_memory.add(1);
-            client.replies.end(Ending::Now);
+            client.replies.end(CloseState::Now);
         }
         if !client.replies.output().is_empty() || client.is_finished() {
             list_for_flush(client, &mut self.clients_to_flush);
@@ -146,7 +146,7 @@ impl Core {
     pub fn client_eof(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
         let pool = self.upstreams.pool(client.pool);
-        if !client.flow.has_eof() && client.replies.ending() == Ending::Open {
+        if !client.flow.has_eof() && client.replies.ending() == CloseState::Open {
             pool.plan.counters.pool.client_eof.add(1);
         }
         client.flow.note_eof();
@@ -160,7 +160,7 @@ impl Core {
         let streaming = client.streaming.as_ref();
         if streaming.is_some_and(|streaming| streaming.upstream.is_some()) {
             // The server has received half a request, and must not take it for a complete one.
-            client.replies.end(Ending::Now);
+            client.replies.end(CloseState::Now);
         }
         list_for_flush(client, &mut self.clients_to_flush);
     }
@@ -168,11 +168,11 @@ impl Core {
     /// Handles a failure of the connection of a client.
     pub fn client_failed(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
-        if client.replies.ending() != Ending::Now {
+        if client.replies.ending() != CloseState::Now {
             let pool = self.upstreams.pool(client.pool);
             pool.plan.counters.pool.client_err.add(1);
         }
-        client.replies.end(Ending::Now);
+        client.replies.end(CloseState::Now);
         list_for_flush(client, &mut self.clients_to_flush);
     }
 
@@ -238,7 +238,7 @@ impl Core {
     /// that the proxy closes the connection.
     pub fn client_lingers(&self, index: u32) -> bool {
         let client = &self.clients[index as usize];
-        client.replies.ending() == Ending::AfterReplies && !client.flow.has_eof()
+        client.replies.ending() == CloseState::AfterReplies && !client.flow.has_eof()
     }
 
     /// Whether a pool has `tcpkeepalive: true`.

@@ -33,7 +33,7 @@ impl Core {
     }
 
     /// Continues after a complete reply on a connection for a blocking command or for `WATCH`.
-    pub(super) fn after_own_reply(&mut self, upstream: u32, is_error: bool) {
+    pub(super) fn after_dedicated_reply(&mut self, upstream: u32, is_error: bool) {
         let up = &self.upstreams.connections[upstream as usize];
         let Some(owner) = up.owner.as_ref().filter(|_| up.pending_replies.is_empty()) else {
             return;
@@ -44,23 +44,23 @@ impl Core {
                 self.update_client(id, |client, _| {
                     client.session.take_blocked();
                 });
-                self.upstreams.release_own(upstream);
+                self.upstreams.release_dedicated(upstream);
             }
             Purpose::Watching if is_error => {
                 self.update_client(id, |client, _| {
                     client.session.take_watch();
                     client.session.refuse_watch();
                 });
-                self.upstreams.close_own(upstream);
+                self.upstreams.close_dedicated(upstream);
             }
-            Purpose::Finishing if is_error => self.upstreams.close_own(upstream),
-            Purpose::Finishing => self.upstreams.release_own(upstream),
+            Purpose::Finishing if is_error => self.upstreams.close_dedicated(upstream),
+            Purpose::Finishing => self.upstreams.release_dedicated(upstream),
             Purpose::Watching | Purpose::Subscribing | Purpose::Passthrough => {}
         }
     }
 
     /// Tells a client that its dedicated connection has failed. `error` is `None` if the server is lost.
-    pub(super) fn own_connection_failed(
+    pub(super) fn dedicated_connection_failed(
         &mut self,
         upstream: u32,
         owner: &Owner,
@@ -107,26 +107,26 @@ impl Core {
     }
 
     /// Disconnects the client of a dedicated connection, unless that only waits for its last reply.
-    pub(super) fn end_own_connection(&mut self, upstream: u32) {
+    pub(super) fn end_dedicated_connection(&mut self, upstream: u32) {
         let owner = self.upstreams.connections[upstream as usize].owner.as_ref();
         if let Some(owner) = owner.filter(|owner| owner.purpose != Purpose::Finishing) {
             self.update_client(owner.client, disconnect_gracefully);
         }
     }
 
-    /// Checks the own connections of each pool in which a server was ejected or taken back, by any worker.
+    /// Checks the dedicated connections of each pool in which a server was ejected or restored, by any worker.
     pub(super) fn check_ejections(&mut self) {
         for index in 0..self.upstreams.pools.len() {
             let pool = self.upstreams.pools[index].as_mut();
             if pool.is_some_and(Pool::take_change_of_servers) {
-                self.check_own_connections(index);
+                self.check_dedicated_connections(index);
             }
         }
     }
 
-    /// Ends the own connections of a pool whose keys or channels have moved to other servers. Their clients would wait
-    /// for elements and messages that never come, or watch keys that no other client writes.
-    pub(super) fn check_own_connections(&mut self, pool: usize) {
+    /// Ends the dedicated connections of a pool whose keys or channels have moved to other servers. Their clients would
+    /// wait for elements and messages that never come, or watch keys that no other client writes.
+    pub(super) fn check_dedicated_connections(&mut self, pool: usize) {
         let mut obsolete = Vec::new();
         for (_, client) in &self.clients {
             if client.pool != pool {
@@ -146,7 +146,7 @@ impl Core {
             ));
         }
         for upstream in obsolete {
-            self.end_own_connection(upstream);
+            self.end_dedicated_connection(upstream);
         }
     }
 }

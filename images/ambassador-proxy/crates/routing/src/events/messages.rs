@@ -8,7 +8,7 @@ use cache_protocol::memcache::ReplyKind;
 
 use super::Core;
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::upstream::ReplyTarget;
 use crate::failure::Failure;
 use crate::limits::REPLY_PIECE_BYTES;
@@ -101,7 +101,7 @@ fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool)
             seq
         }
         // Further messages would keep the connection from being closed.
-        None if client.replies.ending() != Ending::Open => return,
+        None if client.replies.ending() != CloseState::Open => return,
         None if is_last && client.takes_messages_at_once() => {
             client.replies.push(first_byte);
             return client.replies.push(&piece[1..]);

@@ -5,7 +5,7 @@ use cache_protocol::memcache::ReplyKind;
 
 use super::Core;
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::client::session::Session;
 use crate::connection::dedicated::close_all;
 use crate::connection::upstream::{HalfClose, Upstream};
@@ -47,7 +47,7 @@ impl Core {
         let (used, result) = frame_replies(state, up, bytes, needs_primary);
         up.stats.response_bytes.add(used as u64);
         up.server.answered();
-        let is_closing = client.replies.ending() != Ending::Open;
+        let is_closing = client.replies.ending() != CloseState::Open;
         if is_closing {
             up.idle_until_us = self.upstreams.now_us + CLOSING_US_MAX;
         }

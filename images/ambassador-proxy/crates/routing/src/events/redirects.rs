@@ -11,7 +11,7 @@ use crate::redis::resend::follow;
 use crate::redis::watch;
 use crate::state::ownership::Purpose;
 use crate::state::redirects::Refused;
-use crate::state::replay_buffer::KeptRequest;
+use crate::state::replay_buffer::ReplayRequest;
 use crate::state::request::{ClientId, ExpectedReply};
 
 // === impl Core ===
@@ -29,7 +29,7 @@ impl Core {
         let is_error = reply.first() == Some(&b'-');
         if !is_error && self.upstreams.redirected_clients.is_empty() {
             let up = &mut self.upstreams.connections[upstream as usize];
-            up.kept.discard(pending.kept_bytes);
+            up.replay.discard(pending.replay_bytes);
             return false;
         }
         self.take_possible_redirect(upstream, pending, reply)
@@ -43,7 +43,7 @@ impl Core {
         reply: &[u8],
     ) -> bool {
         let up = &mut self.upstreams.connections[upstream as usize];
-        let request = up.kept.take(pending.kept_bytes);
+        let request = up.replay.take(pending.replay_bytes);
         let ReplyTarget::Client { id, seq, fragment } = pending.target else {
             return false;
         };
@@ -60,7 +60,7 @@ impl Core {
         up.unread_error = None;
         up.server.answered();
         if purpose.is_some() {
-            self.upstreams.close_own(upstream);
+            self.upstreams.close_dedicated(upstream);
         }
         let refused = Refused {
             expected: ExpectedReply {
@@ -88,7 +88,7 @@ impl Core {
 
     /// Gives up refused requests if a later request for one of their keys was executed. This needs a node that gets a
     /// slot between two requests of a pipeline.
-    fn fail_overtaken_requests(&mut self, id: ClientId, seq: u64, executed: &KeptRequest) {
+    fn fail_overtaken_requests(&mut self, id: ClientId, seq: u64, executed: &ReplayRequest) {
         self.update_client(id, |client, upstreams| {
             let Some(redirects) = &mut client.redirects else {
                 return;

@@ -108,7 +108,7 @@ impl Core {
                 || (client.passthrough.is_some() && !keeps_passthrough)
                 || (client.has_dedicated_connection() && !keeps_database)
         });
-        self.check_own_connections(index);
+        self.check_dedicated_connections(index);
     }
 
     /// Moves the requests for a server whose address has changed to new connections. `is_old` says whether a connection
@@ -121,7 +121,7 @@ impl Core {
             }
         }
         for upstream in self.retire_connections(server, is_old) {
-            self.end_own_connection(upstream);
+            self.end_dedicated_connection(upstream);
         }
     }
 

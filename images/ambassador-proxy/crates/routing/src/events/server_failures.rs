@@ -39,7 +39,7 @@ impl Core {
         let owner = up.owner.take();
         self.close_and_fail(upstream, failure, error.as_deref());
         if let Some(owner) = owner {
-            self.own_connection_failed(upstream, &owner, error.as_deref());
+            self.dedicated_connection_failed(upstream, &owner, error.as_deref());
         }
     }
 
@@ -80,7 +80,7 @@ impl Core {
                 let reason = error[1..].trim_ascii_end().escape_ascii();
                 up.server.hooks.failed(&reason);
             }
-            _ if was_idle => up.server.hooks.ask_for_discovery(),
+            _ if was_idle => up.server.hooks.request_discovery(),
             _ => up.server.hooks.failed(&failure),
         }
         up.server.hooks.connection_lost();
@@ -232,8 +232,8 @@ impl Core {
         if up.idle_until_us <= now_us && up.owner.is_none() {
             return self.upstreams.close_upstream(upstream);
         }
-        // After a timeout, the state of an own connection is unknown.
-        let is_own = up.owner.is_some();
+        // After a timeout, the state of a dedicated connection is unknown.
+        let is_dedicated = up.owner.is_some();
         let pool = up.pool;
         let server = up.server_index;
         if up.state != ConnectionState::Up {
@@ -250,7 +250,7 @@ impl Core {
             .timeout_us
             .is_none_or(|timeout| first_deadline_us.saturating_add(timeout) <= now_us);
         // nutcracker closes the connection when the first reply is late.
-        if is_connecting || is_silent || is_own || self.upstreams.pool(pool).strict {
+        if is_connecting || is_silent || is_dedicated || self.upstreams.pool(pool).strict {
             return self.upstream_failed(upstream, Failure::TimedOut);
         }
 

@@ -47,7 +47,7 @@ impl Core {
 
         up.server.answered();
         if error.starts_with(b"-CLUSTERDOWN ") {
-            up.server.hooks.ask_for_discovery();
+            up.server.hooks.request_discovery();
         }
         if is_demotion(error) {
             return self.leave_replica(upstream, error);
@@ -63,7 +63,7 @@ impl Core {
         let server_index = up.server_index;
         let is_unblocked = up.owner.is_some() && is_forced_unblock(error);
         let pool = self.upstreams.pool(up.pool);
-        server.hooks.ask_for_discovery();
+        server.hooks.request_discovery();
         if pool.disconnects_after(Failure::NotPrimary) {
             return Err(Failure::NotPrimary);
         }

@@ -7,7 +7,7 @@ use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
 
 use super::{Core, list_for_flush, list_for_resume};
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::ejection::Server;
 use crate::failure::Failure;
@@ -248,7 +248,7 @@ impl Core {
                 continue;
             }
 
-            let is_own = owner.is_some();
+            let is_dedicated = owner.is_some();
             let Some(&pending) = up.pending_replies.front() else {
                 // No request waits for this reply. If the proxy went on, the next client could get it.
                 self.stats.stray_replies.add(1);
@@ -270,7 +270,7 @@ impl Core {
                     };
                     // The last piece of a large reply may look like an error.
                     let start = if first { piece.bytes } else { b"" };
-                    if pending.kept_bytes > 0 && self.take_redirect(upstream, pending, start) {
+                    if pending.replay_bytes > 0 && self.take_redirect(upstream, pending, start) {
                         used += length;
                         continue;
                     }
@@ -282,8 +282,8 @@ impl Core {
                             .push_front(pending);
                         return Err(failure);
                     }
-                    if is_own {
-                        self.after_own_reply(upstream, first && rest[0] == b'-');
+                    if is_dedicated {
+                        self.after_dedicated_reply(upstream, first && rest[0] == b'-');
                     }
                     used += length;
                 }
@@ -477,7 +477,7 @@ impl Core {
         self.upstreams.account_client(client);
         if client.is_over_limit() {
             self.stats.over_memory.add(1);
-            client.replies.end(Ending::Now);
+            client.replies.end(CloseState::Now);
         }
         let output_bytes = client.replies.output().len();
         // A passthrough client must stay readable, so that it can finish writing a long pipeline.

@@ -18,7 +18,7 @@ use cache_protocol::{Scan, resp};
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::dedicated;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -92,7 +92,7 @@ impl Core {
             self.next_memory_warning_us = now_us + WARNING_INTERVAL_US;
             tracing::warn!(
                 target: "ambassador_proxy::routing::shedding",
-                "the memory for requests and replies is used up, so large requests fail and slow clients \
+                "the memory limit for requests and replies was reached, so large requests fail and slow clients \
                  are disconnected; raise --memory-max, and the memory limit of the container"
             );
         }
@@ -105,15 +105,15 @@ impl Core {
         let streaming = client.streaming.as_ref();
         let streaming_upstream = streaming.and_then(|streaming| streaming.upstream);
 
-        let holds_own_connections = client.session.blocked().is_some()
+        let has_dedicated_connections = client.session.blocked().is_some()
             || client.passthrough.is_some()
-            || client.session.own_bytes() > holding.requests / 2;
-        if holding.replies > holding.requests || holds_own_connections {
+            || client.session.dedicated_bytes() > holding.requests / 2;
+        if holding.replies > holding.requests || has_dedicated_connections {
             dedicated::close_all(client, &mut self.upstreams);
             client.discard_everything();
         } else {
             if let Some(transaction) = client.session.transaction_mut() {
-                transaction.give_up_memory();
+                transaction.release_memory();
             }
             if client.remainder.len() > SHORT_REQUEST_BYTES {
                 refuse_stored_request(client, &mut self.upstreams);
@@ -180,7 +180,7 @@ fn begin_discarding(
     upstreams: &mut Upstreams,
 ) -> Option<(StreamedRequest, usize)> {
     let scanned = client.scanner.scan(&client.remainder);
-    if client.replies.ending() != Ending::Open || !matches!(scanned, Ok(Scan::More { .. })) {
+    if client.replies.ending() != CloseState::Open || !matches!(scanned, Ok(Scan::More { .. })) {
         return None;
     }
 

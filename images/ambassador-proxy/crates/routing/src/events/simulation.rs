@@ -9,8 +9,8 @@
 //! The fuzz target `core` uses the simulation too. There, the bytes of the fuzzer make the choices.
 
 mod clients;
-mod own_clients;
-mod own_server;
+mod dedicated_clients;
+mod dedicated_server;
 mod server;
 mod transactions;
 mod upstreams;
@@ -26,7 +26,7 @@ use crate::limits::NEVER;
 use crate::placement::{Distribution, Rules};
 use crate::{Budget, ConnectionState, Core, Failure, PoolPlan};
 use cache_protocol::Protocol;
-use own_clients::OwnClients;
+use dedicated_clients::DedicatedClients;
 use server::{Mode, Server, Session};
 use testing::cache::{Client, Setting};
 use transactions::TransactionClient;
@@ -158,7 +158,7 @@ struct World {
     places: Vec<usize>,
     peers: BTreeMap<u32, Peer>,
     transaction_clients: BTreeMap<u32, TransactionClient>,
-    own: OwnClients,
+    dedicated: DedicatedClients,
     connections: BTreeMap<u32, ServerConnection>,
     servers: BTreeMap<String, Server>,
     /// Number of clients since the start. Each client gets its number as its name.
@@ -231,7 +231,7 @@ impl World {
             places: Vec::new(),
             peers: BTreeMap::new(),
             transaction_clients: BTreeMap::new(),
-            own: OwnClients::default(),
+            dedicated: DedicatedClients::default(),
             connections: BTreeMap::new(),
             servers: BTreeMap::new(),
             names: 0,
@@ -319,7 +319,7 @@ impl World {
             let counted = old.map(|old| (&*old.health, &*old.counters));
             let counters = PoolCounters::new(&health, counted);
             if old.is_some_and(|old| old.conf.servers != conf.servers) {
-                self.own.changed_pools.insert(conf.name.clone());
+                self.dedicated.changed_pools.insert(conf.name.clone());
             }
             for server in &conf.servers {
                 let is_redis = conf.protocol == Protocol::Redis;
@@ -409,7 +409,7 @@ impl World {
             self.event();
         }
         self.run_transaction_clients();
-        self.run_own_clients();
+        self.run_dedicated_clients();
         if self.now_us >= self.core.next_deadline_us() {
             self.core.expire();
         }
@@ -453,7 +453,7 @@ impl World {
 
     /// Checks what must be true at any time.
     fn check_invariants(&mut self) {
-        self.check_own_connections();
+        self.check_dedicated_connections();
         let core = &self.core;
         let clients: usize = core
             .clients
@@ -518,7 +518,7 @@ impl World {
         }
         self.settle();
         self.disconnect_transaction_clients();
-        self.disconnect_own_clients();
+        self.disconnect_dedicated_clients();
         let state = self.state();
         for (index, peer) in &mut self.peers {
             peer.client.settle();
@@ -650,7 +650,7 @@ impl World {
                 self.client_reads(index);
             }
             self.run_transaction_clients();
-            self.run_own_clients();
+            self.run_dedicated_clients();
             for index in self.connections.keys().copied().collect::<Vec<_>>() {
                 self.server_works(index);
                 self.read_upstream(index);

@@ -6,7 +6,7 @@ mod pools;
 
 use super::simulation;
 
-/// Each scenario in the folder `testdata` tests a promise to users. Many of them repeat a fault that was found.
+/// Each scenario in the directory `testdata` tests a promise to users. Many of them repeat a fault that was found.
 #[test]
 fn scenarios() {
     let text = concat!(

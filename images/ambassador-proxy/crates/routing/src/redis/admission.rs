@@ -3,7 +3,7 @@
 use cache_protocol::commands::{Command, Local, Route, lookup};
 
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::limits::COMMAND_NAME_BYTES_MAX;
 use crate::refusal::Refusal;
@@ -50,7 +50,7 @@ pub(crate) fn admit(
 
 /// Whether a server is asked about a command that [`admit`] has refused.
 #[cold]
-pub(crate) fn can_be_learnt(client: &Client, upstreams: &mut Upstreams, name: &[u8]) -> bool {
+pub(crate) fn is_discoverable(client: &Client, upstreams: &mut Upstreams, name: &[u8]) -> bool {
     let session = &client.session;
     let may_send_commands = session.is_authenticated()
         && !session.is_in_other_database()
@@ -98,7 +98,7 @@ pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &R
     if closes(client, upstreams, refusal) {
         let pool = upstreams.pool(client.pool);
         pool.plan.counters.pool.client_err.add(1);
-        client.replies.end(Ending::Now);
+        client.replies.end(CloseState::Now);
         return;
     }
     client.replies.answer(refusal.reply().as_bytes());

@@ -8,7 +8,7 @@ use cache_protocol::{Span, decimal};
 use super::watch::unwatch;
 use super::{continuity, subscriptions};
 use crate::client::Client;
-use crate::client::replies::Ending;
+use crate::client::replies::CloseState;
 use crate::client::session::Session;
 use crate::connection::dedicated::{close_subscriptions, disconnect};
 use crate::connection::upstreams::Upstreams;
@@ -80,7 +80,7 @@ fn answer(
             if !strict {
                 client.replies.answer(b"+OK\r\n");
             }
-            return client.replies.end(Ending::AfterReplies);
+            return client.replies.end(CloseState::AfterReplies);
         }
         Local::Auth => {
             let (user, password) = match arg(2) {

@@ -1,4 +1,4 @@
-//! Redis commands that wait at the server, such as `BLPOP` and `WAIT`. Each gets a connection for itself.
+//! Redis commands that wait at the server, such as `BLPOP` and `WAIT`. Each gets a dedicated connection.
 //!
 //! The timeout of the pool does not apply to their replies. The proxy keeps reading from a blocked client, to notice
 //! at once when it disconnects: the server must not take an element from a list for a client that is gone.
@@ -17,7 +17,7 @@ use crate::ejection::Version;
 use crate::failure::Failure;
 use crate::forward::{Handled, fail_dedicated, sender};
 use crate::limits::NEVER;
-use crate::state::ownership::{Claim, Purpose};
+use crate::state::ownership::{PinnedConnection, Purpose};
 use crate::state::redirects::{Attempt, Refused};
 
 /// During a shutdown, a blocking command has at least this time for its reply, in µs. A command that finds an element
@@ -89,7 +89,8 @@ fn send_after(
     }
 
     let sender = sender(client, frame.len());
-    let opened = server.and_then(|server| upstreams.open_own(sender, server, Purpose::Blocking));
+    let opened =
+        server.and_then(|server| upstreams.open_dedicated(sender, server, Purpose::Blocking));
     let upstream = match opened {
         Ok(upstream) => upstream,
         Err(failure) => {
@@ -103,14 +104,14 @@ fn send_after(
         if upstreams.connections[upstream as usize].run_id != client.continuity.written_to {
             continuity::request_run_id(client, upstreams, upstream);
         }
-        upstreams.send_own(upstream, sender, [ReplyTarget::Unread], |out| {
+        upstreams.send_dedicated(upstream, sender, [ReplyTarget::Unread], |out| {
             push_request(out, marker);
         });
     }
-    upstreams.send_own(upstream, sender, [dedicated::expect_reply(client)], |out| {
+    upstreams.send_dedicated(upstream, sender, [dedicated::expect_reply(client)], |out| {
         out.extend_from_slice(frame);
     });
-    let mut claim = Claim::new(upstream);
+    let mut claim = PinnedConnection::new(upstream);
     claim.add_keys(frame, keys);
     block(client, upstreams, claim);
     Handled::Done
@@ -127,14 +128,15 @@ pub(super) fn send_again(
         disconnect(client, upstreams);
         return Ok(());
     }
-    let upstream = upstreams.open_own(sender(client, 0), attempt.server, Purpose::Blocking)?;
+    let upstream =
+        upstreams.open_dedicated(sender(client, 0), attempt.server, Purpose::Blocking)?;
     refused.send_on(client, upstreams, upstream, attempt);
-    block(client, upstreams, Claim::new(upstream));
+    block(client, upstreams, PinnedConnection::new(upstream));
     Ok(())
 }
 
-/// Lets a client wait for the last reply on its own connection, without a time limit.
-fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<Claim>) {
+/// Lets a client wait for the last reply on its dedicated connection, without a time limit.
+fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<PinnedConnection>) {
     let up = &mut upstreams.connections[claim.upstream as usize];
     if let Some(pending) = up.pending_replies.back_mut() {
         pending.deadline_us = NEVER;

@@ -17,7 +17,7 @@ use super::keyless::ONE_OF_MANY;
 use super::multi_key::locate_keys;
 use super::{blocking, busy_slots, transaction};
 use crate::client::Client;
-use crate::client::session::Answers;
+use crate::client::session::LookupReplies;
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_overload_error};
@@ -29,7 +29,7 @@ use crate::refusal::Refusal;
 const COMMANDS_MAX: usize = 1024;
 
 /// Why a request cannot be sent.
-enum Obstacle {
+enum LookupError {
     /// A server was asked, and has not answered yet.
     Asked,
     /// The client gets this error.
@@ -49,13 +49,13 @@ pub(super) fn handle(
     let shown = name.escape_ascii().to_string();
     let (keys, blocks) = match find_keys(client, upstreams, &name, args) {
         Ok(found) => found,
-        Err(Obstacle::Asked) => return Handled::Later,
-        Err(Obstacle::Failed(failure)) => {
+        Err(LookupError::Asked) => return Handled::Later,
+        Err(LookupError::Failed(failure)) => {
             client.session.note_refusal(&name);
             forward_to(client, upstreams, Err(failure), args.frame, ReplyKind::Line);
             return Handled::Done;
         }
-        Err(Obstacle::Refused(error)) => {
+        Err(LookupError::Refused(error)) => {
             client.session.note_refusal(&name);
             client.replies.answer(error.as_bytes());
             return Handled::Done;
@@ -91,28 +91,32 @@ fn find_keys(
     upstreams: &mut Upstreams,
     name: &[u8],
     args: Arguments<'_>,
-) -> Result<(Vec<Key>, bool), Obstacle> {
-    let (description, keys_answer) = match client.session.take_answers().map(|answers| *answers) {
-        Some(Answers {
-            failure: Some(failure),
-            ..
-        }) => {
-            return Err(Obstacle::Failed(failure));
-        }
-        Some(Answers {
-            description: Some(description),
-            last,
-            ..
-        }) => (description, Some(last)),
-        Some(Answers { last, .. }) => (learn(client, upstreams, name, args, &last)?, None),
-        None => match upstreams.pool(client.pool).commands.get(name) {
-            Some(description) => (Arc::clone(description), None),
-            None => return Err(ask(client, upstreams, args, None)),
-        },
-    };
+) -> Result<(Vec<Key>, bool), LookupError> {
+    let (description, keys_answer) =
+        match client.session.take_lookup_replies().map(|answers| *answers) {
+            Some(LookupReplies {
+                failure: Some(failure),
+                ..
+            }) => {
+                return Err(LookupError::Failed(failure));
+            }
+            Some(LookupReplies {
+                description: Some(description),
+                last,
+                ..
+            }) => (description, Some(last)),
+            Some(LookupReplies { last, .. }) => (
+                cache_description(client, upstreams, name, args, &last)?,
+                None,
+            ),
+            None => match upstreams.pool(client.pool).commands.get(name) {
+                Some(description) => (Arc::clone(description), None),
+                None => return Err(ask(client, upstreams, args, None)),
+            },
+        };
 
     let refuse = |reason| {
-        Obstacle::Refused(Refusal::unsupported(&name.escape_ascii().to_string(), reason).reply())
+        LookupError::Refused(Refusal::unsupported(&name.escape_ascii().to_string(), reason).reply())
     };
     let command = description.for_request(args);
     if let Some(reason) = command.refusal {
@@ -129,7 +133,9 @@ fn find_keys(
         (KeyPlaces::Movable, Some(answer)) => match description::strings(&answer) {
             Some(names) if !names.is_empty() => keys_among(args, names),
             None if answer.starts_with(b"-") => {
-                return Err(Obstacle::Refused(String::from_utf8_lossy(&answer).into()));
+                return Err(LookupError::Refused(
+                    String::from_utf8_lossy(&answer).into(),
+                ));
             }
             _ => return Err(refuse(ONE_OF_MANY)),
         },
@@ -138,15 +144,15 @@ fn find_keys(
 }
 
 /// Reads the answer to `COMMAND INFO`, and remembers the command.
-fn learn(
+fn cache_description(
     client: &Client,
     upstreams: &mut Upstreams,
     name: &[u8],
     args: Arguments<'_>,
     answer: &[u8],
-) -> Result<Arc<Description>, Obstacle> {
+) -> Result<Arc<Description>, LookupError> {
     if is_overload_error(answer) {
-        return Err(Obstacle::Refused(String::from_utf8_lossy(answer).into()));
+        return Err(LookupError::Refused(String::from_utf8_lossy(answer).into()));
     }
     let Some(description) = Description::read(answer) else {
         let mut error = Refusal::unknown_command(args.spans[0].of(args.frame)).reply();
@@ -157,7 +163,7 @@ fn learn(
                 error.trim_end()
             );
         }
-        return Err(Obstacle::Refused(error));
+        return Err(LookupError::Refused(error));
     };
 
     let description = Arc::new(description);
@@ -176,7 +182,7 @@ fn ask(
     upstreams: &mut Upstreams,
     args: Arguments<'_>,
     description: Option<Arc<Description>>,
-) -> Obstacle {
+) -> LookupError {
     let mut question: Vec<&[u8]> = vec![b"COMMAND"];
     if description.is_some() {
         question.push(b"GETKEYS");
@@ -196,16 +202,16 @@ fn ask(
     });
     match sent {
         Ok(upstream) => upstreams.expect_replies(upstream, [ReplyTarget::Question(client.id)]),
-        Err(failure) => return Obstacle::Failed(failure),
+        Err(failure) => return LookupError::Failed(failure),
     }
-    client.session.expect_answers(description);
+    client.session.expect_lookup_replies(description);
     client.flow.hold();
-    Obstacle::Asked
+    LookupError::Asked
 }
 
 /// Takes a piece of the answer to a question about the next request of a client.
 pub(crate) fn take_answer(client: &mut Client, piece: &[u8], is_last: bool) {
-    let Some(answers) = client.session.answers_mut() else {
+    let Some(answers) = client.session.lookup_replies_mut() else {
         return;
     };
     answers.last.extend_from_slice(piece);
@@ -216,7 +222,7 @@ pub(crate) fn take_answer(client: &mut Client, piece: &[u8], is_last: bool) {
 
 /// Notes that a question about the next request of a client gets no answer.
 pub(crate) fn take_failure(client: &mut Client, failure: Failure) {
-    if let Some(answers) = client.session.answers_mut() {
+    if let Some(answers) = client.session.lookup_replies_mut() {
         answers.failure = Some(failure);
         client.flow.release();
     }

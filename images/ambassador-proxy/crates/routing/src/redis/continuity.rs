@@ -54,7 +54,7 @@ pub(super) fn run_id(
 
 pub(super) fn request_run_id(client: &Client, upstreams: &mut Upstreams, upstream: u32) {
     let target = ReplyTarget::RunId(client.id);
-    upstreams.send_own(upstream, sender(client, 0), [target], |out| {
+    upstreams.send_dedicated(upstream, sender(client, 0), [target], |out| {
         push_request(out, &[b"INFO", b"server"]);
     });
 }

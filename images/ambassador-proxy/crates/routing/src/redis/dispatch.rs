@@ -6,7 +6,7 @@ use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::{RequestScan, push_bulk, push_header, push_request, split_inline};
 use cache_protocol::{Span, is_http};
 
-use super::admission::{admit, can_be_learnt, leaves_error_unread, refuse};
+use super::admission::{admit, is_discoverable, leaves_error_unread, refuse};
 use super::multi_key::locate_command;
 use super::scan::{scan, scan_key};
 use super::{
@@ -105,7 +105,7 @@ fn handle_args(
         return Handled::Later;
     }
     match admitted {
-        Err(_) if can_be_learnt(client, upstreams, name) => {
+        Err(_) if is_discoverable(client, upstreams, name) => {
             return command_discovery::handle(client, upstreams, arguments);
         }
         Err(refusal) => {

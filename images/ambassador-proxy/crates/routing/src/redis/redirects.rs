@@ -35,7 +35,7 @@ impl Refused {
         };
         let unread = std::iter::repeat_n(ReplyTarget::Unread, self.request.command_count() - 1);
         let sender = sender(client, self.request.len());
-        upstreams.send_own(upstream, sender, unread.chain([last_reply]), |out| {
+        upstreams.send_dedicated(upstream, sender, unread.chain([last_reply]), |out| {
             out.extend_from_slice(self.request.bytes());
         });
     }
@@ -43,7 +43,7 @@ impl Refused {
 
 /// Sends `ASKING`, after which a node serves the next request although the slot is still moving to it.
 pub(super) fn send_asking(client: &Client, upstreams: &mut Upstreams, upstream: u32) {
-    upstreams.send_own(upstream, sender(client, 0), [ReplyTarget::Unread], |out| {
+    upstreams.send_dedicated(upstream, sender(client, 0), [ReplyTarget::Unread], |out| {
         push_request(out, &[b"ASKING"]);
     });
 }
@@ -59,7 +59,7 @@ pub(crate) fn read(upstreams: &Upstreams, upstream: u32, reply: &[u8]) -> Option
         destination.host.clone_from(host);
     }
     if matches!(redirect, Redirect::Moved(_)) {
-        server.hooks.ask_for_discovery();
+        server.hooks.request_discovery();
     }
     Some(redirect)
 }
@@ -69,7 +69,7 @@ pub(crate) fn keep(client: &mut Client, upstreams: &mut Upstreams, refused: Refu
     upstreams.stats.redirects.add(1);
     let pool = upstreams.pool(client.pool);
     if refused.redirect.destination().is_some() && refused.redirected_attempt(pool).is_none() {
-        pool.plan.health.servers[0].hooks.ask_for_discovery();
+        pool.plan.health.servers[0].hooks.request_discovery();
     }
 
     if !upstreams.redirected_clients.contains(&client.id) {

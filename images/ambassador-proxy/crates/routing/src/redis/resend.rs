@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::forward::{fail_dedicated, fail_fragment, sender};
 use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
-use crate::state::replay_buffer::KeptRequest;
+use crate::state::replay_buffer::ReplayRequest;
 use crate::state::request::ExpectedReply;
 
 /// How long redirects are followed in a pool without a timeout, in µs.
@@ -42,7 +42,7 @@ impl Refused {
                     fragment,
                     ..self.expected
                 },
-                request: KeptRequest::new(request),
+                request: ReplayRequest::new(request),
                 purpose: None,
                 redirect: Redirect::TryAgain,
             }

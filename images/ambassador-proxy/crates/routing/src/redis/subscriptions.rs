@@ -22,7 +22,7 @@ use crate::forward::{Handled, fail_by_closing, sender};
 use crate::pool::Pool;
 use crate::state::ownership::Purpose;
 use crate::state::redirects::Refused;
-use crate::state::replay_buffer::KeptRequest;
+use crate::state::replay_buffer::ReplayRequest;
 use crate::state::request::{ExpectedReply, Sender};
 use crate::state::subscriber::{
     Change, Link, LinkedName, NewSubscriptions, SUBSCRIPTION_BYTES, Subscriber,
@@ -48,7 +48,7 @@ impl Subscriber {
             resp3: false,
             ..sender
         };
-        let upstream = upstreams.open_own(sender, server, Purpose::Subscribing)?;
+        let upstream = upstreams.open_dedicated(sender, server, Purpose::Subscribing)?;
         self.links.push(Link {
             upstream,
             subscriptions: 0,
@@ -238,13 +238,13 @@ pub(super) fn ping(client: &mut Client, upstreams: &mut Upstreams, text: Option<
 /// Sends a command with a single reply on each of the connections.
 fn send(upstreams: &mut Upstreams, sender: Sender, connections: &[u32], command: &[&[u8]]) {
     for &upstream in connections {
-        upstreams.send_own(upstream, sender, [ReplyTarget::Unread], |out| {
+        upstreams.send_dedicated(upstream, sender, [ReplyTarget::Unread], |out| {
             push_request(out, command);
         });
     }
 }
 
-/// All own connections of a subscriber.
+/// All dedicated connections of a subscriber.
 fn connections(client: &Client) -> Vec<u32> {
     let links = client
         .session
@@ -373,7 +373,7 @@ fn refuse(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions)
 /// Keeps a command that a node of a cluster has refused with a redirect, for another attempt.
 fn retry(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions) {
     let servers = &upstreams.pool(client.pool).plan.health.servers;
-    servers[0].hooks.ask_for_discovery();
+    servers[0].hooks.request_discovery();
 
     let mut args = vec![new.kind.subscribe().as_bytes()];
     args.extend(new.names.iter().map(|(name, _)| name.as_slice()));
@@ -381,7 +381,7 @@ fn retry(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions) 
     push_request(&mut request, &args);
     let refused = Refused {
         expected: ExpectedReply::whole(new.seq, ReplyKind::Line),
-        request: KeptRequest::new(request),
+        request: ReplayRequest::new(request),
         purpose: Some(Purpose::Subscribing),
         redirect: Redirect::TryAgain,
     };
@@ -393,7 +393,7 @@ fn release_unused(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
     for link in (subscriber.links).extract_if(.., |link| link.subscriptions == 0) {
-        upstreams.release_own(link.upstream);
+        upstreams.release_dedicated(link.upstream);
     }
     if subscriber.is_empty() {
         client.session.take_subscriber();

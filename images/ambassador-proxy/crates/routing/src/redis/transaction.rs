@@ -293,7 +293,7 @@ fn execute_watched(
         // The client has changed its protocol since `WATCH`.
         up.resp3 = sender.resp3;
         let version = if sender.resp3 { b"3" } else { b"2" };
-        upstreams.send_own(claim.upstream, sender, [ReplyTarget::Unread], |out| {
+        upstreams.send_dedicated(claim.upstream, sender, [ReplyTarget::Unread], |out| {
             push_request(out, &[b"HELLO", version]);
         });
     }
@@ -304,9 +304,9 @@ fn execute_watched(
     }
     let unread = std::iter::repeat_n(ReplyTarget::Unread, transaction.command_count() + 1);
     let targets = unread.chain([dedicated::expect_reply(client)]);
-    upstreams.send_own(claim.upstream, sender, targets, |out| {
+    upstreams.send_dedicated(claim.upstream, sender, targets, |out| {
         push_transaction(out, transaction.bytes());
     });
-    upstreams.finish_own(claim.upstream);
+    upstreams.finish_dedicated(claim.upstream);
     client.flow.await_replies();
 }

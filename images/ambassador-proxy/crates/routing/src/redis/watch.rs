@@ -1,8 +1,8 @@
-//! `WATCH`, which a client sends on a connection of its own. The transaction after it takes the same connection.
+//! `WATCH`, which a client sends on a dedicated connection. The transaction after it takes the same connection.
 //!
-//! Some libraries do not report an error of `WATCH`, and send the transaction all the same. So a `WATCH` that has failed
-//! lasts as long as a `WATCH` does in Redis: until `EXEC`, `DISCARD`, `UNWATCH` or `RESET`. To close the client's
-//! connection would not be enough, because these libraries connect again and continue.
+//! Some libraries do not report an error of `WATCH`, and send the transaction all the same. So a `WATCH` that has
+//! failed lasts as long as a `WATCH` does in Redis: until `EXEC`, `DISCARD`, `UNWATCH` or `RESET`. To close the
+//! client's connection would not be enough, because these libraries connect again and continue.
 
 use cache_protocol::commands::Command;
 use cache_protocol::keys::{Arguments, Layout};
@@ -53,11 +53,11 @@ pub(super) fn watch(
     let sender = sender(client, args.frame.len());
     let opened = server.and_then(|server| match client.session.watch() {
         Some(claim) => Ok(claim.upstream),
-        None => upstreams.open_own(sender, server, Purpose::Watching),
+        None => upstreams.open_dedicated(sender, server, Purpose::Watching),
     });
     match opened {
         Ok(upstream) => {
-            upstreams.send_own(upstream, sender, [dedicated::expect_reply(client)], |out| {
+            upstreams.send_dedicated(upstream, sender, [dedicated::expect_reply(client)], |out| {
                 out.extend_from_slice(args.frame);
             });
             let claim = client.session.begin_watch(upstream);
@@ -94,7 +94,8 @@ pub(super) fn send_again(
     attempt: Attempt,
     refused: &Refused,
 ) -> Result<(), Failure> {
-    let upstream = upstreams.open_own(sender(client, 0), attempt.server, Purpose::Watching)?;
+    let upstream =
+        upstreams.open_dedicated(sender(client, 0), attempt.server, Purpose::Watching)?;
     refused.send_on(client, upstreams, upstream, attempt);
 
     let claim = client.session.begin_watch(upstream);
@@ -140,8 +141,8 @@ pub(super) fn unwatch(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
     let sender = sender(client, 0);
-    upstreams.send_own(claim.upstream, sender, [ReplyTarget::Unread], |out| {
+    upstreams.send_dedicated(claim.upstream, sender, [ReplyTarget::Unread], |out| {
         push_request(out, &[b"UNWATCH"]);
     });
-    upstreams.finish_own(claim.upstream);
+    upstreams.finish_dedicated(claim.upstream);
 }

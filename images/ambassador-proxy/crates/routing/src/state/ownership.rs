@@ -10,7 +10,7 @@ use super::request::ClientId;
 use crate::failure::Failure;
 use crate::pool::Pool;
 
-/// The client that has a connection for itself.
+/// The client that has a dedicated connection.
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) client: ClientId,
@@ -19,7 +19,7 @@ pub(crate) struct Owner {
     pub(crate) permit: Option<Permit>,
 }
 
-/// Why a client has a connection for itself.
+/// Why a client has a dedicated connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Blocking,
@@ -34,9 +34,9 @@ pub(crate) enum Purpose {
 #[derive(Debug)]
 pub(crate) struct Permit(Arc<AtomicU32>);
 
-/// An own connection, and the keys for which its server was chosen.
+/// A dedicated connection, and the keys for which its server was chosen.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub(crate) struct PinnedConnection {
     pub(crate) upstream: u32,
     pub(crate) keys: Vec<Vec<u8>>,
     /// Whether the server serves the keys only after `ASKING`, because their slot is still moving to it.
@@ -54,7 +54,7 @@ impl Permit {
         let add_one = |count| (count < count_max).then_some(count + 1);
         match count.fetch_update(Relaxed, Relaxed, add_one) {
             Ok(_) => Ok(Permit(Arc::clone(count))),
-            Err(_) => Err(Failure::NoOwnConnection),
+            Err(_) => Err(Failure::DedicatedLimit),
         }
     }
 }
@@ -65,11 +65,11 @@ impl Drop for Permit {
     }
 }
 
-// === impl Claim ===
+// === impl PinnedConnection ===
 
-impl Claim {
-    pub(crate) fn new(upstream: u32) -> Box<Claim> {
-        Box::new(Claim {
+impl PinnedConnection {
+    pub(crate) fn new(upstream: u32) -> Box<PinnedConnection> {
+        Box::new(PinnedConnection {
             upstream,
             keys: Vec::new(),
             is_asking: false,

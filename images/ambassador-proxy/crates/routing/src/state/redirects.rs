@@ -7,7 +7,7 @@ use cache_protocol::redirect::Redirect;
 use retry_policy::RetryPolicy;
 
 use super::ownership::Purpose;
-use super::replay_buffer::KeptRequest;
+use super::replay_buffer::ReplayRequest;
 use super::request::ExpectedReply;
 use crate::config::Address;
 use crate::pool::Pool;
@@ -46,8 +46,8 @@ pub(crate) struct Redirects {
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) expected: ExpectedReply,
-    pub(crate) request: KeptRequest,
-    /// Why the request needs a connection of its own, if it does.
+    pub(crate) request: ReplayRequest,
+    /// Why the request needs a dedicated connection, if it does.
     pub(crate) purpose: Option<Purpose>,
     pub(crate) redirect: Redirect,
 }

@@ -9,7 +9,7 @@ use crate::memory::buffer::Buffer;
 
 /// The requests of one connection whose replies have not arrived, in their order.
 #[derive(Debug, Default)]
-pub(crate) struct KeptRequests {
+pub(crate) struct ReplayBuffer {
     bytes: Buffer,
     /// How many bytes at the end belong to no pending reply yet.
     new_bytes: u32,
@@ -17,15 +17,15 @@ pub(crate) struct KeptRequests {
 
 /// One command, or all commands of a transaction.
 #[derive(Debug)]
-pub(crate) struct KeptRequest {
+pub(crate) struct ReplayRequest {
     bytes: Vec<u8>,
     /// For each command, where it begins in `bytes`, and where its arguments are from there.
     commands: Vec<(usize, Vec<Span>)>,
 }
 
-// === impl KeptRequests ===
+// === impl ReplayBuffer ===
 
-impl KeptRequests {
+impl ReplayBuffer {
     /// See [`Buffer::keep_capacity`].
     pub(crate) fn keep_capacity(&mut self, bytes: usize) {
         self.bytes.keep_capacity(bytes);
@@ -51,8 +51,8 @@ impl KeptRequests {
     }
 
     /// Removes and returns the first request, which has this length.
-    pub(crate) fn take(&mut self, length: u32) -> KeptRequest {
-        let request = KeptRequest::new(self.bytes.pending()[..length as usize].to_vec());
+    pub(crate) fn take(&mut self, length: u32) -> ReplayRequest {
+        let request = ReplayRequest::new(self.bytes.pending()[..length as usize].to_vec());
         self.discard(length);
         request
     }
@@ -64,10 +64,10 @@ impl KeptRequests {
     }
 }
 
-// === impl KeptRequest ===
+// === impl ReplayRequest ===
 
-impl KeptRequest {
-    pub(crate) fn new(bytes: Vec<u8>) -> KeptRequest {
+impl ReplayRequest {
+    pub(crate) fn new(bytes: Vec<u8>) -> ReplayRequest {
         let mut commands = Vec::new();
         let mut start = 0;
         let mut scanner = RequestScan::default();
@@ -75,7 +75,7 @@ impl KeptRequest {
             commands.push((start, std::mem::take(&mut scanner).args));
             start += length;
         }
-        KeptRequest { bytes, commands }
+        ReplayRequest { bytes, commands }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {

@@ -21,13 +21,13 @@ pub(crate) struct Subscriber {
     pub(crate) names: [Names; 3],
     /// Memory for `names`, in bytes.
     pub(crate) bytes: usize,
-    /// The own connections, at most one for each server. They speak RESP2, whatever the client speaks.
+    /// The dedicated connections, at most one for each server. They speak RESP2, whatever the client speaks.
     pub(crate) links: Vec<Link>,
     /// The command that waits for the replies of servers.
     pub(crate) change: Option<Change>,
 }
 
-/// An own connection of a subscriber.
+/// A dedicated connection of a subscriber.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) upstream: u32,

@@ -54,7 +54,7 @@ impl Transaction {
     }
 
     /// Refuses the transaction because memory is short, and frees its commands.
-    pub(crate) fn give_up_memory(&mut self) {
+    pub(crate) fn release_memory(&mut self) {
         self.refuse(MEMORY_IS_FULL);
     }
 

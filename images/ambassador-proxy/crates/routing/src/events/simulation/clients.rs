@@ -132,8 +132,8 @@ impl World {
         if !self.core.has_client(index) {
             return;
         }
-        if self.own.clients.contains_key(&index) {
-            return self.flush_own_client(index);
+        if self.dedicated.clients.contains_key(&index) {
+            return self.flush_dedicated_client(index);
         }
         let Some(peer) = self.peers.get_mut(&index) else {
             return self.flush_transaction_client(index);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use testing::cache;
 
-use super::own_server::{Context, Outcome, OwnServer, OwnSession};
+use super::dedicated_server::{Context, DedicatedServer, DedicatedSession, Outcome};
 use super::transactions::UNCHECKED;
 
 /// Password of all servers whose pool has one.
@@ -35,7 +35,7 @@ pub(super) struct Server {
     /// The database that requests must use.
     pub(super) database: u32,
     values: BTreeMap<Vec<u8>, Vec<u8>>,
-    pub(super) own: OwnServer,
+    pub(super) dedicated: DedicatedServer,
 }
 
 /// The state that a server has for a connection.
@@ -47,7 +47,7 @@ pub(super) struct Session {
     database: u32,
     resp3: bool,
     is_in_transaction: bool,
-    pub(super) own: OwnSession,
+    pub(super) dedicated: DedicatedSession,
 }
 
 impl Server {
@@ -59,7 +59,7 @@ impl Server {
             locked,
             database,
             values: BTreeMap::new(),
-            own: OwnServer::default(),
+            dedicated: DedicatedServer::default(),
         }
     }
 
@@ -115,7 +115,8 @@ impl Server {
             has_more_input: session.inbox.len() > taken,
         };
         let words: Vec<&str> = args.iter().map(|arg| text(arg)).collect();
-        match (self.own).answer(&mut session.own, &words, context, &mut session.outbox) {
+        match (self.dedicated).answer(&mut session.dedicated, &words, context, &mut session.outbox)
+        {
             Outcome::Answered => {
                 session.is_in_transaction &= name != b"exec";
                 return taken;

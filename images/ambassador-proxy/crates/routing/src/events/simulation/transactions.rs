@@ -172,7 +172,7 @@ impl World {
     /// Connects a [`TransactionClient`] to each pool that serves transactions.
     pub(super) fn connect_transaction_clients(&mut self) {
         for (plan, &place) in self.plans.iter().zip(&self.places) {
-            // The module `own_clients` has the clients for split transactions.
+            // The module `dedicated_clients` has the clients for split transactions.
             let conf = &plan.conf;
             if conf.protocol != Protocol::Redis
                 || conf.compat == Compat::Strict

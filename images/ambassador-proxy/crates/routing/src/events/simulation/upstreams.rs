@@ -26,7 +26,7 @@ impl World {
             for index in list.drain(..) {
                 if self.core.has_client(index) {
                     self.core.client_resume(index);
-                    if let Some(client) = self.own.clients.get_mut(&index) {
+                    if let Some(client) = self.dedicated.clients.get_mut(&index) {
                         client.told_to_wait = false;
                         continue;
                     }
@@ -217,7 +217,7 @@ impl World {
                 // In the real proxy, health checks take ejected servers back.
                 for plan in &self.plans {
                     for server in 0..plan.health.servers.len() {
-                        plan.health.take_back(server);
+                        plan.health.restore(server);
                     }
                 }
             }

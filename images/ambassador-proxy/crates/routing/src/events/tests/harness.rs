@@ -11,7 +11,7 @@
 //! - `c1 eof`, `c1 leaves`, `c1 breaks` (the next write to the client fails), `c1 stops reading`, `c1 reads`,
 //!   `c1 closed`, `c1 open`, `c1 forgets` (the bytes that it has got are not checked);
 //! - `a holds` (connections are not accepted until `a up`), `a refuses`, `a accepts`, `a closes`, `a resets`, `a moves`
-//!   (to another address), `a stops reading`, `a reads`, `a ejected`, `a live`, `a taken back`;
+//!   (to another address), `a stops reading`, `a reads`, `a ejected`, `a live`, `a restored`;
 //! - `pause`, `drain MS` (a shutdown disconnects clients that were idle for so long);
 //! - `wait MS`, `connections N`, `clients N`, `bytes N`, `strays N`;
 //! - `timed N MS`: the latency histogram has so many requests, with this sum.
@@ -416,7 +416,7 @@ impl Harness {
             ("live", ..) => {
                 return expect_that(health.servers[place.unwrap()].is_live(), "ejected");
             }
-            ("taken back", ..) => health.take_back(place.unwrap()),
+            ("taken back", ..) => health.restore(place.unwrap()),
             ("moves", ..) => {
                 let server = Arc::clone(&health.servers[place.unwrap()]);
                 self.core.leave_address(&server, |_| true);

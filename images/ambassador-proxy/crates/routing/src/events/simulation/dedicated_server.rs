@@ -21,7 +21,7 @@ pub(super) enum Event {
 
 /// The state of a server.
 #[derive(Debug, Default)]
-pub(super) struct OwnServer {
+pub(super) struct DedicatedServer {
     /// Whether blocking commands have to wait.
     pub(super) lists_are_empty: bool,
     pub(super) events: Vec<Event>,
@@ -29,7 +29,7 @@ pub(super) struct OwnServer {
 
 /// The state of a connection.
 #[derive(Debug, Default)]
-pub(super) struct OwnSession {
+pub(super) struct DedicatedSession {
     /// The token of the `WATCH` that is in effect.
     watch: Option<String>,
     /// The tokens of the commands in the open transaction.
@@ -64,10 +64,10 @@ pub(super) fn matches(subscription: &str, channel: &str) -> bool {
     subscription == channel || subscription.ends_with('*')
 }
 
-impl OwnServer {
+impl DedicatedServer {
     pub(super) fn answer(
         &mut self,
-        session: &mut OwnSession,
+        session: &mut DedicatedSession,
         args: &[&str],
         context: Context,
         out: &mut Vec<u8>,
@@ -120,7 +120,7 @@ impl OwnServer {
     /// Executes or queues a write. Its key ends with the token of the `WATCH` that has to protect it, if any.
     fn write(
         &mut self,
-        session: &mut OwnSession,
+        session: &mut DedicatedSession,
         key: &str,
         token: String,
         context: Context,
@@ -140,7 +140,7 @@ impl OwnServer {
         }
     }
 
-    fn exec(&mut self, session: &mut OwnSession) -> String {
+    fn exec(&mut self, session: &mut DedicatedSession) -> String {
         let ended = std::mem::take(session);
         if ended.is_aborted {
             return ABORTED_WITHOUT_REASON.to_owned();
@@ -160,7 +160,7 @@ impl OwnServer {
     }
 }
 
-impl OwnSession {
+impl DedicatedSession {
     fn change_subscriptions(&mut self, command: &str, args: &[&str], out: &mut Vec<u8>) {
         assert!(
             self.watch.is_none(),

@@ -15,15 +15,15 @@ use cache_protocol::description::{elements, strings};
 use cache_protocol::resp::ReplyScan;
 use testing::cache::request;
 
-use super::own_server::{ABORTED_WITHOUT_REASON, Event, matches};
+use super::dedicated_server::{ABORTED_WITHOUT_REASON, Event, matches};
 use super::*;
 
 const CHANNELS: [&str; 4] = ["{t0}c", "{t1}c", "{t2}c", "{t3}c"];
 
 /// The clients of this module, and what the judge knows.
 #[derive(Debug, Default)]
-pub(super) struct OwnClients {
-    pub(super) clients: BTreeMap<u32, OwnClient>,
+pub(super) struct DedicatedClients {
+    pub(super) clients: BTreeMap<u32, DedicatedClient>,
     /// The tokens of all commands that were executed.
     executed: BTreeSet<String>,
     /// For each server and client, the number of the last command that was executed.
@@ -33,7 +33,7 @@ pub(super) struct OwnClients {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct OwnClient {
+pub(super) struct DedicatedClient {
     name: u32,
     conf: Arc<PoolConfig>,
     is_subscriber: bool,
@@ -63,9 +63,9 @@ enum Expected {
     Unsubscribed(&'static str),
 }
 
-// === impl OwnClient ===
+// === impl DedicatedClient ===
 
-impl OwnClient {
+impl DedicatedClient {
     fn send(&mut self, words: &[&str], expected: Expected) {
         self.outbox.extend(request(words));
         self.expected.push_back(expected);
@@ -237,8 +237,8 @@ fn read_token(token: &str) -> (u32, u32) {
 // === impl World ===
 
 impl World {
-    /// Perhaps connects another client to a pool that serves own connections.
-    fn connect_own_client(&mut self) {
+    /// Perhaps connects another client to a pool that serves dedicated connections.
+    fn connect_dedicated_client(&mut self) {
         let pool = self.rng.below(self.plans.len());
         let conf = Arc::clone(&self.plans[pool].conf);
         if conf.protocol != Protocol::Redis || conf.compat == Compat::Strict {
@@ -249,12 +249,12 @@ impl World {
             .accept(self.places[pool])
             .expect("there is no limit");
         self.names += 1;
-        let mut client = OwnClient {
+        let mut client = DedicatedClient {
             name: self.names,
             is_subscriber: self.rng.once_in(2),
             resp3: conf.resp3 && self.rng.once_in(2),
             conf,
-            ..OwnClient::default()
+            ..DedicatedClient::default()
         };
         if client.conf.redis_auth.is_some() {
             client.send_for_text(&["AUTH", server::PASSWORD], "+OK");
@@ -262,22 +262,22 @@ impl World {
         if client.resp3 {
             client.send_for_text(&["HELLO", "3"], "*0");
         }
-        self.own.clients.insert(id.index, client);
+        self.dedicated.clients.insert(id.index, client);
     }
 
-    /// Lets each [`OwnClient`] send some bytes, begin another request, or disconnect.
-    pub(super) fn run_own_clients(&mut self) {
-        if self.own.clients.len() < 4 && !self.is_ending {
-            self.connect_own_client();
+    /// Lets each [`DedicatedClient`] send some bytes, begin another request, or disconnect.
+    pub(super) fn run_dedicated_clients(&mut self) {
+        if self.dedicated.clients.len() < 4 && !self.is_ending {
+            self.connect_dedicated_client();
         }
         for server in self.servers.values_mut() {
-            server.own.lists_are_empty = !self.is_ending && self.rng.once_in(2);
+            server.dedicated.lists_are_empty = !self.is_ending && self.rng.once_in(2);
         }
 
-        for index in self.own.clients.keys().copied().collect::<Vec<_>>() {
-            let client = self.own.clients.get_mut(&index).expect("listed");
+        for index in self.dedicated.clients.keys().copied().collect::<Vec<_>>() {
+            let client = self.dedicated.clients.get_mut(&index).expect("listed");
             if !self.is_ending && self.rng.once_in(150) {
-                self.own.clients.remove(&index);
+                self.dedicated.clients.remove(&index);
                 self.core.remove_client(index);
                 continue;
             }
@@ -302,15 +302,15 @@ impl World {
         }
 
         // These clients need many round trips, so servers and network work more often for them.
-        for _ in 0..self.own.clients.len() * 2 {
+        for _ in 0..self.dedicated.clients.len() * 2 {
             self.with_connection(World::server_works);
             self.with_connection(World::read_upstream);
         }
     }
 
-    /// Writes the output of an [`OwnClient`], and closes its connection if the core has finished with it.
-    pub(super) fn flush_own_client(&mut self, index: u32) {
-        let client = self.own.clients.get_mut(&index).expect("listed");
+    /// Writes the output of an [`DedicatedClient`], and closes its connection if the core has finished with it.
+    pub(super) fn flush_dedicated_client(&mut self, index: u32) {
+        let client = self.dedicated.clients.get_mut(&index).expect("listed");
         let output = self.core.client_output(index);
         let length = output.len();
         client.take(output, self.faults, &mut self.summary);
@@ -319,24 +319,27 @@ impl World {
         if self.core.client_is_finished(index) {
             assert!(self.faults, "client {index} was closed for no reason");
             self.core.remove_client(index);
-            self.own.clients.remove(&index);
+            self.dedicated.clients.remove(&index);
         }
     }
 
     /// Judges what a server has done, and sends its messages to its subscribers.
     pub(super) fn judge_events(&mut self, label: &str) {
         let server = self.servers.get_mut(label).expect("all servers are there");
-        for event in std::mem::take(&mut server.own.events) {
+        for event in std::mem::take(&mut server.dedicated.events) {
             match event {
                 Event::Executed(token) => {
                     let (name, number) = read_token(&token);
                     let previous = self
-                        .own
+                        .dedicated
                         .last_numbers
                         .insert((label.to_owned(), name), number);
                     // A request that has timed out may be executed after later ones.
                     assert!(self.faults || previous < Some(number), "{token} comes late");
-                    assert!(self.own.executed.insert(token), "a command runs twice");
+                    assert!(
+                        self.dedicated.executed.insert(token),
+                        "a command runs twice"
+                    );
                 }
                 Event::Published { channel, token } => self.publish(label, &channel, &token),
             }
@@ -354,7 +357,7 @@ impl World {
             if connection.label == label {
                 let session = &mut connection.session;
                 session
-                    .own
+                    .dedicated
                     .push_messages(channel, &text, &mut session.outbox);
             }
         }
@@ -369,10 +372,10 @@ impl World {
             .ejections
             .load(std::sync::atomic::Ordering::Relaxed)
             > 0;
-        if has_ejected || self.own.changed_pools.contains(&plan.conf.name) {
+        if has_ejected || self.dedicated.changed_pools.contains(&plan.conf.name) {
             return;
         }
-        for client in self.own.clients.values_mut() {
+        for client in self.dedicated.clients.values_mut() {
             if client.conf.name == plan.conf.name {
                 client.owe(channel, token);
             }
@@ -380,11 +383,15 @@ impl World {
     }
 
     /// Checks that each blocking command at a server has a client, and that the pools keep their limits.
-    pub(super) fn check_own_connections(&self) {
+    pub(super) fn check_dedicated_connections(&self) {
         for connection in self.connections.values() {
-            if let Some(token) = &connection.session.own.blocked {
+            if let Some(token) = &connection.session.dedicated.blocked {
                 let (name, _) = read_token(token);
-                let is_connected = self.own.clients.values().any(|client| client.name == name);
+                let is_connected = self
+                    .dedicated
+                    .clients
+                    .values()
+                    .any(|client| client.name == name);
                 assert!(is_connected, "{token} waits for a client that is gone");
             }
         }
@@ -395,19 +402,19 @@ impl World {
                 .load(std::sync::atomic::Ordering::Relaxed);
             assert!(
                 count <= plan.conf.own_connections,
-                "too many own connections"
+                "too many dedicated connections"
             );
             assert!(
-                count == 0 || !self.own.clients.is_empty(),
-                "an own connection has no client"
+                count == 0 || !self.dedicated.clients.is_empty(),
+                "a dedicated connection has no client"
             );
         }
     }
 
-    /// Checks that each [`OwnClient`] has all its replies and messages, and disconnects it.
-    pub(super) fn disconnect_own_clients(&mut self) {
-        for (index, client) in std::mem::take(&mut self.own.clients) {
-            let OwnClient { expected, owed, .. } = client;
+    /// Checks that each [`DedicatedClient`] has all its replies and messages, and disconnects it.
+    pub(super) fn disconnect_dedicated_clients(&mut self) {
+        for (index, client) in std::mem::take(&mut self.dedicated.clients) {
+            let DedicatedClient { expected, owed, .. } = client;
             assert!(
                 expected.is_empty(),
                 "client {index} never got {expected:?}{}",
@@ -418,7 +425,7 @@ impl World {
         }
         self.settle();
         for connection in self.connections.values() {
-            let subscriptions = &connection.session.own.subscriptions;
+            let subscriptions = &connection.session.dedicated.subscriptions;
             assert!(subscriptions.is_empty(), "{subscriptions:?} have no client");
         }
     }
