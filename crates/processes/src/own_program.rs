@@ -19,16 +19,16 @@ pub fn command(image: &str) -> Command {
     command
 }
 
-/// Copies this program into a folder under the name `image`, and tries whether it can be started there. An earlier
+/// Copies this binary into a directory under the name `image`, and tries whether it can be started there. An earlier
 /// copy is replaced in one step, even while it runs. Returns the path of the copy.
 ///
 /// # Errors
 /// The program cannot be copied or started.
-pub fn install(image: &str, folder: &Path) -> Result<PathBuf> {
-    let target = folder.join(image);
-    replace(&path(image), folder, &target).with_context(|| {
+pub fn install(image: &str, directory: &Path) -> Result<PathBuf> {
+    let target = directory.join(image);
+    replace(&path(image), directory, &target).with_context(|| {
         format!(
-            "writing {} failed; the folder must be writable for this user",
+            "writing {} failed; the directory must be writable for this user",
             target.display()
         )
     })?;
@@ -50,11 +50,11 @@ pub fn install(image: &str, folder: &Path) -> Result<PathBuf> {
     Ok(target)
 }
 
-/// Copies a program into a folder, and renames the complete copy to `target`.
-fn replace(program: &Path, folder: &Path, target: &Path) -> std::io::Result<()> {
-    fs::create_dir_all(folder)?;
+/// Copies a program into a directory, and renames the complete copy to `target`.
+fn replace(program: &Path, directory: &Path, target: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(directory)?;
     // Several containers may install into one volume at the same time, and all may be PID 1.
-    let lock = fs::File::open(folder)?;
+    let lock = fs::File::open(directory)?;
     let _ = lock.lock();
 
     // An interrupted run may have left a copy that is not writable.
@@ -84,19 +84,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_installs_with_the_same_pid_can_share_a_folder() {
+    fn several_installs_with_the_same_pid_can_share_a_directory() {
         let root = tempfile::tempdir().unwrap();
         let program = root.path().join("program");
         fs::write(&program, vec![7; 1 << 20]).unwrap();
-        let folder = root.path().join("tools");
-        let target = folder.join("image");
+        let directory = root.path().join("tools");
+        let target = directory.join("image");
 
         std::thread::scope(|scope| {
             for _ in 0..8 {
-                scope.spawn(|| replace(&program, &folder, &target).unwrap());
+                scope.spawn(|| replace(&program, &directory, &target).unwrap());
             }
         });
         assert!(fs::read(&target).unwrap() == fs::read(&program).unwrap());
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
     }
 }
