@@ -380,7 +380,7 @@ impl Agent {
         self.counters.resigned.fetch_add(1, Ordering::Relaxed);
         info!(
             election = &**election,
-            token, "the lease was given up; another candidate can lead"
+            token, "the lease was released; another candidate can lead"
         );
         self.observers.refresh(self, election);
     }

@@ -199,8 +199,7 @@ impl Api {
             self.counters
                 .watchers_refused
                 .fetch_add(1, Ordering::Relaxed);
-            let message =
-                "too many clients watch an election or lead by a connection; try again later";
+            let message = "too many open watches and connection-held leases; try again later";
             Problem::new(StatusCode::TOO_MANY_REQUESTS, "limit", message).retry_after(RETRY_LATER)
         })
     }

@@ -51,8 +51,8 @@ const TROUBLE_CHARTS: &[Chart] = &[Chart::new("Leases lost", "leader_elector_los
 
 /// The answer to `ctl state`.
 const WHY_NO_SAVED_STATE: &str = "leader-elector has no state to save: every change is on disk before \
-    it is confirmed (unless leases are kept in memory only), and restoring an old copy would give out \
-    fencing tokens twice; start a member that has lost its disk with an empty data folder, and it \
+    it is confirmed (unless leases are kept in memory only), and restoring a backup would reuse fencing tokens; \
+    start a member that has lost its disk with an empty data directory, and it \
     receives the state from the other members";
 
 /// The place where leases are stored, before it is started.
@@ -115,12 +115,12 @@ fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result
     }
 }
 
-/// Copies this program into a folder, and prints the path of the copy.
+/// Copies this program into a directory, and prints the path of the copy.
 fn install(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let folder = matches
+    let directory = matches
         .get_one::<PathBuf>("folder")
-        .context("missing argument DIR: the folder to copy this program to")?;
-    let path = own_program::install(IMAGE.name, folder)?;
+        .context("missing argument DIR: the directory to copy the binary to")?;
+    let path = own_program::install(IMAGE.name, directory)?;
     writeln!(std::io::stdout(), "{}", path.display())?;
     Ok(ExitCode::SUCCESS)
 }

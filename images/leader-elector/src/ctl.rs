@@ -38,7 +38,7 @@ fn describe(command: Command) -> Command {
         .value_parser(member_name)
         .help("Name of the member");
     let remove = Command::new("remove")
-        .about("Remove a member that will not come back. Stop it first, because a member that runs joins again")
+        .about("Remove a dead member. Stop it first, because a running member rejoins")
         .arg(name);
     command
         .about("Show the members of the group, or remove one")
@@ -75,8 +75,8 @@ async fn remove(ctl: &Ctl<'_>, name: &str) -> Result<(), Failure> {
         tokio::time::sleep(POLL_PAUSE).await;
     }
     Err(Failure::Refused(format!(
-        "{name} is still a member; the group removes it as soon as the other voters that answer are a majority, \
-         but a member that runs joins again"
+        "{name} is still a member; it is removed once the other reachable voters form a quorum, but rejoins if \
+         it is still running"
     )))
 }
 
@@ -98,6 +98,6 @@ fn render(members: &[Member]) -> String {
         ]));
     }
     rows.sort();
-    rows.insert(0, row(["NAME", "ROLE", "ANSWERS", "RAFT LEADER", "ID"]));
+    rows.insert(0, row(["NAME", "ROLE", "REACHABLE", "RAFT LEADER", "ID"]));
     table(&rows)
 }

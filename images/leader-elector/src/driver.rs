@@ -347,11 +347,11 @@ impl Driver {
         replica.tick(Boottime::now());
         if replica.has_lost_entries() {
             self.store.clear().context(
-                "the data folder holds an older copy of the state and could not be emptied",
+                "the data directory holds an older copy of the state and could not be emptied",
             )?;
             bail!(
-                "the data folder held an older copy of the state, such as a restored backup; the \
-                 folder was emptied, and after a restart this process joins the group as a new \
+                "the data directory held an older copy of the state, such as a restored backup; the \
+                 directory was emptied, and after a restart this process joins the group as a new \
                  member"
             );
         }
@@ -364,7 +364,7 @@ impl Driver {
                 let start = Boottime::now();
                 self.store
                     .save(&ready.write)
-                    .context("saving the state of the group in the data folder failed")?;
+                    .context("saving the state of the group in the data directory failed")?;
                 self.shared.count_save(Boottime::now().since(start));
             }
             if let Some(replica) = &mut self.replica {

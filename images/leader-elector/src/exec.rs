@@ -106,16 +106,20 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
 
         match outcome? {
             Outcome::Ended(exit_code) => {
-                info!(exit_code, "the command has ended");
+                info!(exit_code, "the command exited");
                 return Ok(exit_code);
             }
             Outcome::NotStarted(failure) => return Ok(report(failure)),
             Outcome::Lost if network.is_lost() => return Ok(NETWORK_LOST),
             Outcome::Lost if config.exit_on_loss => {
-                warn!("the command was ended with its lease; exiting, as --exit-on-loss demands");
+                warn!(
+                    "the command was stopped and its lease has ended; exiting because of --exit-on-loss"
+                );
                 return Ok(LEASE_LOST);
             }
-            Outcome::Lost => warn!("the command was ended with its lease; waiting to lead again"),
+            Outcome::Lost => {
+                warn!("the command was stopped and its lease has ended; waiting to lead again")
+            }
         }
         pause = RETRY_PAUSE;
     }
@@ -156,7 +160,7 @@ async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Le
                 if logged_reasons.is_new(&reason) {
                     warn!(
                         reason,
-                        "asking the sidecar for the lease failed; trying again"
+                        "failed to acquire the lease from the sidecar; retrying"
                     );
                 }
             }

@@ -53,8 +53,7 @@ pub const IMAGE: Image = Image {
     name: "leader-elector",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "leader-election",
-    about: "Chooses one leader among the instances of an application, which asks over HTTP on \
-            localhost",
+    about: "Leader election sidecar that serves leases and fencing tokens over HTTP on localhost",
     probe_port: 9611,
     admin_port: 9612,
 };

@@ -87,7 +87,7 @@ impl Parts {
         all.gauges(
             "leader_elector_is_leader",
             &["election"],
-            "1 while the application of this sidecar leads the election, otherwise 0",
+            "1 while this sidecar's application leads the election, otherwise 0",
             held_leases
                 .iter()
                 .map(|(name, held)| ([*name], held.is_some())),
@@ -95,8 +95,7 @@ impl Parts {
         all.gauges(
             "leader_elector_token",
             &["election"],
-            "Fencing token of the lease that the application of this sidecar holds; 0 while it \
-             does not lead",
+            "Fencing token of this sidecar's lease; 0 while not leading",
             held_leases
                 .iter()
                 .map(|(name, held)| ([*name], held.as_ref().map_or(0, |it| it.lease.token))),
@@ -108,8 +107,7 @@ impl Parts {
         all.gauges(
             "leader_elector_valid_seconds",
             &["election"],
-            "Time until the lease of the application of this sidecar expires, if it is not \
-             renewed; 0 while it does not lead",
+            "Time until this sidecar's lease expires; 0 while not leading",
             held_leases
                 .iter()
                 .map(|(name, held)| ([*name], valid_seconds(held))),
@@ -117,35 +115,33 @@ impl Parts {
         let agent = self.agent.counters();
         all.gauge(
             "leader_elector_leases_held",
-            "Elections that the application of this sidecar leads",
+            "Leases that this sidecar currently holds",
             self.agent.held(),
         );
         all.gauge(
             "leader_elector_ready",
-            "1 while leases can be acquired and renewed, because more than half of the members, \
-             etcd or Kubernetes answer",
+            "1 while the backend can grant and renew leases, otherwise 0",
             self.agent.backend().ready().is_ok(),
         );
         all.counter(
             "leader_elector_acquisitions_total",
-            "Times that the application of this sidecar became the leader of an election",
+            "Leases acquired",
             &agent.gained,
         );
         all.counter(
             "leader_elector_losses_total",
-            "Times that the application of this sidecar lost a lease without resigning, for \
-             example because it was not renewed in time",
+            "Leases lost without resigning, for example by expiry",
             &agent.lost,
         );
         all.counter(
             "leader_elector_resignations_total",
-            "Leases that the application or this sidecar gave up before they expired",
+            "Leases released before they expired",
             &agent.resigned,
         );
         all.counters(
             "leader_elector_renewals_total",
             &["result"],
-            "Attempts to renew a lease, by result: `confirmed` or `failed`",
+            "Lease renewals, by result: `confirmed` or `failed`",
             [
                 (["confirmed"], &agent.renewed),
                 (["failed"], &agent.not_renewed),
@@ -153,7 +149,7 @@ impl Parts {
         );
         all.histogram(
             "leader_elector_renewal_duration_seconds",
-            "Time until a lease renewal is confirmed, fails or times out",
+            "Latency of lease renewals, including failed ones",
             &agent.renewal_latency,
         );
     }
@@ -165,8 +161,7 @@ impl Parts {
         all.counters(
             "leader_elector_api_requests_total",
             &["result"],
-            "HTTP requests to the API, by result: `ok`, `refused` (status 4xx) or `failed` (status \
-             5xx)",
+            "API requests, by result: `ok`, `refused` (4xx) or `failed` (5xx)",
             [
                 (["ok"], answered),
                 (["refused"], refused),
@@ -175,20 +170,17 @@ impl Parts {
         );
         all.counter(
             "leader_elector_store_rewinds_total",
-            "Times that etcd or Kubernetes went back to an older state, for example because a \
-             backup was restored",
+            "Times that etcd or Kubernetes reverted to an older state, such as a restored backup",
             self.agent.backend().rewinds(),
         );
         all.gauge(
             "leader_elector_api_watchers",
-            "Clients of the API that watch an election, or lead for as long as their connection is \
-             open",
+            "Open watches and connection-held leases",
             self.api.watchers(),
         );
         all.counter(
             "leader_elector_api_watchers_refused_total",
-            "Clients of the API that were refused because 3000 others already watch an election or \
-             lead by a connection",
+            "Watches and connection-held leases rejected at the limit of 3000",
             &api.watchers_refused,
         );
     }
@@ -201,35 +193,33 @@ impl GroupParts {
         let (writes, write_time) = self.shared.writes();
         all.gauge(
             "leader_elector_group_leader",
-            "1 while this sidecar is the Raft leader of its group, otherwise 0. Says nothing about \
-             the application",
+            "1 while this sidecar is the Raft leader, which is unrelated to application leadership",
             status.leads,
         );
         all.gauge(
             "leader_elector_group_conflict",
-            "1 if this sidecar has been connected to a second Raft group within the last 2 minutes \
-             (split brain), otherwise 0",
+            "1 if a second Raft group was seen in the last 2 minutes (split brain), otherwise 0",
             self.shared.has_conflict(raft_leases::Boottime::now()),
         );
         all.gauge(
             "leader_elector_group_term",
-            "Raft term of the group, which grows with each election of a Raft leader",
+            "Current Raft term",
             status.term,
         );
         all.gauge(
             "leader_elector_group_applied",
-            "Index of the last entry of the Raft log that this sidecar has applied",
+            "Index of the last applied Raft log entry",
             status.applied,
         );
         all.gauge(
             "leader_elector_group_log_entries",
-            "Entries of the Raft log that this sidecar keeps on its disk or in memory",
+            "Raft log entries that this member retains",
             status.log_entries,
         );
         all.gauges(
             "leader_elector_group_members",
             &["role"],
-            "Members of the group, by role: `voter`, or `learner` for a copy without a vote",
+            "Raft members, by role: `voter` or `learner`",
             [
                 (["voter"], status.voters.len()),
                 (["learner"], status.learners.len()),
@@ -237,24 +227,23 @@ impl GroupParts {
         );
         all.gauge(
             "leader_elector_group_elections",
-            "Elections that the group of sidecars knows, with or without a leader",
+            "Elections known to the Raft group, with or without a leader",
             self.shared.views().len(),
         );
         all.counter(
             "leader_elector_store_writes_total",
-            "Times that this sidecar saved the state of its group to disk, or to memory with \
-             --storage memory",
+            "Writes to this member's Raft storage",
             writes,
         );
         all.counter(
             "leader_elector_store_write_seconds_total",
-            "Total time that this sidecar took to save the state of its group, in seconds",
+            "Total time spent writing to Raft storage",
             write_time.as_secs_f64(),
         );
         all.counters(
             "leader_elector_peer_frames_total",
             &["direction"],
-            "Messages between this sidecar and the other members, by direction: `in` or `out`",
+            "Messages exchanged with other members, by direction: `in` or `out`",
             [
                 (["in"], &counters.frames_in),
                 (["out"], &counters.frames_out),
@@ -269,21 +258,18 @@ impl GroupParts {
         all.gauges(
             "leader_elector_peer_connections",
             &["direction"],
-            "Open connections with other members: `in` for those that they opened, `out` for those \
-             of this sidecar",
+            "Open peer connections, by direction: `in` (accepted) or `out` (dialed)",
             [(["in"], &counters.open_in), (["out"], &counters.open_out)],
         );
         all.counter(
             "leader_elector_peer_dropped_total",
-            "Messages to other members that were dropped, because the connection was down or too \
-             slow",
+            "Outgoing peer messages dropped because the connection was down or too slow",
             &counters.dropped,
         );
         all.counters(
             "leader_elector_peer_refused_total",
             &["reason"],
-            "Connections and messages between this sidecar and other members that were refused, in \
-             both directions, by reason",
+            "Peer connections and messages rejected in either direction, by reason",
             Refused::ALL.map(|reason| ([reason.label()], counters.refused(reason))),
         );
     }

@@ -63,8 +63,8 @@ pub enum ActionError {
     Proc(#[from] std::io::Error),
     /// There is no process of this name.
     #[error(
-        "no process is called {0}; the sidecar must share the application's process namespace, in \
-         Kubernetes with shareProcessNamespace: true"
+        "no process is called {0}; the sidecar must share the application's PID namespace, in Kubernetes with \
+         shareProcessNamespace: true"
     )]
     Missing(String),
     /// Too many processes have this name, so it is probably not the application's name.
@@ -77,7 +77,7 @@ pub enum ActionError {
 
 /// Body of the request to the webhook.
 #[derive(Serialize)]
-struct Notice<'l> {
+struct WebhookPayload<'l> {
     /// `stopping` before the deadline, `lost` after it.
     event: &'static str,
     election: &'l str,
@@ -125,34 +125,34 @@ async fn call_webhook(client: &reqwest::Client, url: &str, loss: &Loss) {
     let election = &*loss.election;
     let event = if loss.is_over { "lost" } else { "stopping" };
     let delivery = http_client::deliver(
-        || client.post(url).json(&notice(event, loss)),
+        || client.post(url).json(&payload(event, loss)),
         WEBHOOK_RETRY,
         WEBHOOK_RETRY_TIME,
         |status| !status.is_client_error() || [408, 429].contains(&status.as_u16()),
         |error| {
             warn!(
                 election,
-                error, "telling the webhook that leadership ends failed; trying again"
+                error, "failed to call the --on-lost webhook; retrying"
             );
         },
     );
     match delivery.await {
-        Ok(()) => info!(election, event, "told the webhook that leadership ends"),
+        Ok(()) => info!(election, event, "called the --on-lost webhook"),
         Err(error) => warn!(
             election,
-            error, "telling the webhook that leadership ends failed; it is not called again"
+            error, "failed to call the --on-lost webhook; not retrying"
         ),
     }
 }
 
-fn notice<'l>(event: &'static str, loss: &'l Loss) -> Notice<'l> {
+fn payload<'l>(event: &'static str, loss: &'l Loss) -> WebhookPayload<'l> {
     let lease = &loss.held_lease.lease;
     let remaining = if loss.is_over {
         Duration::ZERO
     } else {
         loss.held_lease.valid_for(Boottime::now())
     };
-    Notice {
+    WebhookPayload {
         event,
         election: &loss.election,
         holder: &lease.holder,
@@ -172,7 +172,7 @@ fn send_signal(signal: Signal, process: &str, loss: &Loss) {
             warn!(
                 election,
                 %error,
-                "leadership ends, but the application could not be sent a signal"
+                "failed to find the process for the --on-lost signal"
             );
             return;
         }
@@ -186,7 +186,7 @@ fn send_signal(signal: Signal, process: &str, loss: &Loss) {
                 election,
                 pid,
                 signal = number,
-                "leadership ends: sent a signal to the application"
+                "sent the --on-lost signal to the application"
             ),
             Err(error) => {
                 warn!(
@@ -194,14 +194,14 @@ fn send_signal(signal: Signal, process: &str, loss: &Loss) {
                     pid,
                     signal = number,
                     %error,
-                    "leadership ends, but sending a signal to the application failed"
+                    "failed to send the --on-lost signal to the application"
                 )
             }
         }
     }
 }
 
-/// Finds the processes called `name` in the folder `proc`, without the process `own`.
+/// Finds the processes called `name` in the directory `proc`, without the process `own`.
 fn processes(proc: &Path, own: u32, name: &str) -> Result<Vec<Pid>, ActionError> {
     let mut pids = Vec::new();
     for entry in fs::read_dir(proc)? {
@@ -235,7 +235,7 @@ fn processes(proc: &Path, own: u32, name: &str) -> Result<Vec<Pid>, ActionError>
     }
 }
 
-/// Whether the program of a process has this name, without its folder.
+/// Whether the program of a process has this name, without its directory.
 fn has_program_name(process: &Path, name: &str) -> bool {
     let Ok(line) = fs::read(process.join("cmdline")) else {
         return false;

@@ -125,7 +125,7 @@ impl Agent {
                 election = &**election,
                 token = claim.token,
                 %failure,
-                "giving up the lease failed; the lease will expire"
+                "releasing the lease failed; the lease will expire"
             );
         }
         self.leases().end_withdrawal(election, claim.session);
@@ -170,7 +170,7 @@ impl Agent {
         }
         match leases.token(claim.election, claim.session) {
             Some(_) => Err(Failure::NoQuorum(
-                "this sidecar is giving up the lease, so the application must stop leading"
+                "this sidecar is releasing the lease, so the application must stop leading"
                     .to_owned(),
             )),
             None => Err(Failure::Lost(None)),

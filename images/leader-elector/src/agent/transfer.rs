@@ -62,7 +62,7 @@ pub enum TransferRefusal {
     NoQueue(&'static str),
     #[error("the lease is already being handed over to {0}")]
     OtherSuccessor(Arc<str>),
-    #[error("this sidecar is already giving up the lease, so a successor cannot be chosen")]
+    #[error("this sidecar is already releasing the lease, so a successor cannot be chosen")]
     Ending,
     /// The backend did not answer.
     #[error(transparent)]

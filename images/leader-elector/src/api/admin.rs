@@ -30,34 +30,31 @@ const CALLS: &[AdminCall<Admin>] = &[
     AdminCall::get(
         "/mgmt/v1/cluster",
         Scope::Read,
-        "State of the group: its members, its leader, and whether a majority of the members \
-                answers",
+        "Status of the Raft group: members, leader and quorum",
         |method| on(method, cluster),
     ),
     AdminCall::post(
         "/mgmt/v1/cluster/recover",
         Scope::Admin,
-        "Let this member go on alone, after a majority of the members and their disks were \
-                lost for good",
+        "Recover from permanent quorum loss by continuing with this member alone",
         |method| on(method, recover),
     ),
     AdminCall::get(
         "/mgmt/v1/cluster/members",
         Scope::Read,
-        "Members of the group, with their roles, and whether each one answers",
+        "List members with their roles and reachability",
         |method| on(method, members),
     ),
     AdminCall::delete(
         "/mgmt/v1/cluster/members/{name}",
         Scope::Admin,
-        "Remove a member that will not come back from the group",
+        "Remove a dead member",
         |method| on(method, remove),
     ),
     AdminCall::post(
         "/mgmt/v1/elections/{election}/transfer",
         Scope::Operate,
-        "Hand over the lease that this sidecar holds to a waiting candidate: `{\"to\": \
-                NAME}`",
+        "Transfer this sidecar's lease to a waiting candidate: `{\"to\": NAME}`",
         |method| on(method, transfer),
     ),
 ];

@@ -158,7 +158,7 @@ impl ConnectionLease {
                     election = &*election,
                     token = lease.token,
                     %failure,
-                    "giving up the lease of a closed connection failed; the lease will expire"
+                    "releasing the lease of a closed connection failed; the lease will expire"
                 );
             }
         };

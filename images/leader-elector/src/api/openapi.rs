@@ -221,12 +221,12 @@ fn parameters(row: &Row, call: &Call) -> Vec<Value> {
             number(
                 "query",
                 "wait_ms",
-                "Answer once, with JSON, after a change or after this time",
+                "Long poll: respond once with JSON, after a change or after this time",
             ),
             number(
                 "header",
                 "Last-Event-ID",
-                "Takes the place of `since` when a client reconnects",
+                "Overrides `since` when a client reconnects",
             ),
         ]),
         _ => {}

@@ -22,9 +22,9 @@ pub struct Problem {
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problem"))]
 pub(super) struct Shape {
-    /// The error code, on which programs can rely.
+    /// A stable, machine-readable error code.
     error: &'static str,
-    /// A sentence for people, which may change.
+    /// A human-readable message, which may change.
     message: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<Leader>,

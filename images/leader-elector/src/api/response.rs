@@ -78,7 +78,7 @@ pub struct ElectionStates<'s> {
     pub elections: Vec<ElectionState<'s>>,
 }
 
-/// Confirms that the lease was given up.
+/// Confirms that the lease was released.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Resigned {
@@ -102,7 +102,7 @@ pub(super) struct Alive {
     pub(super) live: bool,
 }
 
-/// Confirms that the sidecar answers requests.
+/// Confirms that the sidecar is ready.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Ready {

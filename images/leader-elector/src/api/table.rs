@@ -44,23 +44,22 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::post(
             "/v1/elections/{e}/acquire",
             Access::Token,
-            "200 with the lease: the application leads",
+            "200 with the lease",
             Handler::Named(|name| Call::Acquire(Scope::Named(name))),
         ),
         with: "{holder?, ttl_ms?, wait_ms?, metadata?, request_id?, session?, await_resign?}",
-        otherwise: "409 `held`: another candidate leads; 409 `duplicate_id`: one with the same name leads; \
+        otherwise: "409 `held`: another candidate leads; 409 `duplicate_id`: the leader has the same name; \
                     409 `lost`: the given `session` has ended; 422 `invalid`; 503 `no_quorum`; 504 `unknown`",
     },
     Row {
         call: Entry::post(
             "/v1/elections/{e}/acquire",
             Access::Token,
-            "200, and the application leads until the connection closes; the events are `elected`, \
-             `renewed`, `lost` and `failed`",
+            "200; holds the lease until the connection closes. Events: `elected`, `renewed`, `lost`, `failed`",
             Handler::Named(|name| Call::Acquire(Scope::Named(name))),
         ),
         with: "Accept: text/event-stream",
-        otherwise: "the same as `acquire` without this header",
+        otherwise: "as for `acquire`",
     },
     Row {
         call: Entry::post(
@@ -70,14 +69,13 @@ pub(super) const CALLS: &[Row] = &[
             Handler::Named(|name| Call::Renew(Scope::Named(name))),
         ),
         with: "{session, token, await_resign?}",
-        otherwise: "409 `lost`: stop leading; 503 `not_renewed`: try again within the `valid_for_ms` that is \
-                    left",
+        otherwise: "409 `lost`: stop leading; 503 `not_renewed`: retry within `valid_for_ms`",
     },
     Row {
         call: Entry::post(
             "/v1/renew",
             Access::Token,
-            "200 with `{results: [lease or error, …]}`, in the order of the renewals",
+            "200 with `{results: [lease or error, …]}`, in request order",
             Handler::Plain(|| Call::RenewAll),
         ),
         with: "{renewals: [{election, session, token}, …]}",
@@ -87,7 +85,7 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::post(
             "/v1/elections/{e}/resign",
             Access::Token,
-            "200: the lease is given up; a repeated request gets the same answer",
+            "200: the lease is released; idempotent",
             Handler::Named(|name| Call::Resign(Scope::Named(name))),
         ),
         with: "{session, token, successor?}",
@@ -98,7 +96,7 @@ pub(super) const CALLS: &[Row] = &[
             "/v1/elections/{e}",
             Access::Token,
             "200 with `{election, leader, is_leader, valid_for_ms, version, age_ms, consistency}`; \
-             without the parameter, the state that this sidecar saw `age_ms` ago",
+             without the parameter, a local read that is `age_ms` old",
             Handler::Named(Call::Read),
         ),
         with: "consistency=linearizable",
@@ -108,8 +106,8 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::get(
             "/v1/elections/{e}/watch",
             Access::Token,
-            "200 with an event for each change after version V, which has the whole state; the header \
-             `Last-Event-ID` resumes; with `wait_ms`, a long poll with one answer",
+            "200 with server-sent events carrying the full state after version V; resume with `Last-Event-ID`, \
+             or long-poll with `wait_ms`",
             Handler::Named(Call::Watch),
         ),
         with: "since=V",
@@ -119,7 +117,7 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::get(
             "/v1/elections/{e}/is-leader",
             Access::Token,
-            "200: the application of this sidecar leads",
+            "200: this sidecar's application leads",
             Handler::Named(Call::IsLeader),
         ),
         with: "",
@@ -133,7 +131,7 @@ pub(super) const CALLS: &[Row] = &[
             Handler::Named(Call::Check),
         ),
         with: "{token}",
-        otherwise: "409 `stale`, with the highest token of the election in `highest`",
+        otherwise: "409 `stale`, with the election's `highest` token",
     },
     Row {
         call: Entry::get(
@@ -169,37 +167,37 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::post(
             "/becomeLeader",
             Access::Token,
-            "`acquire` for the first election in `--election`",
+            "`acquire` for the first `--election`",
             Handler::Plain(|| Call::Acquire(Scope::Plain)),
         ),
         with: "",
-        otherwise: "the same as `acquire`",
+        otherwise: "as for `acquire`",
     },
     Row {
         call: Entry::post(
             "/renewLeadership",
             Access::Token,
-            "`renew` for the first election in `--election`; the body can be empty",
+            "`renew` for the first `--election`; the body can be empty",
             Handler::Plain(|| Call::Renew(Scope::Plain)),
         ),
         with: "",
-        otherwise: "the same as `renew`",
+        otherwise: "as for `renew`",
     },
     Row {
         call: Entry::post(
             "/resign",
             Access::Token,
-            "`resign` for the first election in `--election`; the body can be empty",
+            "`resign` for the first `--election`; the body can be empty",
             Handler::Plain(|| Call::Resign(Scope::Plain)),
         ),
         with: "",
-        otherwise: "the same as `resign`",
+        otherwise: "as for `resign`",
     },
     Row {
         call: Entry::get(
             "/",
             Access::Token,
-            "200 with the leader's name, in the format of the Kubernetes leader-elector",
+            "200 with `{name}`, like the Kubernetes leader-elector",
             Handler::Plain(|| Call::Name),
         ),
         with: "",
@@ -209,8 +207,7 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::get(
             "/isLeader",
             Access::Token,
-            "200, and whether the application of this sidecar leads, in the format of the Kubernetes \
-             leader-elector",
+            "200 with `{isLeader}`, like the Kubernetes leader-elector",
             Handler::Plain(|| Call::IsLeaderCompat),
         ),
         with: "",
@@ -220,7 +217,7 @@ pub(super) const CALLS: &[Row] = &[
         call: Entry::get(
             "/sse",
             Access::Token,
-            "200 with an event for each new leader, in the format of nais/elector",
+            "200 with an event for each new leader, like nais/elector",
             Handler::Plain(|| Call::Sse),
         ),
         with: "",
@@ -237,5 +234,5 @@ pub fn markdown() -> String {
         }
         vec![request, row.call.about.to_owned(), row.otherwise.to_owned()]
     };
-    docs::table(&["Call", "Success", "Otherwise"], CALLS.iter().map(cells))
+    docs::table(&["Endpoint", "Success", "Errors"], CALLS.iter().map(cells))
 }

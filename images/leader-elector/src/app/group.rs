@@ -51,7 +51,7 @@ impl Group {
             );
         }
         let mut store: Box<dyn Store> = match &raft.data_dir {
-            Some(folder) => Box::new(DiskStore::open(folder)?),
+            Some(directory) => Box::new(DiskStore::open(directory)?),
             None => Box::new(MemoryStore::default()),
         };
         let identity = driver::identity(&mut *store, &config.agent.id)?;
@@ -181,7 +181,7 @@ impl Group {
         let targets = discovery.targets();
         handle.spawn("peers", transport.run(targets));
         handle.spawn("discovery", discovery.run());
-        handle.spawn("acquaintance", async move {
+        handle.spawn("known peers", async move {
             loop {
                 let known = KnownPeers {
                     lists_everyone,

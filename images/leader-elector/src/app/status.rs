@@ -31,7 +31,7 @@ fn describe(agent: &Agent, facts: &mut Facts) {
 
     let elections = backend.known_elections();
     if elections.is_empty() {
-        facts.add(Level::Ok, "elections", "none is known yet");
+        facts.add(Level::Ok, "elections", "none known yet");
     }
     facts.add_table(election_table(agent, &elections, readiness.is_ok()));
     // The backend `single` lists itself as a member, but has no group.
@@ -75,9 +75,9 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
         let state = match member {
             MemberStatus {
                 reachable: false, ..
-            } => "does not answer",
-            MemberStatus { leads: true, .. } => "answers, is the Raft leader",
-            _ => "answers",
+            } => "unreachable",
+            MemberStatus { leads: true, .. } => "reachable, Raft leader",
+            _ => "reachable",
         };
         let level = Level::Trouble.when(!member.reachable);
         table.add(level, &[&member.name, &state, &member.role]);
@@ -89,7 +89,7 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
         facts.add(
             Level::Trouble,
             "members",
-            &format!("{silent} of {all} not answering"),
+            &format!("{silent} of {all} unreachable"),
         );
     } else if all > 0 {
         facts.add(Level::Ok, "members", &all.to_string());

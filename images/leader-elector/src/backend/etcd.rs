@@ -339,8 +339,6 @@ fn change_failure(error: Error) -> Failure {
 
 fn contended() -> Failure {
     Failure::Unknown(
-        "other candidates changed the election at the same time, again and again; repeat the \
-         request"
-            .to_owned(),
+        "too many conflicts with concurrent changes of the election; retry the request".to_owned(),
     )
 }

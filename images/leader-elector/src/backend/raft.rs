@@ -23,7 +23,7 @@ pub struct Raft {
     mailbox: Mailbox,
     shared: Arc<Shared>,
     /// Longest wait for the result of a command.
-    patience: Duration,
+    request_timeout: Duration,
     /// After hearing nothing from the Raft leader for this time, the group counts as unavailable.
     silence: Duration,
     /// Whether this member has once been ready with `--follow-pods`.
@@ -47,11 +47,11 @@ impl Raft {
     #[must_use]
     pub fn new(mailbox: Mailbox, shared: Arc<Shared>, election: Duration) -> Self {
         // Enough time for two elections, because the first may end without a leader, and for a slow disk.
-        let patience = election * 4 + Duration::from_secs(1);
+        let request_timeout = election * 4 + Duration::from_secs(1);
         Self {
             mailbox,
             shared,
-            patience,
+            request_timeout,
             silence: election * 2,
             has_joined: AtomicBool::new(false),
             was_pod_ready: AtomicBool::new(false),
@@ -65,14 +65,14 @@ impl Raft {
             Ok(())
         } else {
             Err(Failure::Limit(
-                "too many requests wait for the group of sidecars; try again later",
+                "too many requests are waiting for the Raft group; try again later",
             ))
         }
     }
 
     /// Carries out a command. A caller that gets a lease must read the clock before this call, because the lease
     /// counts from that time.
-    async fn ask(&self, command: Command) -> Result<Outcome, Failure> {
+    async fn execute(&self, command: Command) -> Result<Outcome, Failure> {
         if matches!(command, Command::Resign { .. }) {
             return self.replicate(command).await;
         }
@@ -89,16 +89,16 @@ impl Raft {
             command,
             reply: Some(reply),
         })?;
-        match tokio::time::timeout(self.patience, outcome).await {
+        match tokio::time::timeout(self.request_timeout, outcome).await {
             Ok(Ok(Some(outcome))) => Ok(outcome),
             Ok(Ok(None)) => Err(Failure::NoQuorum(self.why_not_ready())),
             // Without a replica or a driver, the request is dropped unread.
             Ok(Err(_)) if self.shared.phase() == Phase::Member => Err(Failure::Unknown(
-                "this sidecar stopped before the answer came".to_owned(),
+                "this sidecar stopped before the Raft group responded".to_owned(),
             )),
             Ok(Err(_)) => Err(Failure::NoQuorum(self.why_not_ready())),
             Err(_) => Err(Failure::Unknown(
-                "the group of sidecars did not answer in time".to_owned(),
+                "the request to the Raft group timed out".to_owned(),
             )),
         }
     }
@@ -114,7 +114,7 @@ impl Raft {
 
     async fn acquire_once(&self, acquire: Acquire) -> Result<AcquireResult, Failure> {
         let sent_at = Boottime::now();
-        match self.ask(Command::Acquire(acquire)).await? {
+        match self.execute(Command::Acquire(acquire)).await? {
             Outcome::Holds(lease) => Ok(AcquireResult::Granted(Grant {
                 lease,
                 since: sent_at,
@@ -140,7 +140,8 @@ impl Raft {
         let is_sent = self.mailbox.send(Input::Inspect(Box::new(read_end)));
 
         let mut retry_after = leader.ttl;
-        if is_sent && let Ok(Ok(Some(end))) = tokio::time::timeout(self.patience, end).await {
+        if is_sent && let Ok(Ok(Some(end))) = tokio::time::timeout(self.request_timeout, end).await
+        {
             retry_after = end.since(Boottime::now());
         }
         Failure::Held {
@@ -154,7 +155,7 @@ impl Raft {
         self.shared.check_fence().map_err(Failure::NoQuorum)?;
         let (reply, done) = oneshot::channel();
         self.send(Input::Read { reply })?;
-        match tokio::time::timeout(self.patience, done).await {
+        match tokio::time::timeout(self.request_timeout, done).await {
             Ok(Ok(true)) => Ok(()),
             _ => Err(Failure::NoQuorum(self.why_not_ready())),
         }
@@ -197,7 +198,7 @@ impl Backend for Raft {
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant> {
         Box::pin(async move {
             let since = Boottime::now();
-            match self.ask(claim.renewal()).await? {
+            match self.execute(claim.renewal()).await? {
                 Outcome::Holds(lease) => Ok(Grant { lease, since }),
                 Outcome::Gone(leader) => Err(Failure::Lost(leader)),
                 Outcome::Queued(_) => Err(Failure::Lost(self.shared.view(claim.election).lease)),
@@ -208,7 +209,7 @@ impl Backend for Raft {
 
     fn resign<'a>(&'a self, claim: Claim<'a>, successor: Option<Arc<str>>) -> Reply<'a, ()> {
         Box::pin(async move {
-            match self.ask(claim.resignation(successor)).await? {
+            match self.execute(claim.resignation(successor)).await? {
                 Outcome::Done => Ok(()),
                 Outcome::Gone(leader) => Err(Failure::Lost(leader)),
                 _ => Err(unexpected()),
@@ -226,7 +227,7 @@ impl Backend for Raft {
                 let _ = reply.send(replica.table().is_waiting(&election, &holder));
             };
             self.send(Input::Inspect(Box::new(read_queue)))?;
-            match tokio::time::timeout(self.patience, is_waiting).await {
+            match tokio::time::timeout(self.request_timeout, is_waiting).await {
                 Ok(Ok(is_waiting)) => Ok(is_waiting),
                 _ => Err(Failure::NoQuorum(self.why_not_ready())),
             }
@@ -360,7 +361,6 @@ impl Raft {
 /// The failure of a command whose result does not fit it, which can only be a bug.
 fn unexpected() -> Failure {
     Failure::Unknown(
-        "the answer of the group does not fit the request, which is a bug in leader-elector"
-            .to_owned(),
+        "unexpected response from the Raft group; this is a bug in leader-elector".to_owned(),
     )
 }

@@ -42,7 +42,7 @@ pub(super) struct Observation {
     /// A moment at which this was true.
     pub(super) observed: Boottime,
     /// Whether this is the answer to a request. Events that the store sends by itself may be late.
-    pub(super) is_answer: bool,
+    pub(super) is_response: bool,
 }
 
 // === impl Views ===
@@ -57,7 +57,7 @@ impl Views {
         if let Some(entry) = entries.get(election)
             && observation.revision < entry.revision
         {
-            if !observation.is_answer || observation.observed <= entry.stored_at {
+            if !observation.is_response || observation.observed <= entry.stored_at {
                 return false;
             }
             tracing::warn!(
@@ -185,7 +185,7 @@ mod tests {
             version,
             lease,
             observed: Boottime(Duration::from_secs(revision)),
-            is_answer: false,
+            is_response: false,
         }
     }
 
@@ -219,7 +219,7 @@ mod tests {
         assert!(views.update(&name, event(900, 900, lease(7))));
         let version = watch.borrow_and_update().version;
         let early_answer = Observation {
-            is_answer: true,
+            is_response: true,
             ..event(5, 5, lease(1))
         };
         assert!(

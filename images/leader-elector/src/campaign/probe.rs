@@ -46,9 +46,7 @@ impl Probe {
             Self::Http { url, client } => {
                 match client.get(url).send().await.map(|answer| answer.status()) {
                     Ok(status) if status.is_success() => Ok(()),
-                    Ok(status) => Err(format!(
-                        "GET {url} was answered with {status}, expected a status of 2xx"
-                    )),
+                    Ok(status) => Err(format!("GET {url} returned {status}, expected 2xx")),
                     Err(error) => Err(format!(
                         "GET {url} failed: {}",
                         http_client::Error::from(error)
@@ -74,9 +72,7 @@ pub(super) async fn all(probes: &[Probe]) -> Result<(), String> {
         match tokio::time::timeout(PROBE_TIMEOUT, probe.check()).await {
             Ok(result) => result?,
             Err(_) => {
-                return Err(
-                    "the application did not answer its health check within 2 seconds".to_owned(),
-                );
+                return Err("the application's health check timed out after 2 seconds".to_owned());
             }
         }
     }

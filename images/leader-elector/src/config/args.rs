@@ -10,8 +10,7 @@ use management::duration;
 /// The flags of leader-elector, which the command line, variables or a YAML file can set.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Args {
-    /// Name of an election. Requests that name no election mean the first one. Repeat the flag for
-    /// more
+    /// Election name; repeatable. The first is the default for requests that name none
     #[arg(
         long,
         value_name = "NAME",
@@ -20,27 +19,24 @@ pub struct Args {
     )]
     pub election: Vec<String>,
 
-    /// Name of this candidate and of this sidecar in its group. The default is the variable
-    /// POD_NAME, and then the host name
+    /// Name of this candidate and Raft member. Defaults to POD_NAME, then the hostname
     #[arg(long, value_name = "NAME")]
     pub id: Option<String>,
 
-    /// Where leases are stored: raft (the group of sidecars itself), etcd, kubernetes or single (in
-    /// this process, to try it)
+    /// Where leases are stored: raft, etcd, kubernetes or single (in-process, for development)
     #[arg(long, value_name = "BACKEND", default_value = "raft")]
     pub backend: BackendKind,
 
-    /// managed: the application acquires and renews leases over HTTP. auto: the sidecar does this
-    /// while the application passes its health check
+    /// Who acquires and renews leases: managed (the application) or auto (the sidecar, while the
+    /// application is healthy)
     #[arg(long, value_name = "MODE", default_value = "managed")]
     pub mode: Mode,
 
-    /// How long a lease lasts without a renewal, unless the application asks for another time
+    /// Default time to live of a lease
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration::parse)]
     pub ttl: Duration,
 
-    /// Priority of this candidate. When a lease becomes free, the waiting candidate with the
-    /// highest number gets it
+    /// Priority of this candidate. The highest waiting one gets a free lease
     #[arg(
         long,
         value_name = "NUMBER",
@@ -49,234 +45,215 @@ pub struct Args {
     )]
     pub priority: i64,
 
-    /// Address of the HTTP API that the application uses
+    /// Listen address of the HTTP API
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:4040")]
     pub http: String,
 
-    /// File with the bearer token that clients of the HTTP API must send. Required if other
-    /// machines can reach --http
+    /// File with the API's bearer token. Required unless --http is a loopback address
     #[arg(long, value_name = "FILE")]
     pub http_token_file: Option<PathBuf>,
 
-    /// Answer every request with the leader's name, as the Kubernetes leader-elector does.
-    /// Applications can then neither acquire nor renew leases
+    /// Respond to every request with the leader's name, like the Kubernetes leader-elector.
+    /// Disables the lease API
     #[arg(long)]
     pub http_names_only: bool,
 
-    /// Fail the readiness check while leases cannot be acquired, for example because most members
-    /// are down. Kubernetes then sends the pod no traffic
+    /// Fail readiness while leases cannot be acquired, so that Kubernetes sends the pod no traffic
     #[arg(long)]
     pub ready_needs_quorum: bool,
 
-    /// Keep the label KEY=true on this Kubernetes pod while its application leads the first
-    /// election, so that a Service can select the leader. Works with every backend
+    /// Label this pod KEY=true while its application leads the first election. Works with every
+    /// backend
     #[arg(long, value_name = "KEY")]
     pub leader_label: Option<String>,
 
-    /// Kubernetes namespace of the Lease objects (backend kubernetes). The default is the namespace
-    /// of the current context in --kubeconfig, then that of the pod, and then `default`
+    /// Namespace of the Lease objects. Defaults to that of the --kubeconfig context, then the
+    /// pod's, then `default`
     #[arg(long, value_name = "NAMESPACE")]
     pub election_namespace: Option<String>,
 
-    /// Has no effect. Accepted because the Kubernetes leader-elector has this flag
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true)]
+    /// Ignored; accepted for compatibility with the Kubernetes leader-elector
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     pub use_cluster_credentials: Option<bool>,
 
-    /// URL that answers with a status of 2xx while the application is healthy (mode auto)
+    /// URL that returns 2xx while the application is healthy (auto mode)
     #[arg(long, value_name = "URL")]
     pub app_health_url: Option<String>,
 
-    /// TCP port on localhost that accepts connections while the application is healthy (mode auto)
+    /// Local TCP port that accepts connections while the application is healthy (auto mode)
     #[arg(long, value_name = "PORT")]
     pub app_port: Option<u16>,
 
-    /// File that exists while the application is healthy (mode auto)
+    /// File that exists while the application is healthy (auto mode)
     #[arg(long, value_name = "FILE")]
     pub app_health_file: Option<PathBuf>,
 
-    /// Pause between two health checks of the application (mode auto)
+    /// Interval between health checks (auto mode)
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration::parse)]
     pub app_health_interval: Duration,
 
-    /// Failed health checks in a row after which the application gives up its leases (mode auto)
+    /// Consecutive failed health checks before leases are released (auto mode)
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub app_health_failures: u32,
 
-    /// Action when the application loses a lease: none, webhook:URL (send a POST request),
-    /// signal:NAME (send a signal, such as signal:TERM) or liveness (fail the liveness check, so
-    /// that the pod is restarted)
+    /// Action when a lease is lost: none, webhook:URL, signal:NAME (such as signal:TERM) or
+    /// liveness (fail the liveness probe)
     #[arg(long, value_name = "ACTION", default_value = "none")]
     pub on_lost: OnLost,
 
-    /// Name of the application's process, which gets the signal of --on-lost. The sidecar must
-    /// share its process namespace
+    /// Name of the process that --on-lost signals. Requires a shared PID namespace
     #[arg(long, value_name = "NAME")]
     pub signal_process: Option<String>,
 
-    /// How long before a lease expires the action of --on-lost starts, so that the application can
-    /// stop in time. With signal:NAME, the application is killed when the lease expires
+    /// How long before a lease expires --on-lost runs. With signal:NAME, SIGKILL follows at expiry
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub stop_margin: Duration,
 
-    /// Address of the peer port, where the other members connect
+    /// Listen address for other Raft members
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:4041")]
     pub peer_listen: SocketAddr,
 
-    /// Address at which the other members reach this one, for members that cannot find it by
-    /// themselves. The default is the address from which it connects, with the port of
-    /// --peer-listen
+    /// Address that other members use if they cannot discover this one. Defaults to its source
+    /// address with the --peer-listen port
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
 
-    /// All members of the group as NAME=HOST:PORT, separated by commas, with this one
+    /// All members, including this one, as comma-separated NAME=HOST:PORT
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub peers: Vec<String>,
 
-    /// Address of the members with {i} for their numbers from 0, such as 'app-{i}.app.svc:4041'.
-    /// Needs --expect
+    /// Member address with {i} for an index from 0, such as 'app-{i}.app.svc:4041'. Requires
+    /// --expect
     #[arg(long, value_name = "TEMPLATE")]
     pub peers_template: Option<String>,
 
-    /// DNS name that has the addresses of all members, such as 'app-headless:4041'. Needs --expect
+    /// DNS name that resolves to all members, such as 'app-headless:4041'. Requires --expect
     #[arg(long, value_name = "HOST:PORT")]
     pub peers_dns: Option<String>,
 
-    /// File with a member as NAME=HOST:PORT on each line, which is read again when it changes.
-    /// Needs --expect
+    /// File with one NAME=HOST:PORT per line, reloaded on change. Requires --expect
     #[arg(long, value_name = "FILE")]
     pub peers_file: Option<PathBuf>,
 
-    /// Name of the Raft group. Members with different names refuse each other, and a member without a name accepts all
+    /// Name of the Raft group. Members with different names reject each other; unnamed members
+    /// accept all
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
 
-    /// Minimum number of members that a new group starts with. The group is bootstrapped when all members in the peer
-    /// list have found each other and none has data
+    /// Minimum number of members needed to bootstrap a group
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=99))]
     pub expect: Option<u16>,
 
-    /// Maximum number of members that vote. Further members keep a copy of the leases and pass
-    /// requests on
+    /// Maximum number of voting members. The rest are learners
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub max_voters: u16,
 
-    /// Number of voting members that --dead-after and --follow-pods leave in the group, even if they do not answer
+    /// Minimum number of voters that --dead-after and --follow-pods keep, even if unreachable
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub min_voters: u16,
 
-    /// Remove a member from the group when it has not answered for this time. --min-voters of them
-    /// always stay. 0s never removes a member
+    /// Remove a member that has been unreachable for this long. 0s disables removal
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub dead_after: Duration,
 
-    /// Let the group follow its pods through rollouts and scaling: a member that stops, or has left DNS and is
-    /// silent, gives up its vote. A new member is ready when it has the vote that the group needs
+    /// Reassign votes automatically as pods start, stop or leave DNS, and delay readiness until
+    /// this member has joined
     #[arg(long)]
     pub follow_pods: bool,
 
-    /// Take part in votes without an application. A witness never holds a lease. Useful as the
-    /// third member of two instances
+    /// Vote in Raft but never hold a lease, as a tiebreaker for two instances
     #[arg(long)]
     pub witness: bool,
 
-    /// File with a secret of at least 16 bytes that all members share, to authenticate each other
+    /// File with a shared secret of at least 16 bytes that authenticates members
     #[arg(long, value_name = "FILE")]
     pub peer_secret_file: Option<PathBuf>,
 
-    /// Certificate of this member in PEM format, for TLS between members
+    /// PEM certificate of this member, for mutual TLS
     #[arg(long, value_name = "FILE")]
     pub peer_cert: Option<PathBuf>,
 
-    /// Private key of --peer-cert in PEM format
+    /// PEM private key of --peer-cert
     #[arg(long, value_name = "FILE")]
     pub peer_key: Option<PathBuf>,
 
-    /// Certificate of the authority that signs the certificates of all members, in PEM format
+    /// PEM certificate of the CA that signs all members' certificates
     #[arg(long, value_name = "FILE")]
     pub peer_ca: Option<PathBuf>,
 
-    /// Do not authenticate members. Every process that reaches the peer port can then join the
-    /// group
+    /// Disable peer authentication. Anyone who reaches the peer port can join the group
     #[arg(long)]
     pub insecure_peers: bool,
 
-    /// Where this member keeps the state of the group: disk (in --data-dir) or memory (lost at a
-    /// restart)
+    /// Where to keep the Raft state: disk (in --data-dir) or memory (lost on restart)
     #[arg(long, value_name = "STORAGE", default_value = "disk")]
     pub storage: Storage,
 
-    /// Folder in which this member keeps the state of the group
-    #[arg(long, value_name = "FOLDER", default_value = "/var/lib/leader-elector")]
+    /// Directory for the Raft state
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/leader-elector")]
     pub data_dir: PathBuf,
 
-    /// Unit of time for --election-ticks and --heartbeat-ticks
+    /// Duration of one Raft tick
     #[arg(long, value_name = "DURATION", default_value = "25ms", value_parser = duration::parse)]
     pub tick: Duration,
 
-    /// Ticks without a heartbeat after which members elect a new Raft leader for their group. The default is lower if
-    /// half of --ttl is shorter
+    /// Raft election timeout in ticks. The default is capped at half of --ttl
     #[arg(long, value_name = "COUNT", default_value_t = 18, value_parser = clap::value_parser!(u16).range(4..=1000))]
     pub election_ticks: u16,
 
-    /// Ticks between two heartbeats of the group's Raft leader. The default is at most a third of --election-ticks
+    /// Raft heartbeat interval in ticks. The default is capped at a third of --election-ticks
     #[arg(long, value_name = "COUNT", default_value_t = 6, value_parser = clap::value_parser!(u16).range(1..=100))]
     pub heartbeat_ticks: u16,
 
-    /// Lowest fencing token that may be given. After a change of the backend, set it above all
-    /// earlier tokens
+    /// Lower bound for fencing tokens. When changing the backend, set it above all earlier tokens
     #[arg(long, value_name = "TOKEN", default_value_t = 0)]
     pub token_floor: u64,
 
-    /// Client URLs of etcd, separated by commas (backend etcd)
+    /// Comma-separated client URLs of etcd
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     pub etcd_endpoints: Vec<String>,
 
-    /// Prefix of all keys that this program writes to etcd (backend etcd)
+    /// Prefix of all keys in etcd
     #[arg(long, value_name = "PREFIX", default_value = "/leader-elector/")]
     pub etcd_prefix: String,
 
-    /// Certificate of the authority that signs etcd's certificates, in PEM format (backend etcd)
+    /// PEM certificate of the CA that signs etcd's certificates
     #[arg(long, value_name = "FILE")]
     pub etcd_ca: Option<PathBuf>,
 
-    /// Client certificate for etcd in PEM format (backend etcd)
+    /// PEM client certificate for etcd
     #[arg(long, value_name = "FILE")]
     pub etcd_cert: Option<PathBuf>,
 
-    /// Private key of --etcd-cert in PEM format (backend etcd)
+    /// PEM private key of --etcd-cert
     #[arg(long, value_name = "FILE")]
     pub etcd_key: Option<PathBuf>,
 
-    /// User of etcd, if its authentication is on (backend etcd)
+    /// Username for etcd authentication
     #[arg(long, value_name = "NAME")]
     pub etcd_user: Option<String>,
 
-    /// File with the password of --etcd-user (backend etcd)
+    /// File with the password of --etcd-user
     #[arg(long, value_name = "FILE")]
     pub etcd_password_file: Option<PathBuf>,
 
-    /// Default of --ttl with the backend kubernetes, where a lease should outlast a restart of the API server. Other
-    /// backends ignore it
+    /// Default --ttl for the kubernetes backend, where leases should outlast an API server restart
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub kubernetes_default_ttl: Option<Duration>,
 
-    /// Kubeconfig file with the address and the credentials of the Kubernetes API server (backend
-    /// kubernetes)
+    /// Kubeconfig file with the API server's address and credentials
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 
-    /// URL of the Kubernetes API server (backend kubernetes). The default is the server of the
-    /// pod's cluster
+    /// URL of the Kubernetes API server. Defaults to the pod's cluster
     #[arg(long, value_name = "URL")]
     pub kubernetes_url: Option<String>,
 
-    /// File with the bearer token for the Kubernetes API server (backend kubernetes). The default
-    /// is the token of the pod's service account
+    /// File with the bearer token for the API server. Defaults to the ServiceAccount's
     #[arg(long, value_name = "FILE")]
     pub kubernetes_token_file: Option<PathBuf>,
 
-    /// Certificate of the authority that signs the API server's certificate, in PEM format (backend
-    /// kubernetes). The default is the one in the pod's service account
+    /// PEM certificate of the API server's CA. Defaults to the ServiceAccount's
     #[arg(long, value_name = "FILE")]
     pub kubernetes_ca: Option<PathBuf>,
 }
@@ -306,7 +283,7 @@ pub enum Mode {
 /// Where a member keeps the state of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Storage {
-    /// In the folder of `--data-dir`.
+    /// In the directory of `--data-dir`.
     Disk,
     /// In memory. After a restart, the process joins the group as a new member.
     Memory,

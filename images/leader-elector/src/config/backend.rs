@@ -14,7 +14,7 @@ use crate::backend::etcd::EtcdConfig;
 use crate::backend::kubernetes::KubernetesConfig;
 use crate::names::is_dns_name;
 
-/// Folder in which Kubernetes gives a pod its credentials.
+/// Directory in which Kubernetes gives a pod its credentials.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Maximum length of the prefix, which is part of every request.
 const PREFIX_BYTES_MAX: usize = 256;

@@ -53,7 +53,7 @@ pub(super) fn exec_subcommand() -> Command {
         .value_name("DURATION")
         .value_parser(duration::parse)
         .help(
-            "Time that the command gets between SIGTERM and SIGKILL when its lease ends; at most \
+            "Time between SIGTERM and SIGKILL when the lease is lost; at most \
              half of --ttl [default: a quarter of --ttl]",
         );
     let exit_on_loss = Arg::new("exit-on-loss")
@@ -68,23 +68,24 @@ pub(super) fn exec_subcommand() -> Command {
         .value_parser(value_parser!(OsString))
         .help("The program and its arguments. It gets the fencing token in LEADER_TOKEN");
     Command::new("exec")
-        .about("Run a command only while this instance leads, as the sidecar at --http decides")
+        .about("Run a command only while this instance holds the lease of the sidecar at --http")
         .after_help("Without --election, --id or --ttl, the settings of the sidecar apply.")
         .args([kill_after, exit_on_loss, command])
         .defer(|exec| help::show_only(exec, &IMAGE_FLAGS))
 }
 
 pub(super) fn install_subcommand() -> Command {
-    let folder = Arg::new("folder")
+    // The id of this argument is part of the released interface.
+    let directory = Arg::new("folder")
         .value_name("DIR")
         .required(true)
         .value_parser(value_parser!(PathBuf))
-        .help("Folder for the copy, such as a volume that the application's container mounts");
+        .help("Target directory, such as a volume that the application's container mounts");
     Command::new("install")
         .about(
-            "Copy this program into a folder, so that the application's container can run `exec`",
+            "Copy this binary into a directory, so that the application's container can run `exec`",
         )
-        .arg(folder)
+        .arg(directory)
         .defer(|install| help::show_only(install, &[]))
 }
 

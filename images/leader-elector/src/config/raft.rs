@@ -47,7 +47,7 @@ pub struct RaftConfig {
     pub follows_pods: bool,
     /// Whether the member has no application and never holds a lease.
     pub witness: bool,
-    /// Folder for the state of the group, or `None` to keep it in memory.
+    /// Directory for the state of the group, or `None` to keep it in memory.
     pub data_dir: Option<PathBuf>,
     /// Unit of the times below.
     pub tick: Duration,
@@ -173,18 +173,18 @@ fn split_brain_warnings(flags: &Flags<'_>, discovery: &DiscoveryConfig) -> Vec<S
     warnings
 }
 
-/// Refuses a data folder that no user can create, and warns of one that this user cannot write to: `check` may
+/// Refuses a data directory that no user can create, and warns of one that this user cannot write to: `check` may
 /// run as another user than the member.
 fn check_data_dir(flags: &Flags<'_>, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-    let folder = &flags.args.data_dir;
-    if let Some(file) = management::file_in_place_of_dir(folder) {
-        let expected = format!("a folder, and {} is a file", file.display());
-        return Err(flags.invalid_value("data-dir", &folder.display().to_string(), expected));
+    let directory = &flags.args.data_dir;
+    if let Some(file) = management::file_in_place_of_dir(directory) {
+        let expected = format!("a directory, and {} is a file", file.display());
+        return Err(flags.invalid_value("data-dir", &directory.display().to_string(), expected));
     }
-    if let Err(error) = management::ensure_writable(folder) {
+    if let Err(error) = management::ensure_writable(directory) {
         warnings.push(format!(
-            "this user cannot write to the data folder {}: {error}",
-            folder.display()
+            "this user cannot write to the data directory {}: {error}",
+            directory.display()
         ));
     }
     Ok(())
@@ -320,7 +320,7 @@ fn discovery(flags: &Flags<'_>, id: &Arc<str>) -> Result<DiscoveryConfig, Config
         [_] => {}
         [] => {
             let message = "the members are unknown: set --peers, --peers-template, --peers-dns or \
-                           --peers-file, or try this program alone with --backend single";
+                           --peers-file, or run a single sidecar with --backend single";
             return Err(flags.error("peers", message));
         }
         [first, second, ..] => {

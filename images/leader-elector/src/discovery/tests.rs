@@ -116,8 +116,8 @@ async fn a_name_is_looked_up() {
 
 #[tokio::test]
 async fn a_file_is_watched() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("members");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("members");
     std::fs::write(&path, "b=b:1\na=a:1").unwrap();
     let source = Discovery::new(&DiscoveryConfig::File(path.clone()), 1);
     let mut targets = source.targets();
@@ -142,8 +142,8 @@ async fn a_file_is_watched() {
 
 #[test]
 fn a_missing_invalid_or_oversized_file_is_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("members");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("members");
     assert!(members(&path).unwrap_err().contains("No such file"));
     std::fs::write(&path, "a=a:1\nnonsense").unwrap();
     assert!(members(&path).unwrap_err().starts_with("line 2: "));

@@ -1,4 +1,4 @@
-//! Makes a member of a group out of a process with an empty data folder.
+//! Makes a member of a group out of a process with an empty data directory.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub fn identity(store: &mut dyn Store, name: &Arc<str>) -> anyhow::Result<Identi
     if let Some(identity) = store.identity()? {
         ensure!(
             identity.name == *name,
-            "the data folder belongs to the member {0}, but this member is called {name}; set --id \
+            "the data directory belongs to the member {0}, but this member is called {name}; set --id \
              {0}, or choose another --data-dir",
             identity.name,
         );
@@ -93,7 +93,7 @@ impl Driver {
         self.identity.group = Some(group);
         self.store
             .set_identity(&self.identity)
-            .context("saving the membership in the data folder failed")?;
+            .context("saving the membership in the data directory failed")?;
         self.start()
     }
 
@@ -109,7 +109,7 @@ impl Driver {
         let saved_state = self
             .store
             .load()
-            .context("loading the state of the group from the data folder failed")?;
+            .context("loading the state of the group from the data directory failed")?;
         let now = Boottime::now();
         let replica = Replica::logged(self.options.clone(), &group, saved_state, now, &logger())?;
         self.shared.publish_table(replica.table());
@@ -125,11 +125,11 @@ impl Driver {
         };
         warn!(
             applied = replica.status().applied,
-            "recovering as requested: this member goes on alone, and the others join it when they are back"
+            "recovering as requested: this member continues alone, and the others rejoin when they return"
         );
         self.store
             .save(&replica.recovered_state(token_base()))
-            .context("saving the recovered state in the data folder failed")?;
+            .context("saving the recovered state in the data directory failed")?;
         // The closed channels tell the callers that the results are unknown.
         self.commands.clear();
         self.reads.clear();

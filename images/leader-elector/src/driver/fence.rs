@@ -24,7 +24,7 @@ impl Driver {
                     group = %self.hello.group_id(),
                     other_group = %rival.group_id(),
                     other_member = &*rival.name,
-                    "met a second Raft group; only one of the two goes on granting leases, and \
+                    "met a second Raft group; only one of the two keeps granting leases, and \
                      `ctl status` says whether this member is fenced"
                 );
             }

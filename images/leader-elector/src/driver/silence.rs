@@ -18,21 +18,21 @@ impl Shared {
         let known = self.known();
         let (reached, voters) = self.reached_voters();
         if known.hellos.is_empty() && voters > 1 {
-            return "no other member answers: this member is cut off from the network, or all \
+            return "no other member is reachable: this member is cut off from the network, or all \
                     others are down"
                 .to_owned();
         }
         if voters == 0 {
-            return "this member has asked to join the group, and no leader of the group has answered yet"
+            return "this member has asked to join the group, and no Raft leader has responded yet"
                 .to_owned();
         }
         if reached <= voters / 2 {
             return format!(
-                "only {reached} of {voters} voting members answer, and more than half are needed"
+                "only {reached} of {voters} voters are reachable, and a quorum needs more than half"
             );
         }
         if now.since(self.contact().max(self.known_since())) < ELECTION_TIME_MAX {
-            return "the members are electing a leader of their group, which usually takes less \
+            return "the members are electing a Raft leader, which usually takes less \
                     than a second"
                 .to_owned();
         }
@@ -42,12 +42,12 @@ impl Shared {
             .any(|hello| hello.name == *self.name())
         {
             return format!(
-                "the other members answer but do not accept this one: another process has joined the \
+                "the other members are reachable but reject this one: another process has joined the \
                  group under the same name, {}",
                 self.name()
             );
         }
-        "the other members answer, but no leader of the group reaches this one; check that all members can \
+        "the other members are reachable, but no Raft leader reaches this one; check that all members can \
          connect to each other, and that each one has its own --id"
             .to_owned()
     }
@@ -107,15 +107,14 @@ impl Shared {
         let (reached, voters) = self.reached_voters();
         if reached > voters / 2 {
             return Err(format!(
-                "the group does not need to be recovered: {reached} of {voters} voting members \
-                 answer, which is a majority"
+                "the group does not need to be recovered: {reached} of {voters} voters are reachable, which is \
+                 a quorum"
             ));
         }
         // The list of connections may be out of date, but a known leader proves that a majority answers.
         if self.status().leader != 0 {
             return Err(
-                "the group does not need to be recovered: it has a leader, so a majority of its \
-                 members answers"
+                "the group does not need to be recovered: it has a Raft leader, and therefore a quorum"
                     .to_owned(),
             );
         }
@@ -185,7 +184,7 @@ mod tests {
             (1, &[9, 8], "only 1 of 5", true),
             (1, &[2], "only 2 of 5", true),
             (6, &[2], "only 1 of 5", true),
-            (1, &[2, 3], "no leader of the group reaches", false),
+            (1, &[2, 3], "no Raft leader reaches", false),
             (1, &[2, 3, 7], "another process", false),
         ];
         for (id, reachable, words, recovers) in cases {
@@ -217,6 +216,6 @@ mod tests {
             ..Status::default()
         });
         let refusal = shared.may_recover(LONG_AFTER).unwrap_err();
-        assert!(refusal.contains("a majority"), "{refusal}");
+        assert!(refusal.contains("a quorum"), "{refusal}");
     }
 }

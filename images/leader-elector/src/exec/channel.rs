@@ -20,7 +20,7 @@ const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 /// A message from `exec` to the supervisor.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum SupervisorRequest {
     /// The lease was renewed.
     Extend(Deadlines),
     /// End the command, first with `SIGTERM`.
@@ -31,7 +31,7 @@ pub(super) enum Order {
 
 /// A message from the supervisor to `exec`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Report {
+pub(super) enum SupervisorEvent {
     NotStarted(StartFailure),
     /// The supervisor holds these deadlines.
     Extended(Deadlines),

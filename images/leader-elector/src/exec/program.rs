@@ -58,8 +58,8 @@ pub(super) fn check(config: &ExecConfig) -> Result<(), StartFailure> {
 
 fn search(program: &OsStr, search_path: &OsStr) -> Result<(), Errno> {
     let mut error = Errno::NOENT;
-    for folder in std::env::split_paths(search_path) {
-        let path = folder.join(program);
+    for directory in std::env::split_paths(search_path) {
+        let path = directory.join(program);
         match check_file(&path) {
             Ok(()) => return Ok(()),
             Err(refusal) if path.is_file() => error = refusal,

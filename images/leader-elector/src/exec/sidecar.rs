@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A resignation may take as long as the lease lasts, but within these limits.
 const RESIGN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const RESIGN_TIMEOUT_MAX: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// A client of the sidecar's API.
 pub(super) struct Sidecar<'c> {
@@ -147,7 +147,7 @@ impl<'c> Sidecar<'c> {
         let timeout = remaining.clamp(RESIGN_TIMEOUT_MIN, RESIGN_TIMEOUT_MAX);
         match self.post(&lease.path("resign"), &body, timeout).await {
             Ok(IgnoredAny) | Err(RequestError::Lost) => {}
-            Err(error) => warn!(%error, "giving up the lease failed; the lease will expire"),
+            Err(error) => warn!(%error, "releasing the lease failed; the lease will expire"),
         }
     }
 
@@ -164,14 +164,14 @@ impl<'c> Sidecar<'c> {
         }
         let response = request.send().await.map_err(http_client::Error::from)?;
         let status = response.status();
-        let body = http_client::body(response, ANSWER_BYTES_MAX).await?;
+        let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
 
         if status != StatusCode::OK {
-            return Err(RequestError::of_answer(status, &body));
+            return Err(RequestError::from_response(status, &body));
         }
         serde_json::from_slice(&body).map_err(|_| {
             RequestError::Refused(
-                "its answer is not a lease; --http must name the API of a leader-elector that runs \
+                "its response is not a lease; --http must name the API of a leader-elector that runs \
                  without --http-names-only"
                     .to_owned(),
             )
@@ -182,9 +182,10 @@ impl<'c> Sidecar<'c> {
 // === impl RequestError ===
 
 impl RequestError {
-    fn of_answer(status: StatusCode, body: &[u8]) -> Self {
+    fn from_response(status: StatusCode, body: &[u8]) -> Self {
         let Ok(Problem { error, message }) = serde_json::from_slice(body) else {
-            let reason = format!("it answers {status}; is --http the API of a leader-elector?");
+            let reason =
+                format!("it responded with {status}; is --http the API of a leader-elector?");
             return if status.is_server_error() {
                 Self::Unavailable(reason)
             } else {

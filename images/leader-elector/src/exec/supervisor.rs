@@ -21,7 +21,7 @@ use rustix::process::{
 };
 use rustix_libc_wrappers::process::SignalExt;
 
-use super::channel::{self, Order, Received, Report};
+use super::channel::{self, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
 use super::program::{self, StartFailure};
 
@@ -46,12 +46,14 @@ struct Supervisor {
 pub(crate) fn main(command: &[OsString]) -> ExitCode {
     match supervise(command) {
         Ok(()) => {
-            report(&Report::Finished);
+            report(&SupervisorEvent::Finished);
             ExitCode::SUCCESS
         }
         Err(error) => {
             let program = command.first().cloned().unwrap_or_default();
-            report(&Report::NotStarted(StartFailure::new(&program, &error)));
+            report(&SupervisorEvent::NotStarted(StartFailure::new(
+                &program, &error,
+            )));
             ExitCode::FAILURE
         }
     }
@@ -98,7 +100,7 @@ fn start(words: &[OsString], stdin: OwnedFd) -> io::Result<Option<Pid>> {
     Ok(Pid::from_raw(child.id().cast_signed()))
 }
 
-fn report(report: &Report) {
+fn report(report: &SupervisorEvent) {
     channel::send(io::stdin(), report);
 }
 
@@ -111,7 +113,7 @@ impl Supervisor {
             if !descendants::has_children() {
                 return;
             }
-            self.follow_orders();
+            self.handle_requests();
 
             let now = Boottime::now();
             if self.command.is_none() || now >= self.deadlines.terminate_at() {
@@ -134,7 +136,7 @@ impl Supervisor {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if self.command == Some(pid) {
                 self.command = None;
-                report(&Report::Exited {
+                report(&SupervisorEvent::Exited {
                     exit_code: program::exit_code(status),
                     by_itself: !self.is_stopping,
                 });
@@ -142,7 +144,7 @@ impl Supervisor {
         }
     }
 
-    fn follow_orders(&mut self) {
+    fn handle_requests(&mut self) {
         while self.is_exec_alive {
             match channel::receive(io::stdin()) {
                 Received::Nothing => return,
@@ -150,23 +152,23 @@ impl Supervisor {
                     self.is_exec_alive = false;
                     self.stop();
                 }
-                Received::Message(Order::Stop) => self.stop(),
-                Received::Message(Order::Extend(_)) if self.is_stopping => {}
-                Received::Message(Order::Extend(deadlines)) => {
+                Received::Message(SupervisorRequest::Stop) => self.stop(),
+                Received::Message(SupervisorRequest::Extend(_)) if self.is_stopping => {}
+                Received::Message(SupervisorRequest::Extend(deadlines)) => {
                     self.deadlines = deadlines;
-                    report(&Report::Extended(deadlines));
+                    report(&SupervisorEvent::Extended(deadlines));
                 }
-                Received::Message(Order::Signal {
+                Received::Message(SupervisorRequest::Signal {
                     number,
                     is_from_terminal,
                 }) => {
-                    self.pass_on(number, is_from_terminal);
+                    self.forward_signal(number, is_from_terminal);
                 }
             }
         }
     }
 
-    fn pass_on(&self, number: i32, is_from_terminal: bool) {
+    fn forward_signal(&self, number: i32, is_from_terminal: bool) {
         let Some(command) = self.command else { return };
         let group = getpgid(Some(unistd::Pid::from_raw(command.as_raw_pid())));
         if is_from_terminal && group == Ok(self.exec_group) {
@@ -186,10 +188,10 @@ impl Supervisor {
         self.is_stopping = true;
         self.deadlines = self.deadlines.stopping(Boottime::now());
         descendants::signal(Signal::TERM, &[]);
-        report(&Report::Terminated);
+        report(&SupervisorEvent::Terminated);
     }
 
-    /// Sleeps until a process ends, an order arrives or a deadline is reached.
+    /// Sleeps until a process ends, a request arrives or a deadline is reached.
     fn sleep(&self) {
         let wake_at = if self.is_stopping {
             self.deadlines.kill_at()

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::channel::{self, Order, Received, Report};
+use super::channel::{self, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
 use super::network::NetworkWatch;
 use super::program::{KILLED, StartFailure};
@@ -50,7 +50,7 @@ pub(super) enum Outcome {
 enum Phase {
     Running,
     /// The supervisor was told to send `SIGTERM`.
-    StopOrdered,
+    StopRequested,
     /// The processes of the command have got `SIGTERM`.
     Terminated,
     /// No process of the command is left.
@@ -80,7 +80,7 @@ impl Term {
         if config.kill_after > Some(deadlines.kill_after()) {
             warn!(
                 used = duration::format(deadlines.kill_after()),
-                "--kill-after is cut to half of the lease's time to live; set a longer --ttl"
+                "--kill-after is capped at half of the lease's time to live; set a longer --ttl"
             );
         }
         let (socket, supervisor_socket) = channel::open(deadlines, io::stdin().as_fd())
@@ -138,7 +138,7 @@ impl Term {
                 report = next_report(&self.socket), if !self.is_closed => self.note(report?),
                 event = signals.next() => {
                     if let Event::Signal(signal) = event? {
-                        self.pass_on(&signal);
+                        self.forward_signal(&signal);
                     }
                 }
                 () = &mut renewals, if is_running => self.stop("the sidecar has ended the lease"),
@@ -150,16 +150,16 @@ impl Term {
 
     fn extend(&self, lease_ends: &watch::Receiver<Boottime>, ttl: Duration) {
         let deadlines = Deadlines::new(*lease_ends.borrow(), ttl, self.kill_after);
-        channel::send(&self.socket, &Order::Extend(deadlines));
+        channel::send(&self.socket, &SupervisorRequest::Extend(deadlines));
     }
 
-    fn pass_on(&mut self, signal: &PassedSignal) {
+    fn forward_signal(&mut self, signal: &PassedSignal) {
         self.is_asked_to_stop |= signal.asks_to_stop;
-        let order = Order::Signal {
+        let request = SupervisorRequest::Signal {
             number: signal.number,
             is_from_terminal: signal.is_from_terminal,
         };
-        channel::send(&self.socket, &order);
+        channel::send(&self.socket, &request);
     }
 
     fn read_reports(&mut self) {
@@ -173,24 +173,24 @@ impl Term {
     }
 
     /// Acts on a report, or on the end of the supervisor.
-    fn note(&mut self, report: Option<Report>) {
+    fn note(&mut self, report: Option<SupervisorEvent>) {
         let Some(report) = report else {
             self.is_closed = true;
             return self.stop("the supervisor process was killed");
         };
         match report {
-            Report::Extended(deadlines) if self.phase == Phase::Running => {
+            SupervisorEvent::Extended(deadlines) if self.phase == Phase::Running => {
                 self.deadlines = deadlines
             }
-            Report::Extended(_) => {}
-            Report::Terminated => {
+            SupervisorEvent::Extended(_) => {}
+            SupervisorEvent::Terminated => {
                 if matches!(self.outcome, Outcome::Lost) {
                     self.stop("the lease was not renewed in time");
                 }
                 self.deadlines = self.deadlines.stopping(Boottime::now());
                 self.phase = Phase::Terminated;
             }
-            Report::Exited {
+            SupervisorEvent::Exited {
                 exit_code,
                 by_itself,
             } => {
@@ -200,11 +200,11 @@ impl Term {
                     self.outcome = Outcome::Ended(exit_code);
                 }
             }
-            Report::NotStarted(failure) => {
+            SupervisorEvent::NotStarted(failure) => {
                 self.outcome = Outcome::NotStarted(failure);
                 self.phase = Phase::Finished;
             }
-            Report::Finished => self.phase = Phase::Finished,
+            SupervisorEvent::Finished => self.phase = Phase::Finished,
         }
     }
 
@@ -237,9 +237,9 @@ impl Term {
             return;
         }
         warn!(reason, "stopping the command");
-        self.phase = Phase::StopOrdered;
+        self.phase = Phase::StopRequested;
         self.deadlines = self.deadlines.stopping(Boottime::now());
-        channel::send(&self.socket, &Order::Stop);
+        channel::send(&self.socket, &SupervisorRequest::Stop);
     }
 
     /// When this process must act next.
@@ -247,8 +247,8 @@ impl Term {
         let terminate_at = self.deadlines.terminate_at();
         match self.phase {
             Phase::Running => terminate_at,
-            Phase::StopOrdered if self.is_closed => terminate_at,
-            Phase::StopOrdered => terminate_at + self.deadlines.kill_after() / TAKEOVER_PARTS,
+            Phase::StopRequested if self.is_closed => terminate_at,
+            Phase::StopRequested => terminate_at + self.deadlines.kill_after() / TAKEOVER_PARTS,
             Phase::Terminated | Phase::Finished => self.deadlines.kill_at(),
         }
     }
@@ -257,9 +257,9 @@ impl Term {
         while Boottime::now() >= self.next_deadline() {
             match self.phase {
                 Phase::Running => self.stop(
-                    "the lease was not renewed in time, or the supervisor process does not answer",
+                    "the lease was not renewed in time, or the supervisor process is unresponsive",
                 ),
-                Phase::StopOrdered => {
+                Phase::StopRequested => {
                     // The supervisor has blocked this signal.
                     descendants::signal(Signal::TERM, &self.other_children);
                     self.phase = Phase::Terminated;
@@ -302,7 +302,7 @@ impl Drop for Term {
 }
 
 /// Waits for a report. Returns `None` when the supervisor has ended.
-async fn next_report(socket: &UnixDatagram) -> io::Result<Option<Report>> {
+async fn next_report(socket: &UnixDatagram) -> io::Result<Option<SupervisorEvent>> {
     let receive = || match channel::receive(socket) {
         Received::Message(report) => Ok(Some(report)),
         Received::Closed => Ok(None),

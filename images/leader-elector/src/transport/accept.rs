@@ -88,8 +88,8 @@ async fn connection(
     let Session {
         hello,
         key,
-        mut checker,
-        mut cutter,
+        mut verifier,
+        mut splitter,
         ..
     } = session;
     let counters = &shared.counters;
@@ -100,9 +100,9 @@ async fn connection(
     let mut sequence = 1;
     loop {
         // Packets may have arrived together with the handshake, so they are handled before more is read.
-        handle_packets(shared, &entry, id, from, &mut checker, &mut cutter)?;
+        handle_packets(shared, &entry, id, from, &mut verifier, &mut splitter)?;
         tokio::select! {
-            result = cutter.fill(&mut *stream) => match result? {
+            result = splitter.fill(&mut *stream) => match result? {
                 0 => return Ok(()),
                 count => add(&counters.bytes_in, count),
             },
@@ -128,11 +128,11 @@ fn handle_packets(
     entry: &Entry,
     id: u64,
     from: SocketAddr,
-    checker: &mut PacketVerifier,
-    cutter: &mut PacketSplitter,
+    verifier: &mut PacketVerifier,
+    splitter: &mut PacketSplitter,
 ) -> Result<(), Refused> {
-    while let Some(bytes) = cutter.take(FRAME_BYTES_MAX)? {
-        let packet = checker.check(bytes)?;
+    while let Some(bytes) = splitter.take(FRAME_BYTES_MAX)? {
+        let packet = verifier.check(bytes)?;
         if packet.kind == Kind::Hello {
             let hello = Hello::from_bytes(packet.payload).map_err(|_| Refused::Malformed)?;
             if hello.id != id {

@@ -42,8 +42,8 @@ pub(crate) enum Refused {
     Misdirected,
     /// Another process with the id of this member.
     #[error(
-        "another process runs with a copy of this member's data folder; stop one of the two and \
-         empty its data folder"
+        "another process runs with a copy of this member's data directory; stop one of the two and \
+         empty its data directory"
     )]
     Copied,
 }

@@ -48,7 +48,7 @@ pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
     loop {
         let start = Instant::now();
         let result = connect(&shared, &address, &name).await;
-        shared.set_obstacle(&address, result.as_ref().err().and_then(obstacle));
+        shared.set_dial_failure(&address, result.as_ref().err().and_then(dial_failure));
         let wait = match result {
             Ok(End::Own) => OWN_ADDRESS_PAUSE,
             Ok(End::Closed) => {
@@ -87,7 +87,7 @@ pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
 }
 
 /// The cause of a failure, if it says more than that the member is down.
-fn obstacle(failure: &Failure) -> Option<DialFailure> {
+fn dial_failure(failure: &Failure) -> Option<DialFailure> {
     if matches!(failure, Failure::Lookup(_)) {
         return Some(DialFailure::UnknownHost);
     }
@@ -183,8 +183,8 @@ async fn serve(
     let Session {
         hello,
         key,
-        mut checker,
-        mut cutter,
+        mut verifier,
+        mut splitter,
         ..
     } = session;
     let id = hello.id;
@@ -204,8 +204,8 @@ async fn serve(
     let mut buffer = Vec::new();
     loop {
         // A new hello may have arrived together with the handshake, so it is handled before more is read.
-        while let Some(bytes) = cutter.take(FRAME_BYTES_MAX)? {
-            let packet = checker.check(bytes)?;
+        while let Some(bytes) = splitter.take(FRAME_BYTES_MAX)? {
+            let packet = verifier.check(bytes)?;
             let hello = Hello::from_bytes(packet.payload);
             let hello = hello.map_err(|_| Refused::Malformed)?;
             if packet.kind != Kind::Hello || hello.id != id {
@@ -219,7 +219,7 @@ async fn serve(
                 send(&mut *stream, &buffer).await?;
                 add(&counters.bytes_out, buffer.len());
             }
-            result = cutter.fill(&mut *stream) => {
+            result = splitter.fill(&mut *stream) => {
                 let count = result?;
                 if count == 0 {
                     tracing::info!(

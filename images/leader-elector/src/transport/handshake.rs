@@ -96,13 +96,13 @@ pub(super) enum Failure {
 pub(super) struct Session {
     /// The hello of the other member.
     pub(super) hello: Hello,
-    /// The process of the other member. The same member id in another process means that a data folder
+    /// The process of the other member. The same member id in another process means that a data directory
     /// was copied.
     pub(super) process: Process,
     /// Signs the packets that are sent. The hello had sequence 0.
     pub(super) key: Key,
-    pub(super) checker: PacketVerifier,
-    pub(super) cutter: PacketSplitter,
+    pub(super) verifier: PacketVerifier,
+    pub(super) splitter: PacketSplitter,
 }
 
 // === impl Versions ===
@@ -228,14 +228,14 @@ pub(super) async fn open(
         append_hello(&dialer_key, own, 0, &mut bytes);
         send(stream, &bytes).await?;
         verify(stream, acceptor_proof).await?;
-        let checker = PacketVerifier::new(acceptor_key);
-        let session = hello(stream, process, dialer_key, checker).await?;
+        let verifier = PacketVerifier::new(acceptor_key);
+        let session = hello(stream, process, dialer_key, verifier).await?;
         check_group_names(own, &session.hello)?;
         return Ok(session);
     }
     verify(stream, dialer_proof).await?;
-    let checker = PacketVerifier::new(dialer_key);
-    let session = hello(stream, process, acceptor_key, checker).await?;
+    let verifier = PacketVerifier::new(dialer_key);
+    let session = hello(stream, process, acceptor_key, verifier).await?;
     let mut bytes = acceptor_proof.map_or_else(Vec::new, |proof| finish(proof).to_vec());
     append_hello(&session.key, own, 0, &mut bytes);
     send(stream, &bytes).await?;
@@ -270,12 +270,12 @@ async fn hello(
     stream: &mut (impl Socket + ?Sized),
     process: Process,
     key: Key,
-    mut checker: PacketVerifier,
+    mut verifier: PacketVerifier,
 ) -> Result<Session, Failure> {
-    let mut cutter = PacketSplitter::default();
+    let mut splitter = PacketSplitter::default();
     loop {
-        if let Some(bytes) = cutter.take(HELLO_BYTES_MAX)? {
-            let packet = checker.check(bytes)?;
+        if let Some(bytes) = splitter.take(HELLO_BYTES_MAX)? {
+            let packet = verifier.check(bytes)?;
             let hello = Hello::from_bytes(packet.payload).map_err(|_| Refused::Malformed)?;
             if packet.kind != Kind::Hello {
                 return Err(Refused::Malformed.into());
@@ -284,11 +284,11 @@ async fn hello(
                 hello,
                 process,
                 key,
-                checker,
-                cutter,
+                verifier,
+                splitter,
             });
         }
-        if cutter.fill(stream).await? == 0 {
+        if splitter.fill(stream).await? == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
     }

@@ -168,7 +168,7 @@ impl Shared {
     }
 
     /// Stores why the last attempt to connect to an address has failed.
-    pub(super) fn set_obstacle(&self, address: &str, obstacle: Option<DialFailure>) {
+    pub(super) fn set_dial_failure(&self, address: &str, obstacle: Option<DialFailure>) {
         self.update(|table| match obstacle {
             Some(obstacle) => table.obstacles.insert(address.to_owned(), obstacle),
             None => table.obstacles.remove(address),

@@ -105,8 +105,8 @@ async fn the_sidecar_leads_while_the_port_accepts() {
 
 #[tokio::test]
 async fn the_sidecar_leads_while_the_file_exists() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("well");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("well");
     let (store, sidecar) = campaigning(vec![Probe::File(file.clone())]).await;
     std::fs::write(&file, "").unwrap();
     leads(&sidecar, true).await;
@@ -117,9 +117,9 @@ async fn the_sidecar_leads_while_the_file_exists() {
 
 #[tokio::test]
 async fn all_probes_must_pass() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = folder.path().join("first");
-    let second = folder.path().join("second");
+    let directory = tempfile::tempdir().unwrap();
+    let first = directory.path().join("first");
+    let second = directory.path().join("second");
     std::fs::write(&first, "").unwrap();
     std::fs::write(&second, "").unwrap();
     let probes = vec![Probe::File(first), Probe::File(second.clone())];
@@ -151,8 +151,8 @@ async fn without_a_probe_the_sidecar_leads_and_renews() {
 
 #[tokio::test]
 async fn a_second_sidecar_takes_over_from_one_that_stops() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("well");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("well");
     std::fs::write(&file, "").unwrap();
     let (store, first) = campaigning(vec![Probe::File(file.clone())]).await;
     leads(&first, true).await;

@@ -51,9 +51,9 @@ fn an_api_server_without_tls_needs_no_certificates() {
 
 #[test]
 fn a_ca_file_replaces_the_certificates_of_the_system() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-    let ca = folder.path().join("ca.crt");
+    let ca = directory.path().join("ca.crt");
     fs::write(&ca, own.cert.pem()).unwrap();
     // No server listens there, so the sidecar starts and keeps trying.
     let ca = ca.to_str().unwrap();
@@ -69,8 +69,8 @@ fn a_ca_file_replaces_the_certificates_of_the_system() {
 
 #[tokio::test]
 async fn a_replaced_authority_of_etcd_is_used_without_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let [cert, key, ca] = ["cert", "key", "ca"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [cert, key, ca] = ["cert", "key", "ca"].map(|name| directory.path().join(name));
     let address = free_address();
     let generate = || rcgen::generate_simple_self_signed(vec![address.ip().to_string()]).unwrap();
     let own = generate();

@@ -55,9 +55,9 @@ fn check_reports_an_invalid_value_with_exit_code_2() {
 /// Errors that a start would only find when it reads these files.
 #[test]
 fn files_that_stop_a_start_are_found_by_check_and_named() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let path = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
@@ -103,14 +103,14 @@ fn files_that_stop_a_start_are_found_by_check_and_named() {
 }
 
 #[test]
-fn a_data_folder_that_cannot_be_written_is_a_warning_of_check() {
+fn a_data_directory_that_cannot_be_written_is_a_warning_of_check() {
     // Even root cannot create a file in `/proc/sys`.
-    for (folder, warns) in [("/proc/sys/leader-elector", true), ("missing/data", false)] {
-        let flags = format!("--id a --peers a=a:1 --data-dir {folder}");
+    for (directory, warns) in [("/proc/sys/leader-elector", true), ("missing/data", false)] {
+        let flags = format!("--id a --peers a=a:1 --data-dir {directory}");
         let output = check(&flags, &[]);
         let stdout = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(0), "{stdout}");
-        assert_eq!(stdout.contains(folder), warns, "{stdout}");
+        assert_eq!(stdout.contains(directory), warns, "{stdout}");
     }
 }
 

@@ -350,7 +350,7 @@ fn an_existing_etcd_lease_that_is_too_short_gets_the_requested_ttl() {
 }
 
 /// Turns etcd's authentication on, and returns the configuration of a sidecar that can log in.
-fn require_authentication(server: &Server, folder: &TempDir) -> EtcdConfig {
+fn require_authentication(server: &Server, directory: &TempDir) -> EtcdConfig {
     let requests = [
         ("user/add", json!({ "name": "root", "password": "secret" })),
         ("role/add", json!({ "name": "root" })),
@@ -360,7 +360,7 @@ fn require_authentication(server: &Server, folder: &TempDir) -> EtcdConfig {
     for (path, body) in requests {
         server.ask(&format!("/v3/auth/{path}"), &body).unwrap();
     }
-    let password_file = folder.path().join("password");
+    let password_file = directory.path().join("password");
     std::fs::write(&password_file, "secret\n").unwrap();
     EtcdConfig {
         login: Some(("root".to_owned(), password_file)),
@@ -371,8 +371,8 @@ fn require_authentication(server: &Server, folder: &TempDir) -> EtcdConfig {
 #[test]
 fn an_etcd_with_authentication_needs_user_and_password() {
     run::<Store>(async |place| {
-        let folder = tempfile::tempdir().unwrap();
-        let config = require_authentication(&place.server, &folder);
+        let directory = tempfile::tempdir().unwrap();
+        let config = require_authentication(&place.server, &directory);
 
         let [anonymous, _] = place.sidecars();
         let failure = take(&anonymous, asks("e", "a", 1)).await.unwrap_err();
@@ -388,14 +388,14 @@ fn an_etcd_with_authentication_needs_user_and_password() {
 
 #[tokio::test]
 async fn a_login_that_has_expired_is_repeated() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = folder.path().join("key");
+    let directory = tempfile::tempdir().unwrap();
+    let key = directory.path().join("key");
     std::fs::write(&key, "a key that only this test knows").unwrap();
     let key = key.display();
     let logins = format!("--auth-token=jwt,priv-key={key},sign-method=HS256,ttl=2s");
     let server = Server::with_flags(vec![logins]).await;
 
-    let config = require_authentication(&server, &folder);
+    let config = require_authentication(&server, &directory);
     let user = Store::sidecar(&config, "c");
     let lease = take(&user, asks("e", "c", 1)).await.unwrap();
     let credentials = json!({ "name": "root", "password": "secret" });

@@ -80,8 +80,8 @@ fn signal_supervisor(exec: &Child, signal: Signal) {
 
 #[test]
 fn the_installed_copy_runs_a_command_with_token_input_and_exit_code() {
-    let folder = tempfile::tempdir().unwrap();
-    let tools = folder.path().join("tools");
+    let directory = tempfile::tempdir().unwrap();
+    let tools = directory.path().join("tools");
     let output = Command::new(PROGRAM)
         .arg("install")
         .arg(&tools)
@@ -115,8 +115,8 @@ fn a_missing_program_is_reported_without_waiting_for_the_lease() {
 
 #[test]
 fn a_sidecar_that_will_never_give_a_lease_is_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let token_file = folder.path().join("token");
+    let directory = tempfile::tempdir().unwrap();
+    let token_file = directory.path().join("token");
     std::fs::write(&token_file, "only-known-to-this-test\n").unwrap();
     let token_flag = format!("--http-token-file={}", token_file.display());
 
@@ -162,7 +162,7 @@ fn as_process_1_it_waits_for_a_late_sidecar_and_passes_signals_on() {
     let Some(mut exec) = Child::start_contained(&command) else {
         return;
     };
-    exec.logged("asking the sidecar for the lease failed; trying again");
+    exec.logged("failed to acquire the lease from the sidecar; retrying");
 
     let _sidecar = start_sidecar(address, &[]);
     printed(&exec, "started", 1);
@@ -255,11 +255,11 @@ fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() 
         if is_pause {
             let admin = format!("--admin-addr={}", sidecar.address("admin"));
             let pause = Child::start(child::command(PROGRAM, &[&admin, "ctl", "pause"]));
-            sidecar.logged("the lease was given up; another candidate can lead");
+            sidecar.logged("the lease was released; another candidate can lead");
             drop(pause);
         } else {
             sidecar.signal(Signal::SIGTERM);
-            sidecar.logged("the lease was given up; another candidate can lead");
+            sidecar.logged("the lease was released; another candidate can lead");
         }
         let renewal = format!(r#"{{{claim},"await_resign":true}}"#);
         let answer = http::post(address, "/renewLeadership", &renewal).unwrap();

@@ -117,7 +117,7 @@ fn without_a_majority_nobody_leads_for_long() {
         answer["message"]
             .as_str()
             .unwrap()
-            .contains("no other member answers"),
+            .contains("no other member is reachable"),
         "{answer}"
     );
 }
@@ -170,7 +170,7 @@ fn a_single_member_can_recover_a_group_whose_majority_is_lost() {
     let (status, answer) = recover(&group);
     assert_eq!(status, 409, "{answer}");
     assert!(
-        answer["detail"].as_str().unwrap().contains("a majority"),
+        answer["detail"].as_str().unwrap().contains("a quorum"),
         "{answer}"
     );
     for number in [1, 2] {
@@ -273,18 +273,18 @@ fn a_frozen_holder_has_lost_its_lease_when_it_continues() {
 
 #[test]
 fn a_member_with_another_secret_is_refused() {
-    let mut group = Group::folder(3, &[]);
+    let mut group = Group::prepare(3, &[]);
     group.launch(0);
     group.launch(1);
     group.introduce();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     std::fs::write(
-        folder.path().join("secret"),
+        directory.path().join("secret"),
         "what a stranger believes to know",
     )
     .unwrap();
-    std::fs::copy(group.path("peers"), folder.path().join("peers")).unwrap();
-    let stranger = Member::launch(folder.path(), 2, &["--expect=3"]);
+    std::fs::copy(group.path("peers"), directory.path().join("peers")).unwrap();
+    let stranger = Member::launch(directory.path(), 2, &["--expect=3"]);
     // The stranger is refused before it can send its name, so the group still waits for its third
     // founder.
     group.launch(2);
@@ -305,10 +305,10 @@ fn a_member_with_another_secret_is_refused() {
 #[test]
 fn a_second_member_with_the_same_name_is_refused() {
     let group = Group::start(3, &[]);
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::copy(group.path("secret"), folder.path().join("secret")).unwrap();
-    std::fs::copy(group.path("peers"), folder.path().join("peers")).unwrap();
-    let twin = Member::launch(folder.path(), 0, &["--expect=3"]);
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::copy(group.path("secret"), directory.path().join("secret")).unwrap();
+    std::fs::copy(group.path("peers"), directory.path().join("peers")).unwrap();
+    let twin = Member::launch(directory.path(), 0, &["--expect=3"]);
     twin.child
         .logged("joining an existing group as a new member");
     let lease = group.member(0).acquire(BODY);

@@ -142,21 +142,21 @@ async fn a_resignation_does_not_run_the_action_for_a_loss() {
 struct Process {
     child: Child,
     name: String,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Process {
     fn start(name: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let name = format!("{name}-{}", std::process::id());
-        let program = folder.path().join(&name);
+        let program = directory.path().join(&name);
         std::os::unix::fs::symlink("/bin/sleep", &program).unwrap();
         let mut command = Command::new(program);
         let child = command.arg("600").stdin(Stdio::null()).spawn().unwrap();
         Self {
             child,
             name,
-            _folder: folder,
+            _directory: directory,
         }
     }
 

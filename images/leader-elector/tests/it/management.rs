@@ -15,17 +15,17 @@ testing::conformance!(Subject {
     misnamed: &[],
 });
 
-fn setup(folder: &Path, _: &str) -> Setup {
+fn setup(directory: &Path, _: &str) -> Setup {
     let [api, peers] = std::array::from_fn(|_| free_address());
-    let secret = folder.join("secret");
-    let folder = folder.display();
+    let secret = directory.join("secret");
+    let directory = directory.display();
     std::fs::write(&secret, CANARY).unwrap();
     let ask = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let answer = "HTTP/1.1 200";
     Setup {
         args: format!(
-            "--id a --peers a={peers} --peer-listen {peers} --http {api} --data-dir {folder}/state \
-             --peer-secret-file {folder}/secret --http-token-file {folder}/secret"
+            "--id a --peers a={peers} --peer-listen {peers} --http {api} --data-dir {directory}/state \
+             --peer-secret-file {directory}/secret --http-token-file {directory}/secret"
         ),
         ports: vec![
             Port {
@@ -72,8 +72,8 @@ fn leads_again_after_a_drain_that_was_undone_at_once() {
 #[test]
 fn the_token_of_the_api_follows_its_file() {
     const TOKENS: [&str; 2] = ["the-old-token-of-the-api", "the-new-token-of-the-api"];
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("token");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("token");
     std::fs::write(&file, TOKENS[0]).unwrap();
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
     let args = format!(
@@ -143,7 +143,7 @@ fn a_request_for_the_state_is_told_why_there_is_none() {
     let group = Group::start(2, &[]);
     let answer = http::get(group.member(0).admin, "/mgmt/v1/state").unwrap();
     assert_eq!(answer.status, 501);
-    assert!(answer.text().contains("fencing tokens twice"));
+    assert!(answer.text().contains("reuse fencing tokens"));
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn a_rollout_of_a_deployment_keeps_the_group_although_the_list_is_late() {
 
 #[test]
 fn a_pod_without_a_group_gets_traffic_after_a_bounded_wait_unless_it_needs_a_quorum() {
-    let group = Group::folder(3, &[]);
+    let group = Group::prepare(3, &[]);
     replace(
         &group,
         "peers",
@@ -198,7 +198,7 @@ fn a_member_with_another_secret_is_not_ready_until_the_files_agree() {
 
 #[test]
 fn a_restarted_voter_is_not_ready_while_only_the_leader_has_the_new_secret() {
-    let group = Group::folder(3, &[]);
+    let group = Group::prepare(3, &[]);
     let secret_file = |number: usize| format!("secret-{number}");
     let launch = |number| {
         let path = group.path(&secret_file(number));

@@ -13,8 +13,8 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_leader-elector");
 fn run(example: &Example, replacements: &[(&str, String)]) -> Result<(), String> {
     let mut example = example.clone();
     example.replace(replacements);
-    let folder = tempfile::tempdir().unwrap();
-    example.run(PROGRAM, folder.path())
+    let directory = tempfile::tempdir().unwrap();
+    example.run(PROGRAM, directory.path())
 }
 
 /// The arguments of leader-elector in the first `docker run` line.
@@ -72,8 +72,8 @@ fn commands_that_start_the_program() {
             "trap 'kill $MEMBER_0 $MEMBER_1 $MEMBER_2 $SIDECAR 2>/dev/null || true' EXIT\n";
         page[0].commands.insert_str(0, end_processes);
 
-        let folder = tempfile::tempdir().unwrap();
-        run_in_one_shell(&page, PROGRAM, folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        run_in_one_shell(&page, PROGRAM, directory.path()).unwrap();
     }
 }
 

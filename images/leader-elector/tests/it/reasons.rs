@@ -120,7 +120,7 @@ fn each_failure_of_the_webhook_is_logged_once() {
     is_ill.store(true, Ordering::Relaxed);
     wait::until("the webhook is called again", || webhook.requests() > 3);
 
-    let message = "telling the webhook that leadership ends failed; trying again";
+    let message = "failed to call the --on-lost webhook; retrying";
     let errors = warnings(&child).into_iter();
     let errors = errors.filter(|line| line["message"] == message);
     let errors = Vec::from_iter(errors.map(|line| line["error"].to_string()));

@@ -1,4 +1,4 @@
-//! Data folders that released versions have left behind.
+//! Data directories that released versions have left behind.
 
 testing::released!(
     env!("CARGO_BIN_EXE_leader-elector");

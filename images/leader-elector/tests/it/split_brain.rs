@@ -102,7 +102,7 @@ fn only_members_with_two_different_group_names_refuse_each_other() {
 
 #[test]
 fn twice_the_expected_members_bootstrap_one_group() {
-    let mut group = Group::folder(3, &["--follow-pods"]);
+    let mut group = Group::prepare(3, &["--follow-pods"]);
     (0..6).for_each(|number| group.launch(number));
     group.introduce();
     for number in 0..6 {

@@ -286,7 +286,7 @@ async fn a_lease_that_a_pause_gives_up_cannot_be_transferred() {
     let agent = &holder.sidecar.agent;
     agent.pause();
     wait_until("the margin has begun", async || agent.liveness().is_err()).await;
-    assert_problem(&holder.transfer("c").await, 409, "already giving up");
+    assert_problem(&holder.transfer("c").await, 409, "already releasing");
 }
 
 #[tokio::test]

@@ -153,7 +153,7 @@ fn addresses(group: &Group) -> [SocketAddr; 3] {
 #[test]
 fn a_group_is_upgraded_member_by_member_and_back() {
     let old = old_program();
-    let mut group = Group::folder(3, &[]);
+    let mut group = Group::prepare(3, &[]);
     for number in 0..3 {
         group.launch_program(&old, number);
     }

@@ -61,10 +61,10 @@ pub struct Founder {
     pub witness: bool,
 }
 
-/// The identity of a member, which its data folder keeps.
+/// The identity of a member, which its data directory keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// A random number that is not 0. An empty data folder gets a new one, so it does not depend on the
+    /// A random number that is not 0. An empty data directory gets a new one, so it does not depend on the
     /// name.
     pub id: u64,
     /// The value of `--id`.

@@ -72,7 +72,7 @@ pub struct Proposal {
 /// A request to join the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// Id of the member, a random number of its data folder.
+    /// Id of the member, a random number of its data directory.
     pub id: u64,
     /// Name of the member. If the group has a member of this name with another id, that member has lost
     /// its disk and is replaced.

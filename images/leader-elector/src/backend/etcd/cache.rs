@@ -118,7 +118,7 @@ impl Cache {
     }
 
     /// The holders about whose etcd leases etcd should be asked, with their elections.
-    pub(super) fn holders_to_ask_about(&self) -> Vec<(Arc<str>, Record)> {
+    pub(super) fn holders_to_poll(&self) -> Vec<(Arc<str>, Record)> {
         let now = Boottime::now();
         let mut holders = Vec::new();
         for (name, election) in &lock(&self.inner).elections {
@@ -203,14 +203,14 @@ impl Cache {
         }
     }
 
-    /// Publishes the leader of an election. `is_answer` says whether this is the answer to a request.
+    /// Publishes the leader of an election. `is_response` says whether this is the answer to a request.
     pub(super) fn publish_leader(
         &self,
         election: &Arc<str>,
         revision: u64,
         leader: Option<&Record>,
         observed: Boottime,
-        is_answer: bool,
+        is_response: bool,
     ) -> View {
         let version = leader.map_or(revision, |record| record.revision);
         let lease = leader.map(|record| self.keys.lease(record));
@@ -221,7 +221,7 @@ impl Cache {
                 version,
                 lease,
                 observed,
-                is_answer,
+                is_response,
             },
         );
         self.views.get(election).unwrap_or_default()
@@ -284,7 +284,7 @@ impl Cache {
         inner: &Inner,
         changed_elections: BTreeMap<Arc<str>, u64>,
         observed: Boottime,
-        is_answer: bool,
+        is_response: bool,
     ) {
         for (name, revision) in changed_elections {
             let Some(election) = inner.elections.get(&name) else {
@@ -295,7 +295,7 @@ impl Cache {
                 revision,
                 election.state.leader.as_ref(),
                 observed,
-                is_answer,
+                is_response,
             );
             election.last_change.send_replace(revision);
         }

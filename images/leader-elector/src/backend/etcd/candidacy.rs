@@ -105,7 +105,8 @@ impl EtcdClient {
             let queue_record = state.queue.iter().find(|record| record.is_of(acquire));
             if state.leader.is_none() && queue_record.is_none() {
                 self.cache.note_removal(&acquire.election, &state);
-                self.outwait_deleted_lease(&acquire.election, until).await?;
+                self.wait_for_deleted_lease(&acquire.election, until)
+                    .await?;
             }
             let session = match queue_record {
                 Some(record) => record.session,
@@ -162,7 +163,7 @@ impl EtcdClient {
     }
 
     /// Waits until no holder relies on a lease whose key was deleted, but not longer than `until`.
-    async fn outwait_deleted_lease(&self, election: &str, until: Instant) -> Result<(), Failure> {
+    async fn wait_for_deleted_lease(&self, election: &str, until: Instant) -> Result<(), Failure> {
         while let Err(held) = self.check_deleted_lease(election).await {
             if Instant::now() >= until {
                 return Err(held);

@@ -11,7 +11,7 @@ use super::cache::Cache;
 use super::change_failure;
 use super::gateway::{Error, Gateway, Repeat};
 use super::lease_id::LeaseId;
-use super::message::{KeptAlive, Range, TimeToLive, Txn, encode};
+use super::message::{KeepAliveResponse, Range, TimeToLive, Txn, encode};
 use super::table::{ElectionState, GrantedTokens, Key, Keys, Record, check_format};
 use crate::backend::{AcquireLog, Claim, Failure, Grant, Session};
 
@@ -92,9 +92,9 @@ impl EtcdClient {
     /// Extends an etcd lease. Returns its remaining seconds, or `None` if it does not exist.
     pub(super) async fn keep_alive(&self, id: LeaseId) -> Result<Option<u64>, Error> {
         let request = json!({ "ID": id.to_string() });
-        let call = self
-            .gateway
-            .call::<KeptAlive>("/v3/lease/keepalive", &request, Repeat::Yes);
+        let call =
+            self.gateway
+                .call::<KeepAliveResponse>("/v3/lease/keepalive", &request, Repeat::Yes);
         match call.await {
             Ok(message) => Ok(Some(message.result.ttl).filter(|seconds| *seconds > 0)),
             Err(Error::NoLease) => Ok(None),

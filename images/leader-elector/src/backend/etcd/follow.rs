@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::client::EtcdClient;
 use super::gateway::Error;
 use super::lines::Lines;
-use super::message::{Watched, encode};
+use super::message::{WatchResponse, encode};
 
 /// Pause between two checks of the copy.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shortest pause between two questions about one lease.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after each question, which limits the load on etcd.
-const QUESTION_PAUSE: Duration = Duration::from_millis(5);
+const POLL_PAUSE: Duration = Duration::from_millis(5);
 
 impl EtcdClient {
     // === following ===
@@ -85,7 +85,7 @@ impl EtcdClient {
         let Some(line) = lines.next().await? else {
             return Ok(false);
         };
-        let message: Watched = serde_json::from_slice(&line).map_err(|error| {
+        let message: WatchResponse = serde_json::from_slice(&line).map_err(|error| {
             Error::Unknown(format!(
                 "a message in the watch of etcd could not be parsed: {error}"
             ))
@@ -186,7 +186,7 @@ impl EtcdClient {
     pub(super) async fn follow_expiries(&self) {
         loop {
             sleep(ROUND_PAUSE).await;
-            for (election, holder) in self.cache.holders_to_ask_about() {
+            for (election, holder) in self.cache.holders_to_poll() {
                 let sent_at = Boottime::now();
                 let remaining = match self.time_to_live(holder.lease_id).await {
                     // The time is endless while etcd changes its leader, and negative for an overdue lease.
@@ -198,7 +198,7 @@ impl EtcdClient {
                 };
                 self.cache
                     .note_remaining(&election, &holder, sent_at, remaining);
-                sleep(QUESTION_PAUSE).await;
+                sleep(POLL_PAUSE).await;
             }
         }
     }

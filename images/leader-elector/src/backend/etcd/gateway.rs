@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::EtcdConfig;
-use super::lines::{ANSWER_BYTES_MAX, Lines};
-use super::message::{LoggedIn, Refusal};
+use super::lines::{Lines, RESPONSE_BYTES_MAX};
+use super::message::{AuthResponse, ErrorResponse};
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ pub(super) enum Error {
     Refused(String),
     /// The request had no effect, because etcd requires a login or the last one has expired.
     #[error("{0}; check --etcd-user and --etcd-password-file")]
-    LoggedOut(String),
+    Unauthenticated(String),
     /// The request had no effect, because no endpoint was reached or etcd has no quorum.
     #[error("{0}")]
     NotDone(String),
@@ -196,7 +196,7 @@ impl Gateway {
         until: Instant,
     ) -> Result<Vec<u8>, Error> {
         let answer = self.exchange(endpoint, path, body, until).await;
-        let (Err(Error::LoggedOut(_)), Some(login)) = (&answer, &self.login) else {
+        let (Err(Error::Unauthenticated(_)), Some(login)) = (&answer, &self.login) else {
             return answer;
         };
         let password = Secret::read(&login.password_file).map_err(|error| {
@@ -207,7 +207,7 @@ impl Gateway {
         })?;
         let credentials = json!({ "name": login.user, "password": password.expose() });
         let bytes = self.exchange(endpoint, LOGIN, &credentials, until).await?;
-        *lock(&login.token) = Some(read::<LoggedIn>(&bytes)?.token);
+        *lock(&login.token) = Some(read::<AuthResponse>(&bytes)?.token);
         self.exchange(endpoint, path, body, until).await
     }
 
@@ -222,14 +222,14 @@ impl Gateway {
         let exchange = async {
             let response = self.send(endpoint, path, body).await?;
             let status = response.status();
-            let bytes = http_client::body(response, ANSWER_BYTES_MAX).await?;
+            let bytes = http_client::body(response, RESPONSE_BYTES_MAX).await?;
             Ok::<_, http_client::Error>((status, bytes))
         };
         match timeout_at(until, exchange).await {
             Ok(Ok((status, bytes))) if status.is_success() => Ok(bytes),
             Ok(Ok((status, bytes))) => Err(refusal(status.as_u16(), &bytes)),
             Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(Error::Unknown("etcd did not answer in time".to_owned())),
+            Err(_) => Err(Error::Unknown("the request to etcd timed out".to_owned())),
         }
     }
 
@@ -285,7 +285,7 @@ impl Gateway {
             Ok(Ok(response)) if response.status().is_success() => Ok(Lines::new(response)),
             Ok(Ok(response)) => {
                 let status = response.status().as_u16();
-                let body = http_client::body(response, ANSWER_BYTES_MAX);
+                let body = http_client::body(response, RESPONSE_BYTES_MAX);
                 let bytes = timeout_at(until, body).await;
                 Err(refusal(
                     status,
@@ -293,7 +293,7 @@ impl Gateway {
                 ))
             }
             Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(Error::Unknown("etcd did not answer in time".to_owned())),
+            Err(_) => Err(Error::Unknown("the request to etcd timed out".to_owned())),
         }
     }
 }
@@ -316,25 +316,25 @@ fn client(config: &EtcdConfig) -> anyhow::Result<Client> {
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(bytes)
-        .map_err(|error| Error::Unknown(format!("the answer of etcd could not be parsed: {error}")))
+        .map_err(|error| Error::Unknown(format!("failed to parse the response of etcd: {error}")))
 }
 
 /// Interprets an answer that is not a success.
 fn refusal(status: u16, bytes: &[u8]) -> Error {
-    let Ok(refusal) = serde_json::from_slice::<Refusal>(bytes) else {
+    let Ok(refusal) = serde_json::from_slice::<ErrorResponse>(bytes) else {
         let text = String::from_utf8_lossy(bytes);
         let line = text.lines().next().unwrap_or_default();
         let line: String = line.chars().take(TEXT_CHARS_MAX).collect();
-        return Error::Unknown(format!("etcd answered with HTTP status {status}: {line}"));
+        return Error::Unknown(format!("etcd responded with HTTP status {status}: {line}"));
     };
     let message = refusal.message;
     match refusal.code {
         NOT_FOUND if message.contains("lease not found") => Error::NoLease,
         FAILED_PRECONDITION if message.contains("lease already exists") => Error::LeaseExists,
-        UNAUTHENTICATED => Error::LoggedOut(message),
+        UNAUTHENTICATED => Error::Unauthenticated(message),
         // etcd also says this after a change of the user's rights.
         _ if message.contains("user name is empty") || message.contains("auth store is old") => {
-            Error::LoggedOut(message)
+            Error::Unauthenticated(message)
         }
         _ if message.contains(NO_SPACE) => Error::Refused(format!(
             "{message}; compact and defragment etcd, and then disarm its alarm"

@@ -4,7 +4,7 @@ use http_client::Error;
 use reqwest::Response;
 
 /// Maximum size of an answer, and of a line in a stream.
-pub(super) const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(super) const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A stream of JSON values, one in each line.
 pub(super) struct Lines {
@@ -34,7 +34,7 @@ impl Lines {
                 }
                 return Ok(Some(line));
             }
-            if self.buffer.len() > ANSWER_BYTES_MAX {
+            if self.buffer.len() > RESPONSE_BYTES_MAX {
                 return Err(Error::Lost(
                     "etcd sent a message of more than 16 MiB".to_owned(),
                 ));

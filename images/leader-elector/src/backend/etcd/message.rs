@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer};
 
 /// Answer to `/v3/auth/authenticate`.
 #[derive(Deserialize)]
-pub(super) struct LoggedIn {
+pub(super) struct AuthResponse {
     pub(super) token: String,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Txn {
 
 /// One message of the stream of `/v3/lease/keepalive`.
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub(super) struct KeptAlive {
+pub(super) struct KeepAliveResponse {
     pub(super) result: TimeToLive,
 }
 
@@ -73,9 +73,9 @@ pub(super) struct TimeToLive {
 
 /// One message of the stream of `/v3/watch`.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct Watched {
+pub(super) struct WatchResponse {
     #[serde(default)]
-    pub(super) result: WatchedResult,
+    pub(super) result: WatchResult,
     /// Present if the stream has failed.
     #[serde(default)]
     pub(super) error: Option<serde_json::Value>,
@@ -83,7 +83,7 @@ pub(super) struct Watched {
 
 /// Content of a message of a watch.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct WatchedResult {
+pub(super) struct WatchResult {
     #[serde(default)]
     pub(super) canceled: bool,
     #[serde(default)]
@@ -111,7 +111,7 @@ pub(super) enum EventKind {
 
 /// Answer to a request that has failed.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     /// Error code of gRPC.
     #[serde(default)]
     pub(super) code: u32,

@@ -12,11 +12,11 @@ pub(super) const RETRY: RetryPolicy = RetryPolicy {
 /// Pauses of a task that tries again after failures. They grow, and tasks that failed at the same
 /// time do not try again at the same time.
 #[derive(Debug, Default)]
-pub(super) struct BackOff {
+pub(super) struct Backoff {
     failures: u32,
 }
 
-impl BackOff {
+impl Backoff {
     /// The pause after one more failure.
     pub(super) fn next(&mut self) -> Duration {
         let pause = RETRY.pause(self.failures);

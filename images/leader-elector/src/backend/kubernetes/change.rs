@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
-use super::backoff::{BackOff, jitter};
+use super::backoff::{Backoff, jitter};
 use super::error::{Error, change_failure, no_effect};
 use super::object::Object;
 use super::observe::{LeaseObjects, ObservedLease, SLEEP_MAX};
@@ -46,7 +46,7 @@ impl LeaseObjects {
         is_followed: bool,
     ) -> Result<Grant, Failure> {
         let mut changes = self.views.subscribe(&acquire.election, 0);
-        let mut back_off = BackOff::default();
+        let mut backoff = Backoff::default();
         loop {
             let failure = match self.take(tasks, acquire, floor).await {
                 Ok(grant) => return Ok(grant),
@@ -59,7 +59,7 @@ impl LeaseObjects {
             self.acquire_log.note_failure(&acquire.election, &failure);
             match failure {
                 Failure::Held { .. } => {
-                    back_off = BackOff::default();
+                    backoff = Backoff::default();
                     let retry = if is_followed {
                         until
                     } else {
@@ -72,7 +72,7 @@ impl LeaseObjects {
                     sleep_until(until.min(now + FORMER_RETRY_EVERY)).await;
                 }
                 Failure::NoQuorum(_) | Failure::Unknown(_) => {
-                    sleep_until(until.min(now + back_off.next())).await;
+                    sleep_until(until.min(now + backoff.next())).await;
                 }
                 _ => return Err(failure),
             }
@@ -304,8 +304,7 @@ fn to_grant(last_seen: &ObservedLease, since: Boottime) -> Result<Grant, Failure
 
 fn contended() -> Failure {
     Failure::NoQuorum(
-        "other clients changed the Lease object at the same time, again and again; repeat the \
-         request"
+        "too many conflicts with concurrent changes of the Lease object; retry the request"
             .to_owned(),
     )
 }

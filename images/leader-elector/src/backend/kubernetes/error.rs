@@ -54,7 +54,7 @@ impl From<kube::Error> for Error {
             error => return Self::Unknown(describe(&error)),
         };
         let text = format!(
-            "the Kubernetes API server answered with status {}: {}",
+            "the Kubernetes API server responded with status {}: {}",
             status.code, status.message
         );
         let text = text.chars().take(300).collect();

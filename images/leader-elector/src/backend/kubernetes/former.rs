@@ -28,7 +28,7 @@ pub(super) struct FormerNamespace {
     server: Server,
     /// The namespace of this sidecar's own Lease objects.
     own_namespace: String,
-    sightings: Mutex<BTreeMap<Arc<str>, LastObservation>>,
+    observations: Mutex<BTreeMap<Arc<str>, LastObservation>>,
     logged_reasons: Mutex<LoggedReasons>,
 }
 
@@ -58,15 +58,15 @@ impl FormerNamespace {
         Ok(Some(Self {
             server,
             own_namespace: config.namespace.clone(),
-            sightings: Mutex::default(),
+            observations: Mutex::default(),
             logged_reasons: Mutex::default(),
         }))
     }
 
     /// Makes sure that no candidate can still lead the election in the former namespace.
     pub(super) async fn allow_acquire(&self, election: &Arc<str>) -> Result<(), Failure> {
-        let sighting = self.read(election).await.map_err(no_effect)?;
-        let Some((leader, retry_after)) = sighting.live_lease(Boottime::now()) else {
+        let observation = self.read(election).await.map_err(no_effect)?;
+        let Some((leader, retry_after)) = observation.live_lease(Boottime::now()) else {
             return Ok(());
         };
         Err(Failure::HeldInOtherNamespace {
@@ -79,11 +79,11 @@ impl FormerNamespace {
     /// Ends the leadership of this sidecar if a candidate has begun to lead in the former namespace. A
     /// failed read or an abandoned Lease object does not cost a lease that exists.
     pub(super) async fn allow_renewal(&self, election: &Arc<str>) -> Result<(), Failure> {
-        let Ok(sighting) = self.read(election).await else {
+        let Ok(observation) = self.read(election).await else {
             return Ok(());
         };
-        match sighting.live_lease(Boottime::now()) {
-            Some((leader, _)) if sighting.has_changed => {
+        match observation.live_lease(Boottime::now()) {
+            Some((leader, _)) if observation.has_changed => {
                 self.explain(election, &leader);
                 Err(Failure::Lost(Some(leader)))
             }
@@ -100,13 +100,14 @@ impl FormerNamespace {
             Err(error) => return Err(error),
         };
 
-        let mut sightings = lock(&self.sightings);
-        let sighting = LastObservation::new(sightings.remove(election), object, Boottime::now());
-        if sightings.len() >= ELECTIONS_MAX {
-            sightings.pop_first();
+        let mut observations = lock(&self.observations);
+        let observation =
+            LastObservation::new(observations.remove(election), object, Boottime::now());
+        if observations.len() >= ELECTIONS_MAX {
+            observations.pop_first();
         }
-        sightings.insert(Arc::clone(election), sighting.clone());
-        Ok(sighting)
+        observations.insert(Arc::clone(election), observation.clone());
+        Ok(observation)
     }
 
     /// Says why this sidecar does not lead, and logs that once.
@@ -133,7 +134,7 @@ impl FormerNamespace {
 // === impl LastObservation ===
 
 impl LastObservation {
-    /// Combines the answer to a read with the previous sighting. The times in the object come from
+    /// Combines the answer to a read with the previous observation. The times in the object come from
     /// another clock, so a lease counts from the moment at which this sidecar saw it change.
     fn new(previous: Option<Self>, object: Option<Object>, now: Boottime) -> Self {
         let current_lease = object

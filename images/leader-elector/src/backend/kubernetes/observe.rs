@@ -22,7 +22,7 @@ use tracing::{Dispatch, debug, info};
 use futures_util::StreamExt;
 use kube::api::WatchEvent;
 
-use super::backoff::{BackOff, jitter};
+use super::backoff::{Backoff, jitter};
 use super::error::Error;
 use super::former::FormerNamespace;
 use super::object::Object;
@@ -167,7 +167,7 @@ impl LeaseObjects {
     ) -> ObservedLease {
         let now = Boottime::now();
         let mut leases = lock(&self.leases);
-        make_room(&mut leases, election);
+        evict_if_full(&mut leases, election);
         let last_seen = leases.entry(Arc::clone(election)).or_default();
         last_seen.count += 1;
         let is_renewed = match &last_seen.object {
@@ -221,7 +221,7 @@ impl LeaseObjects {
                 version,
                 lease,
                 observed: sent_at.unwrap_or(now),
-                is_answer: sent_at.is_some(),
+                is_response: sent_at.is_some(),
             },
         )
     }
@@ -230,7 +230,7 @@ impl LeaseObjects {
     fn store_absence(&self, election: &Arc<str>, absence: &Absence) -> ObservedLease {
         let now = Boottime::now();
         let mut leases = lock(&self.leases);
-        make_room(&mut leases, election);
+        evict_if_full(&mut leases, election);
         let last_seen = leases.entry(Arc::clone(election)).or_default();
         let (version, observed) = match absence {
             Absence::Read { count, .. } if *count != last_seen.count => return last_seen.clone(),
@@ -262,7 +262,7 @@ impl LeaseObjects {
             version: revision,
             lease: None,
             observed,
-            is_answer: matches!(absence, Absence::Read { .. }),
+            is_response: matches!(absence, Absence::Read { .. }),
         };
         self.views.update(election, observation);
         last_seen.clone()
@@ -323,23 +323,23 @@ impl LeaseObjects {
         // Creates the entry, so that changes can be published.
         lock(&self.leases).entry(Arc::clone(election)).or_default();
         let mut version = None;
-        let mut back_off = BackOff::default();
+        let mut backoff = Backoff::default();
         loop {
             let start = Instant::now();
             let result = self.follow_once(election, first_read, &mut version).await;
             if start.elapsed() >= WATCH_MIN {
-                back_off = BackOff::default();
+                backoff = Backoff::default();
             }
             match result {
                 Ok(()) => {
                     if start.elapsed() < WATCH_MIN {
-                        sleep(back_off.next()).await;
+                        sleep(backoff.next()).await;
                     }
                 }
                 Err(Error::Gone) => {
                     info!(
                         election = %election,
-                        "the watch of a Lease object is too old to go on; starting a new one"
+                        "the watch of a Lease object has expired; starting a new one"
                     );
                     version = None;
                 }
@@ -353,7 +353,7 @@ impl LeaseObjects {
                     if let Error::Refused(reason) = error {
                         first_read.send_replace(Some(Err(reason)));
                     }
-                    sleep(back_off.next()).await;
+                    sleep(backoff.next()).await;
                     self.expire_if_due(election).await;
                 }
             }
@@ -490,7 +490,7 @@ impl LeaseObjects {
 }
 
 /// Makes room for one more Lease. If the map is full, all Leases without a holder are removed.
-fn make_room(leases: &mut BTreeMap<Arc<str>, ObservedLease>, election: &str) {
+fn evict_if_full(leases: &mut BTreeMap<Arc<str>, ObservedLease>, election: &str) {
     if leases.len() >= KEPT_MAX && !leases.contains_key(election) {
         let now = Boottime::now();
         leases.retain(|_, last_seen| {

@@ -208,7 +208,7 @@ impl Server {
         &self,
         kind: Write,
         new: &Object,
-        ask: impl Fn(Api<Lease>) -> F,
+        operation: impl Fn(Api<Lease>) -> F,
     ) -> Result<Object, Error>
     where
         F: Future<Output = kube::Result<Lease>>,
@@ -221,7 +221,7 @@ impl Server {
         let attempts = AtomicU32::new(0);
         let write = self.object(timeouts, |leases| {
             attempts.fetch_add(1, Ordering::Relaxed);
-            ask(leases)
+            operation(leases)
         });
         let result = write.await;
         match &result {
@@ -251,7 +251,7 @@ impl Server {
         for _ in 0..PAGES_MAX {
             let page_params = &params;
             let page = self
-                .ask(self.read_timeouts(None), |leases| async move {
+                .request(self.read_timeouts(None), |leases| async move {
                     leases.list(page_params).await
                 })
                 .await?;
@@ -269,7 +269,7 @@ impl Server {
         let params = WatchParams::default().fields(&format!("metadata.name={name}"));
         let params = &params.timeout(WATCH_SECONDS);
         let version = version.unwrap_or_default();
-        let events = self.ask(self.read_timeouts(None), |leases| async move {
+        let events = self.request(self.read_timeouts(None), |leases| async move {
             leases.watch(params, version).await
         });
         Ok(events.await?.boxed())
@@ -279,12 +279,12 @@ impl Server {
     async fn object<F>(
         &self,
         timeouts: Timeouts,
-        ask: impl Fn(Api<Lease>) -> F,
+        operation: impl Fn(Api<Lease>) -> F,
     ) -> Result<Object, Error>
     where
         F: Future<Output = kube::Result<Lease>>,
     {
-        let result = self.ask(timeouts, ask).await;
+        let result = self.request(timeouts, operation).await;
         lock(&self.health).last_result = match &result {
             Ok(_) | Err(Error::Absent | Error::Conflict | Error::Gone | Error::Refused(_)) => {
                 Ok(())
@@ -295,7 +295,11 @@ impl Server {
     }
 
     /// Sends a request, and repeats it if the API server has too many.
-    async fn ask<T, F>(&self, timeouts: Timeouts, ask: impl Fn(Api<Lease>) -> F) -> Result<T, Error>
+    async fn request<T, F>(
+        &self,
+        timeouts: Timeouts,
+        operation: impl Fn(Api<Lease>) -> F,
+    ) -> Result<T, Error>
     where
         F: Future<Output = kube::Result<T>>,
     {
@@ -303,11 +307,11 @@ impl Server {
         let mut has_new_token = false;
         loop {
             let permit = self.traffic.admit(until).await?;
-            let Ok(answer) = timeout_at(until, self.send(timeouts.hedge, &ask)).await else {
+            let Ok(answer) = timeout_at(until, self.send(timeouts.hedge, &operation)).await else {
                 // The connections of the spare client got no answer either, so they are not used again.
                 lock(&self.client).spare = None;
                 return Err(Error::Unknown(
-                    "the Kubernetes API server did not answer in time".to_owned(),
+                    "the request to the Kubernetes API server timed out".to_owned(),
                 ));
             };
             match answer {
@@ -354,26 +358,30 @@ impl Server {
         }
     }
 
-    /// Sends a request, and once more on a new connection if there is no answer for `patience`. The
+    /// Sends a request, and once more on a new connection if there is no answer for `hedge_delay`. The
     /// first answer counts.
-    async fn send<T, F>(&self, patience: Duration, ask: impl Fn(Api<Lease>) -> F) -> kube::Result<T>
+    async fn send<T, F>(
+        &self,
+        hedge_delay: Duration,
+        operation: impl Fn(Api<Lease>) -> F,
+    ) -> kube::Result<T>
     where
         F: Future<Output = kube::Result<T>>,
     {
         // The library logs each failure without its cause. Callers log the cause.
-        let ask = |leases| ask(leases).with_subscriber(Dispatch::none());
+        let operation = |leases| operation(leases).with_subscriber(Dispatch::none());
         let (leases, number) = {
             let client = lock(&self.client);
             (client.leases.clone(), client.number)
         };
-        let mut first = pin!(ask(leases));
-        if let Ok(answer) = timeout(patience, &mut first).await {
+        let mut first = pin!(operation(leases));
+        if let Ok(answer) = timeout(hedge_delay, &mut first).await {
             return answer;
         }
         let Some(leases) = self.other_client(number) else {
             return first.await;
         };
-        let mut second = pin!(ask(leases));
+        let mut second = pin!(operation(leases));
         let (answer, is_second) = tokio::select! {
             answer = &mut first => match answer {
                 Err(kube::Error::Service(_)) => (second.await, true),

@@ -99,7 +99,7 @@ impl Traffic {
                 if now >= until || opens_at >= until {
                     return Err(state.error());
                 }
-                if opens_at <= now && state.has_room() {
+                if opens_at <= now && state.has_capacity() {
                     state.in_flight += 1;
                     let is_test = state.outage.is_some();
                     if let Some(outage) = &mut state.outage {
@@ -188,7 +188,7 @@ impl Traffic {
 // === impl State ===
 
 impl State {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         match &self.outage {
             Some(outage) => !outage.is_tested,
             None => self.in_flight < self.limit,

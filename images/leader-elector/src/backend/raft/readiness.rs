@@ -80,7 +80,7 @@ impl Raft {
         match self.shared.awaited_vote() {
             None => Ok(()),
             Some(AwaitedVote::Replacement) => Err(
-                "this member waits for the vote of a member that is stopping or does not answer"
+                "this member waits for the vote of a member that is stopping or unreachable"
                     .to_owned(),
             ),
             Some(AwaitedVote::Growth) if unchanged_for < GROWTH_WAIT_MAX => {

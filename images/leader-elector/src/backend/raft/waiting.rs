@@ -137,7 +137,7 @@ impl Raft {
 
     /// Renews the place in the queue, or the lease if it was granted in the meantime.
     async fn renew_place(&self, election: &Arc<str>, session: Session) -> Result<Outcome, Failure> {
-        self.ask(Claim::of_session(election, session).renewal())
+        self.execute(Claim::of_session(election, session).renewal())
             .await
     }
 }

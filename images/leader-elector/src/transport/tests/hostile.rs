@@ -307,12 +307,12 @@ proptest::proptest! {
         use super::super::packet::{PacketVerifier, PacketSplitter};
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
-            let mut cutter = PacketSplitter::default();
+            let mut splitter = PacketSplitter::default();
             let mut stream = &bytes[..];
-            let mut checker = PacketVerifier::new(Key::new(1, None));
-            while cutter.fill(&mut stream).await.unwrap() > 0 {}
-            while let Ok(Some(packet)) = cutter.take(FRAME_BYTES_MAX) {
-                let _ = checker.check(packet);
+            let mut verifier = PacketVerifier::new(Key::new(1, None));
+            while splitter.fill(&mut stream).await.unwrap() > 0 {}
+            while let Ok(Some(packet)) = splitter.take(FRAME_BYTES_MAX) {
+                let _ = verifier.check(packet);
             }
         });
     }

@@ -97,7 +97,8 @@ fn exec_is_frozen() {
     let mut instances = Instances::start();
     let old = instances.fail_over(|instances, leader| instances.execs[leader].freeze());
     instances.execs[old].signal(Signal::SIGCONT);
-    instances.execs[old].logged("the command was ended with its lease; waiting to lead again");
+    instances.execs[old]
+        .logged("the command was stopped and its lease has ended; waiting to lead again");
 }
 
 #[test]

@@ -83,7 +83,7 @@ impl Server {
         self.until_up().await;
     }
 
-    /// Copies the data folder to a backup, or back. etcd must not run.
+    /// Copies the data directory to a backup, or back. etcd must not run.
     pub(crate) fn copy(&self, from: &str, to: &str) {
         let [from, to] = [from, to].map(|name| self.dir.path().join(name));
         let _ = std::fs::remove_dir_all(&to);

@@ -12,9 +12,9 @@ use testing::{Child, Signal, http};
 /// The binary of this version.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_leader-elector");
 
-/// A group with its own folder. The processes end when this is dropped.
+/// A group with its own directory. The processes end when this is dropped.
 pub(crate) struct Group {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     members: Vec<Option<Member>>,
     /// Further flags of each member.
     flags: Vec<String>,
@@ -37,7 +37,7 @@ pub(crate) type Answer = (u16, Value);
 impl Group {
     /// Starts a group with `count` members, and waits until it has a leader.
     pub(crate) fn start(count: usize, flags: &[&str]) -> Self {
-        let mut group = Self::folder(count, flags);
+        let mut group = Self::prepare(count, flags);
         (0..count).for_each(|number| group.launch(number));
         group.introduce();
         (0..count).for_each(|number| group.await_ready(number));
@@ -45,24 +45,24 @@ impl Group {
     }
 
     /// Prepares a group without starting its members.
-    pub(crate) fn folder(count: usize, flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("secret"), "only known to this test").unwrap();
-        std::fs::write(folder.path().join("peers"), "").unwrap();
+    pub(crate) fn prepare(count: usize, flags: &[&str]) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("secret"), "only known to this test").unwrap();
+        std::fs::write(directory.path().join("peers"), "").unwrap();
         let flags = flags.iter().map(ToString::to_string);
         let flags = [format!("--expect={count}")]
             .into_iter()
             .chain(flags)
             .collect();
         Self {
-            folder,
+            directory,
             members: (0..count).map(|_| None).collect(),
             flags,
         }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     pub(crate) fn launch(&mut self, number: usize) {
@@ -72,7 +72,7 @@ impl Group {
     /// Starts a member with the binary of another version.
     pub(crate) fn launch_program(&mut self, program: &Path, number: usize) {
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        let member = Member::launch_program(program, self.folder.path(), number, &flags);
+        let member = Member::launch_program(program, self.directory.path(), number, &flags);
         if number >= self.members.len() {
             self.members.resize_with(number + 1, || None);
         }
@@ -158,11 +158,11 @@ impl Group {
 
 impl Member {
     /// Starts a member and waits until it has logged its addresses.
-    pub(crate) fn launch(folder: &Path, number: usize, flags: &[&str]) -> Self {
-        Self::launch_program(PROGRAM.as_ref(), folder, number, flags)
+    pub(crate) fn launch(directory: &Path, number: usize, flags: &[&str]) -> Self {
+        Self::launch_program(PROGRAM.as_ref(), directory, number, flags)
     }
 
-    fn launch_program(program: &Path, folder: &Path, number: usize, flags: &[&str]) -> Self {
+    fn launch_program(program: &Path, directory: &Path, number: usize, flags: &[&str]) -> Self {
         let mut command = Command::new(program);
         command
             .args([
@@ -176,9 +176,12 @@ impl Member {
             .arg(format!("--id=app-{number}"))
             .arg(format!(
                 "--data-dir={}",
-                folder.join(format!("app-{number}")).display()
+                directory.join(format!("app-{number}")).display()
             ))
-            .arg(format!("--peers-file={}", folder.join("peers").display()))
+            .arg(format!(
+                "--peers-file={}",
+                directory.join("peers").display()
+            ))
             .args(flags);
         if !flags
             .iter()
@@ -186,7 +189,7 @@ impl Member {
         {
             command.arg(format!(
                 "--peer-secret-file={}",
-                folder.join("secret").display()
+                directory.join("secret").display()
             ));
         }
         let child = Child::start(command);

@@ -55,7 +55,7 @@ impl Bootstrap {
         own.fencing.get_or_insert_default().proposal = group.id;
         let mut founders = known.others(own).filter(|it| group.has_founder(it.id));
         if !founders.all(|it| it.proposal() == group.id) {
-            return Decision::Wait("the founders do not all list and reach each other yet");
+            return Decision::Wait("the seed members do not all list and reach each other yet");
         }
 
         let since = match previous_agreement {
@@ -65,7 +65,7 @@ impl Bootstrap {
         if now.since(since) < self.delay {
             self.agreement = Some((group.id, since));
             return Decision::Wait(
-                "the founders are waiting until the leases of any previous group have expired",
+                "the seed members are waiting until the leases of any previous group have expired",
             );
         }
         Decision::Found(group)
@@ -79,17 +79,17 @@ fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, &'static str> {
     let names: BTreeSet<_> = founders.iter().map(|hello| &hello.name).collect();
 
     if own.expected == 0 {
-        Err("no group exists yet, and this member may only join one, not found it")
+        Err("no group exists yet, and this member may join one but not bootstrap it")
     } else if names.len() < founders.len() {
         Err("two members have the same name")
     } else if founders.iter().any(|hello| hello.expected != own.expected) {
-        Err("the members are configured with different numbers of founders")
+        Err("the members are configured with different values of --expect")
     } else if founders.len() < usize::from(own.expected) {
-        Err("fewer members answer than are needed to found the group")
+        Err("too few members are reachable to bootstrap the group")
     } else if founders.len() > super::FOUNDERS_MAX {
-        Err("more than 99 members answer, which is too many to bootstrap a group")
+        Err("more than 99 members are reachable, which is too many to bootstrap a group")
     } else if known.unanswered > 0 {
-        Err("one of the configured members does not answer")
+        Err("one of the configured members is unreachable")
     } else if founders.iter().all(|hello| hello.witness) {
         Err("all members are witnesses, and a group needs at least one other member")
     } else {

@@ -131,21 +131,18 @@ fn one_founder_is_enough_if_one_is_expected() {
 fn no_group_is_founded_unless_the_members_are_as_expected() {
     let b = hello(2, "b", 3);
     let wait = |peers: &[Hello], reason| assert_eq!(decision_of_a(peers), Decision::Wait(reason));
-    wait(
-        &[],
-        "fewer members answer than are needed to found the group",
-    );
+    wait(&[], "too few members are reachable to bootstrap the group");
     wait(
         std::slice::from_ref(&b),
-        "fewer members answer than are needed to found the group",
+        "too few members are reachable to bootstrap the group",
     );
     wait(
         &[b.clone(), hello(3, "c", 5)],
-        "the members are configured with different numbers of founders",
+        "the members are configured with different values of --expect",
     );
     wait(
         &[b.clone(), hello(3, "c", 0)],
-        "the members are configured with different numbers of founders",
+        "the members are configured with different values of --expect",
     );
     wait(
         &[b.clone(), hello(3, "b", 3)],
@@ -156,7 +153,7 @@ fn no_group_is_founded_unless_the_members_are_as_expected() {
     let alone = decide(&own, &listed(&[]));
     assert_eq!(
         alone,
-        Decision::Wait("no group exists yet, and this member may only join one, not found it")
+        Decision::Wait("no group exists yet, and this member may join one but not bootstrap it")
     );
 }
 

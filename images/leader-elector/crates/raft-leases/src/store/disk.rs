@@ -24,7 +24,7 @@ use crate::bootstrap::Identity;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::wire;
 
-/// The file in the data folder.
+/// The file in the data directory.
 const FILE: &str = "state.redb";
 /// The format of the file. A higher number means that older versions cannot read it.
 const FORMAT: &[u8] = &[1];
@@ -54,18 +54,18 @@ pub struct DiskStore {
 // === impl DiskStore ===
 
 impl DiskStore {
-    /// Opens the state in `folder`. The folder is created if it is missing.
+    /// Opens the state in `directory`. The directory is created if it is missing.
     ///
     /// # Errors
     /// Another process has opened the state, the disk fails, or the state has the format of another
     /// version.
-    pub fn open(folder: &Path) -> anyhow::Result<Self> {
-        let context = || format!("cannot open the saved state in {}", folder.display());
+    pub fn open(directory: &Path) -> anyhow::Result<Self> {
+        let context = || format!("cannot open the saved state in {}", directory.display());
         let mut builder = DirBuilder::new();
         builder
             .recursive(true)
             .mode(0o700)
-            .create(folder)
+            .create(directory)
             .with_context(context)?;
         let mut options = OpenOptions::new();
         options
@@ -74,12 +74,12 @@ impl DiskStore {
             .create(true)
             .truncate(false)
             .mode(0o600);
-        let file = options.open(folder.join(FILE)).with_context(context)?;
+        let file = options.open(directory.join(FILE)).with_context(context)?;
         let backend = FileBackend::new(file).with_context(context)?;
         let store = Self::with_backend(backend).with_context(context)?;
-        // After a crash, a new file is found only if its folder was synced too.
-        File::open(folder)
-            .and_then(|folder| folder.sync_all())
+        // After a crash, a new file is found only if its directory was synced too.
+        File::open(directory)
+            .and_then(|directory| directory.sync_all())
             .with_context(context)?;
         Ok(store)
     }
@@ -90,7 +90,7 @@ impl DiskStore {
         let database = match builder.create_with_backend(backend) {
             Ok(database) => database,
             Err(DatabaseError::DatabaseAlreadyOpen) => bail!(
-                "another process is using the data folder; give each member a --data-dir of its own"
+                "another process is using the data directory; give each member a --data-dir of its own"
             ),
             Err(error) => return Err(error.into()),
         };

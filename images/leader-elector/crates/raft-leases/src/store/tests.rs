@@ -15,7 +15,7 @@ trait RestartableStore {
 }
 
 struct Disk {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     store: Option<DiskStore>,
 }
 
@@ -30,7 +30,7 @@ impl RestartableStore for MemoryStore {
 
 impl RestartableStore for Disk {
     fn store(&mut self) -> &mut dyn Store {
-        let open = || DiskStore::open(&self.folder.path().join("a/b")).unwrap();
+        let open = || DiskStore::open(&self.directory.path().join("a/b")).unwrap();
         self.store.get_or_insert_with(open)
     }
 
@@ -41,7 +41,7 @@ impl RestartableStore for Disk {
 
 fn disk() -> Disk {
     Disk {
-        folder: tempfile::tempdir().unwrap(),
+        directory: tempfile::tempdir().unwrap(),
         store: None,
     }
 }

@@ -99,24 +99,24 @@ fn a_full_disk_is_an_error_and_loses_nothing() {
 
 #[test]
 fn a_second_process_gets_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = DiskStore::open(folder.path()).unwrap();
-    let error = format!("{:#}", DiskStore::open(folder.path()).unwrap_err());
+    let directory = tempfile::tempdir().unwrap();
+    let first = DiskStore::open(directory.path()).unwrap();
+    let error = format!("{:#}", DiskStore::open(directory.path()).unwrap_err());
     assert!(
-        error.ends_with("is using the data folder; give each member a --data-dir of its own"),
+        error.ends_with("is using the data directory; give each member a --data-dir of its own"),
         "{error}"
     );
     drop(first);
-    DiskStore::open(folder.path()).unwrap();
+    DiskStore::open(directory.path()).unwrap();
 }
 
 #[test]
 fn an_unknown_format_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = DiskStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let store = DiskStore::open(directory.path()).unwrap();
     put_meta(&store.database, "format", &[2]).unwrap();
     drop(store);
-    let error = format!("{:#}", DiskStore::open(folder.path()).unwrap_err());
+    let error = format!("{:#}", DiskStore::open(directory.path()).unwrap_err());
     assert!(
         error.contains("has format 2, and this version reads format 1"),
         "{error}"
@@ -125,16 +125,16 @@ fn an_unknown_format_is_refused() {
 
 #[test]
 fn a_damaged_file_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join(FILE), vec![b'x'; 4096]).unwrap();
-    assert!(DiskStore::open(folder.path()).is_err());
-    assert!(DiskStore::open(&folder.path().join(FILE)).is_err());
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join(FILE), vec![b'x'; 4096]).unwrap();
+    assert!(DiskStore::open(directory.path()).is_err());
+    assert!(DiskStore::open(&directory.path().join(FILE)).is_err());
 }
 
 #[test]
 fn other_users_cannot_read_the_state() {
-    let folder = tempfile::tempdir().unwrap();
-    let inner = folder.path().join("state");
+    let directory = tempfile::tempdir().unwrap();
+    let inner = directory.path().join("state");
     drop(DiskStore::open(&inner).unwrap());
     let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(&inner), mode(&inner.join(FILE))), (0o700, 0o600));
@@ -142,9 +142,13 @@ fn other_users_cannot_read_the_state() {
 
 #[test]
 fn the_file_stays_small_while_the_log_is_compacted() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut store = DiskStore::open(folder.path()).unwrap();
-    let size = || std::fs::metadata(folder.path().join(FILE)).unwrap().len();
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = DiskStore::open(directory.path()).unwrap();
+    let size = || {
+        std::fs::metadata(directory.path().join(FILE))
+            .unwrap()
+            .len()
+    };
     let round = |store: &mut DiskStore, round: u64| {
         let first = round * 100 + 1;
         for index in first..first + 100 {
