@@ -21,15 +21,15 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use management::{Builder, ConfigError, Loaded, Location, Subcommand, docs, published};
+use management::{Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, published};
 use rustix::process::{Pid, getpid};
 
-use crate::config::replaced::{self, Message};
+use crate::config::emulation::{self, Message};
 use crate::config::{self, Args, Config, Switch, Target, combinations};
 use crate::output::Tee;
 use crate::signal::Signals;
 use crate::supervisor::{OWN_FAILURE, Supervisor};
-use crate::{IMAGE, metrics, spawn, step, warn};
+use crate::{IMAGE, metrics, spawn, trampoline, warn};
 
 /// How long the last output of the program may take to be copied during a stop, or while another process keeps a pipe
 /// open. Otherwise the output is copied completely, however slowly it is read.
@@ -37,7 +37,7 @@ const LAST_OUTPUT_TIME: Duration = Duration::from_secs(5);
 
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
-    match replaced::load() {
+    match emulation::load() {
         Some(Ok(config)) => return exit_code(run_plain(config)),
         Some(Err(message)) => return print(&message),
         None => {}
@@ -45,7 +45,7 @@ pub fn main() -> ExitCode {
     if let Some(config) = config::without_interface() {
         return exit_code(run_plain(config));
     }
-    if let Some(error) = step::main() {
+    if let Some(error) = trampoline::main() {
         warn(&error.to_string());
         return error.code.into();
     }
@@ -59,14 +59,14 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
         Subcommand::Check(_) => return check(&loaded),
         Subcommand::Other(name, matches) => match name.as_str() {
             "sidecar" => match matches.get_one("pid") {
-                Some(pid) => foreign_target(*pid)?,
+                Some(pid) => external_target(*pid)?,
                 None => followed_target(&loaded)?,
             },
             "install" => {
-                let folder: &PathBuf = matches
+                let dir: &PathBuf = matches
                     .get_one("folder")
-                    .context("missing argument DIR: the folder to copy container-init to")?;
-                return Ok(exit_code(install::run(folder).map(|()| 0)));
+                    .context("missing argument DIR: the directory to copy container-init to")?;
+                return Ok(exit_code(install::run(dir).map(|()| 0)));
             }
             _ => return docs::run(matches, tables),
         },
@@ -77,10 +77,8 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     // The interface logs the warnings when it starts.
     let warnings = combinations::warnings(&loaded, &config.target);
     loaded.shared.warnings.extend(warnings);
-    let mut _announcement = None;
-    if loaded.args.interface == Switch::Off {
-        _announcement = published::without_interface(&IMAGE);
-    }
+    let _announcement =
+        (loaded.args.interface == Switch::Off).then(|| published::without_interface(&IMAGE));
     Ok(exit_code(run(loaded, config)))
 }
 
@@ -126,17 +124,17 @@ fn followed_target(loaded: &Loaded<Args>) -> Result<Target, ConfigError> {
     // A manifest passes an empty name if the annotation that it reads is missing.
     let name = loaded.args.process.clone().filter(|name| !name.is_empty());
     if name.as_ref().is_some_and(|name| name.contains('/')) {
-        let message = "expected the name of the program without its folder, such as nginx";
+        let message = "expected the name of the program without its directory, such as nginx";
         let location = loaded.effective.location("process");
         return Err(ConfigError::message(location, message));
     }
     Ok(Target::Followed(name))
 }
 
-fn foreign_target(pid: i32) -> Result<Target, ConfigError> {
+fn external_target(pid: i32) -> Result<Target, ConfigError> {
     let pid = Pid::from_raw(pid).filter(|pid| *pid != getpid());
-    pid.map(Target::Foreign).ok_or_else(|| {
-        let message = "this is the id of the sidecar itself; let it share the PID namespace of the program, as with \
+    pid.map(Target::External).ok_or_else(|| {
+        let message = "this is the sidecar's own PID; let it share the PID namespace of the program, as with \
                        `docker run --pid container:NAME`";
         ConfigError::message(Location::Flag("pid".to_owned()), message)
     })
@@ -187,9 +185,7 @@ fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
     let is_copying =
         || tee.has_last_output() || (tee.is_open() && start.elapsed() < LAST_OUTPUT_TIME);
     if !supervisor.wait_while(LAST_OUTPUT_TIME, is_copying) {
-        warn(
-            "the end of the program's output is lost, because the reader of the output did not take it in time",
-        );
+        warn("the end of the program's output is lost, because it was not read in time");
     }
 }
 
@@ -222,21 +218,13 @@ fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
         ("live", &args.live),
         ("ready", &args.ready),
     ];
-    found.extend(
-        probes
-            .iter()
-            .filter_map(|(name, probe)| Some(format!("{name}: {}", probe.as_ref()?))),
-    );
-    found.extend(
-        args.wait_for
-            .iter()
-            .flatten()
-            .map(|probe| format!("waits for: {probe}")),
-    );
-    found.push(format!(
-        "grace: {}",
-        management::duration::format(loaded.shared.grace)
-    ));
+    for (name, probe) in probes {
+        found.extend(probe.iter().map(|probe| format!("{name}: {probe}")));
+    }
+    for probe in args.wait_for.iter().flatten() {
+        found.push(format!("waits for: {probe}"));
+    }
+    found.push(format!("grace: {}", duration::format(loaded.shared.grace)));
     writeln!(io::stdout(), "ok, {}", found.join(", "))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -34,7 +34,7 @@ pub(crate) struct Commands {
     /// Room for the processes of a hook, which the program cannot use up. `None` while a hook has it.
     reserve: Mutex<Option<Reserve>>,
     /// Whether a hook has the reserve and hardly any other process is free. A check must not take that room.
-    is_room_for_hook_only: AtomicBool,
+    is_reserved_for_hook: AtomicBool,
 }
 
 /// Fills the reserve again when the hook that has used it ends.
@@ -61,9 +61,9 @@ impl Commands {
 
     /// Runs the command of a health check, as [`Commands::run`] does.
     pub(crate) async fn run_check(&self, line: &str) -> Result<(), String> {
-        if self.is_room_for_hook_only.load(Ordering::SeqCst) {
+        if self.is_reserved_for_hook.load(Ordering::SeqCst) {
             return Err(
-                "the limit of processes is reached; raise it, as with --pids-limit".to_owned(),
+                "the PID limit is reached; raise it, for example with --pids-limit".to_owned(),
             );
         }
         self.run(line, None, None).await
@@ -78,8 +78,8 @@ impl Commands {
     ) -> Result<(), String> {
         let reserve = lock(&self.reserve).take();
         let _refill = reserve.is_some().then(|| RefillGuard(self));
-        if reserve.is_some() && !limits::has_room_for(HOOK_PROCESSES) {
-            self.is_room_for_hook_only.store(true, Ordering::SeqCst);
+        if reserve.is_some() && !limits::can_spawn(HOOK_PROCESSES) {
+            self.is_reserved_for_hook.store(true, Ordering::SeqCst);
         }
         drop(reserve);
         self.run(line, input, output).await
@@ -109,7 +109,7 @@ impl Commands {
             path: &path,
             arguments: &arguments,
             isolation: Isolation::Session,
-            folder: None,
+            dir: None,
             streams: [
                 input.or(Some(empty.as_fd())),
                 output.or(Some(printed.as_fd())),
@@ -131,14 +131,15 @@ impl Commands {
         match exit_code.await {
             Ok(0) => Ok(()),
             Ok(code) => Err(format!(
-                "the command ended with exit code {code}{}",
+                "the command failed with exit code {code}{}",
                 tail(&printed)
             )),
             Err(_) => Err("container-init is exiting and did not wait for the command".to_owned()),
         }
     }
 
-    /// Runs `reap` while no command is being started. The standard library itself waits for a child that fails to start.
+    /// Runs `reap` while no command is being started. The standard library itself waits for a child that fails to
+    /// start.
     pub(crate) fn while_none_starts<T>(&self, reap: impl FnOnce() -> T) -> T {
         let _running = lock(&self.running);
         reap()
@@ -180,7 +181,7 @@ impl Drop for KillGuard<'_> {
 impl Drop for RefillGuard<'_> {
     fn drop(&mut self) {
         self.0.fill_reserve();
-        self.0.is_room_for_hook_only.store(false, Ordering::SeqCst);
+        self.0.is_reserved_for_hook.store(false, Ordering::SeqCst);
     }
 }
 

@@ -1,10 +1,10 @@
-//! The command line, the variables and the configuration file. No other module reads the environment.
+//! Reads the settings from the command line, environment variables and the configuration file.
 
 mod args;
 pub(crate) mod combinations;
+pub(crate) mod emulation;
 #[cfg(test)]
 mod generated;
-pub(crate) mod replaced;
 pub(crate) mod values;
 
 use std::ffi::OsString;
@@ -14,13 +14,13 @@ use std::time::Duration;
 use clap::{Arg, Command, value_parser};
 use management::settings::{ProcessEnvironment, yaml_settings_file};
 use management::{ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs, docs};
-use rustix::process::{Pid, getppid};
+use rustix::process::Pid;
 
 use crate::IMAGE;
 use crate::signal::Signal;
 use crate::spawn::Isolation;
 pub(crate) use args::{Args, Logs, Switch};
-use replaced::Tool;
+use emulation::Tool;
 use values::{Restart, StopStep};
 
 /// Programs that take SIGWINCH as a request to stop, and so must not learn of a new size of the terminal.
@@ -32,9 +32,6 @@ const STOPPED_BY_RESIZE: [&str; 6] = [
     "httpd",
     "httpd-foreground",
 ];
-
-/// The variable that names the process for which the sockets of systemd's socket activation are meant.
-const SOCKET_OWNER: &str = "LISTEN_PID";
 
 /// How the supervisor runs the program.
 #[derive(Clone, Debug)]
@@ -65,7 +62,7 @@ pub(crate) struct Config {
     /// The exit code if the program cannot be started, in place of 126 and 127.
     pub(crate) not_started_code: Option<u8>,
     pub(crate) restart: Restart,
-    /// Whether orphans become children of this process even if it is not process 1.
+    /// Whether orphans become children of this process even if it is not PID 1.
     pub(crate) adopts_orphans: bool,
     /// The signal that this process gets when its parent ends.
     pub(crate) parent_death_signal: Option<Signal>,
@@ -78,7 +75,7 @@ pub(crate) enum Target {
     /// A program to start, with its arguments.
     Command(Vec<OsString>),
     /// A process that runs already.
-    Foreign(Pid),
+    External(Pid),
     /// A program that another container starts and restarts, with the value of `--process`.
     Followed(Option<String>),
     /// No program: orphans are reaped until SIGTERM or SIGINT arrives.
@@ -109,13 +106,13 @@ pub(crate) enum Verbosity {
 /// The command line with all flags and subcommands.
 pub(crate) fn command() -> Command {
     let install = Command::new("install")
-        .about("Copy this program into a folder, such as a volume that another container uses")
+        .about("Copy this binary into a directory, such as a volume shared with another container")
         .arg(
             Arg::new("folder")
                 .value_name("DIR")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("The folder"),
+                .help("Destination directory"),
         )
         .defer(|install| management::help::show_only(install, &[]));
     let pid = Arg::new("pid")
@@ -123,13 +120,13 @@ pub(crate) fn command() -> Command {
         .value_name("N")
         .value_parser(value_parser!(i32).range(1..));
     let sidecar = Command::new("sidecar")
-        .about("Give the management interface to the program of another container, in the same PID namespace")
-        .arg(pid.help("Process ID of a program that runs already, in place of --process. The sidecar ends with this process"));
+        .about("Attach the management interface to another container's program in the same PID namespace")
+        .arg(pid.help("PID to attach to, instead of --process. The sidecar exits with this process"));
     management::command::<Args>(&IMAGE)
         .override_usage("container-init [OPTIONS] -- PROGRAM [ARGUMENT]...\n       container-init [OPTIONS] <COMMAND>")
         .mut_subcommand("check", |check| {
             let program = Arg::new("checked-program").value_name("PROGRAM").num_args(1..).trailing_var_arg(true);
-            check.arg(program.value_parser(value_parser!(OsString)).help("A program to look for, which is not started"))
+            check.arg(program.value_parser(value_parser!(OsString)).help("Program to locate without starting it"))
         })
         .subcommands([install, sidecar, docs::subcommand()])
 }
@@ -166,8 +163,8 @@ pub(crate) fn without_interface() -> Option<Config> {
 
 impl Target {
     /// Whether another process starts the program, as with `sidecar`.
-    pub(crate) fn is_foreign(&self) -> bool {
-        matches!(self, Self::Foreign(_) | Self::Followed(_))
+    pub(crate) fn is_external(&self) -> bool {
+        matches!(self, Self::External(_) | Self::Followed(_))
     }
 }
 
@@ -230,7 +227,8 @@ impl Config {
         rule.map_or(Some(signal), |(_, to)| *to)
     }
 
-    /// Whether a signal begins a stop. The first signal of `--stop` does, because an image's STOPSIGNAL may be that one.
+    /// Whether a signal begins a stop. The first signal of `--stop` does, because an image's STOPSIGNAL may be that
+    /// one.
     pub(crate) fn begins_stop(&self, signal: Signal) -> bool {
         let first_step = self.stop.first().map(|step| step.signal);
         [Signal::TERM, Signal::INT].contains(&signal) || first_step == Some(signal)
@@ -277,31 +275,4 @@ fn is_stopped_by_resize(target: &Target) -> bool {
     names
         .into_iter()
         .any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
-}
-
-/// Whether systemd's socket activation has given sockets to this process.
-pub(crate) fn has_sockets(pid: Pid) -> bool {
-    std::env::var_os(SOCKET_OWNER).is_some_and(|owner| owner == pid.to_string().as_str())
-}
-
-/// The environment as `NAME=VALUE`, with which this process replaces itself by the program. Sockets that were given to
-/// the parent are then meant for the program.
-pub(crate) fn environment_of_program() -> Vec<OsString> {
-    let takes_sockets = getppid().is_some_and(has_sockets);
-    let mut environment = Vec::new();
-    for (mut entry, mut value) in std::env::vars_os() {
-        if takes_sockets && entry == SOCKET_OWNER {
-            value = std::process::id().to_string().into();
-        }
-        entry.push("=");
-        entry.push(value);
-        environment.push(entry);
-    }
-    environment
-}
-
-/// The folders in which programs are searched.
-pub(crate) fn search_path() -> OsString {
-    let default = || "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into();
-    std::env::var_os("PATH").unwrap_or_else(default)
 }

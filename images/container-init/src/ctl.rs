@@ -29,8 +29,8 @@ async fn run(ctl: &Ctl<'_>, arguments: &ArgMatches) -> Result<(), Failure> {
         .get_one::<Signal>("name")
         .copied()
         .map(signal::name);
-    let answer = ctl.post("signal", json!({"signal": name})).await?;
-    ctl.print(answer, |sent: &Value| {
+    let response = ctl.post("signal", json!({"signal": name})).await?;
+    ctl.print(response, |sent: &Value| {
         let name = sent["signal"].as_str().unwrap_or_default();
         format!("sent {name} to process {}", sent["pid"])
     })

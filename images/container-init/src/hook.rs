@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use management::duration;
 
-use crate::probe::{self, Caller, Probe};
+use crate::probe::{self, Probe};
+use crate::program::Program;
 
 /// Time between two tries to reach a program that is still starting.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -57,9 +58,9 @@ impl From<String> for Failure {
     }
 }
 
-impl Caller {
+impl Program {
     /// Runs a hook for a program that has just started. A request is repeated until the program takes it.
-    pub(crate) async fn call_after_start(
+    pub(crate) async fn run_hook_with_retries(
         &self,
         hook: &Hook,
         input: Option<&File>,
@@ -68,7 +69,7 @@ impl Caller {
         let deadline = Instant::now() + timeout;
         loop {
             let time_left = deadline.saturating_duration_since(Instant::now());
-            let result = self.call(hook, input, None, time_left).await;
+            let result = self.run_hook(hook, input, None, time_left).await;
 
             // The next try needs time for itself too. Otherwise its timeout would hide the real error.
             let has_time = Instant::now() + 2 * RETRY_PAUSE < deadline;
@@ -82,7 +83,7 @@ impl Caller {
 
     /// Runs a hook once. `input` is the standard input of a command or the body of a request, and `output` gets the
     /// standard output or the body of the answer.
-    pub(crate) async fn call(
+    pub(crate) async fn run_hook(
         &self,
         hook: &Hook,
         input: Option<&File>,
@@ -92,18 +93,17 @@ impl Caller {
         if let Some(mut input) = input {
             input.rewind().map_err(|error| error.to_string())?;
         }
-        let call = async {
+        let request = async {
             match hook {
                 Hook::Http(url) => post(url, input, output).await,
                 Hook::Command(line) => {
-                    let commands = &self.program.commands;
-                    Ok(commands
-                        .run_hook(line, input.map(File::as_fd), output.map(File::as_fd))
-                        .await?)
+                    let input = input.map(File::as_fd);
+                    let output = output.map(File::as_fd);
+                    Ok(self.commands.run_hook(line, input, output).await?)
                 }
             }
         };
-        let result = tokio::time::timeout(timeout, call).await;
+        let result = tokio::time::timeout(timeout, request).await;
         let result = result.unwrap_or_else(|_| {
             Err(format!("not finished within {}", duration::format(timeout)).into())
         });
@@ -123,23 +123,23 @@ async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Res
     let request = probe::client(url)?
         .post(url)
         .header("Content-Length", body.len());
-    let mut answer = request.body(body).send().await.map_err(|error| {
+    let mut response = request.body(body).send().await.map_err(|error| {
         let error = http_client::Error::from(error);
         Failure {
             is_too_early: matches!(error, http_client::Error::NotSent(_)),
             reason: error.to_string(),
         }
     })?;
-    if !answer.status().is_success() {
+    if !response.status().is_success() {
         return Err(Failure {
-            reason: format!("status {}", answer.status()),
+            reason: format!("status {}", response.status()),
             // A proxy in front of a program that does not listen yet answers with 502.
-            is_too_early: matches!(answer.status().as_u16(), 502 | 503),
+            is_too_early: matches!(response.status().as_u16(), 502 | 503),
         });
     }
 
     let broken = |error| http_client::Error::from(error).to_string();
-    while let Some(chunk) = answer.chunk().await.map_err(broken)? {
+    while let Some(chunk) = response.chunk().await.map_err(broken)? {
         if let Some(output) = &mut output {
             output
                 .write_all(&chunk)

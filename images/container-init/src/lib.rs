@@ -1,12 +1,14 @@
-//! Runs any program as process 1 of a container, and gives it the management interface.
+//! Runs any program as PID 1 of a container, and gives it the management interface.
 //!
 //! Read `config` first, then [`app`], then `supervisor`. The main thread runs the supervisor, which passes on signals,
-//! reaps children and stops the program. It needs no other thread, so the program is served even if the interface hangs.
+//! reaps children and stops the program. It needs no other thread, so the program is served even if the interface
+//! hangs.
 
 pub mod app;
 mod commands;
 mod config;
 mod ctl;
+mod environment;
 mod hook;
 mod limits;
 mod metrics;
@@ -18,9 +20,9 @@ mod scratch;
 mod search;
 mod signal;
 mod spawn;
-mod step;
 mod supervisor;
 mod terminal;
+mod trampoline;
 
 use management::Image;
 
@@ -29,7 +31,7 @@ pub const IMAGE: Image = Image {
     name: "container-init",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "single-container management",
-    about: "Runs any program as process 1 of a container, and gives it the management interface",
+    about: "Runs any program as PID 1 of a container, with health checks, metrics and graceful shutdown",
     probe_port: 9671,
     admin_port: 9672,
 };

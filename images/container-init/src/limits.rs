@@ -23,7 +23,7 @@ pub(crate) struct Reserve {
 struct SpareThread {
     /// The thread ends when this channel is closed.
     release: mpsc::Sender<()>,
-    /// The thread returns its own folder in `/proc`.
+    /// The thread returns its own directory in `/proc`.
     thread: JoinHandle<io::Result<PathBuf>>,
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn is_reached(error: Errno) -> bool {
 }
 
 /// Whether the kernel allows this many further processes.
-pub(crate) fn has_room_for(processes: usize) -> bool {
+pub(crate) fn can_spawn(processes: usize) -> bool {
     Reserve::new(processes, 0).threads.len() == processes
 }
 
@@ -92,14 +92,14 @@ impl SpareThread {
 
     fn end(self) {
         drop(self.release);
-        let Ok(Ok(folder)) = self.thread.join() else {
+        let Ok(Ok(dir)) = self.thread.join() else {
             return;
         };
 
         // A thread still counts for a moment after it was joined.
-        let folder = Path::new("/proc").join(folder);
+        let dir = Path::new("/proc").join(dir);
         let deadline = Instant::now() + THREAD_REMOVED_WITHIN;
-        while folder.exists() && Instant::now() < deadline {
+        while dir.exists() && Instant::now() < deadline {
             thread::yield_now();
         }
     }

@@ -16,17 +16,11 @@ use crate::program::Program;
 
 /// Time limit for the program's own metrics. Prometheus gives up after 10 seconds by default.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(5);
-const PAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 pub(crate) const CHARTS: &[Chart] = &[
-    Chart::new(
-        "Processors that the program uses",
-        "container_init_cpu_seconds_total",
-    ),
-    Chart::new(
-        "Memory of the program",
-        "container_init_resident_memory_bytes",
-    ),
+    Chart::new("CPU usage (cores)", "container_init_cpu_seconds_total"),
+    Chart::new("Memory usage", "container_init_resident_memory_bytes"),
     Chart::new("Processes", "container_init_processes"),
     Chart::new("Network traffic", "container_init_network_bytes_total"),
 ];
@@ -75,42 +69,42 @@ pub(crate) fn read(metrics: &Metrics, families: &mut Families) {
 fn add_totals(totals: &Totals, families: &mut Families) {
     families.gauge(
         "container_init_processes",
-        "Processes of the program, without zombies",
+        "Number of the program's processes, excluding zombies",
         totals.processes,
     );
     families.gauge(
         "container_init_zombies",
-        "Processes that have ended and that their living parent has not reaped. Only that parent can remove them",
+        "Zombie processes that their living parent has not reaped",
         totals.zombies,
     );
     families.gauge(
         "container_init_threads",
-        "Threads in all processes of the program",
+        "Threads in the program's processes",
         totals.threads,
     );
     families.counter(
         "container_init_cpu_seconds_total",
-        "CPU time of all processes of the program, also of those that have ended, in seconds",
+        "CPU time of the program's processes, including exited ones",
         totals.cpu_ticks as f64 / rustix::param::clock_ticks_per_second().max(1) as f64,
     );
     families.gauge(
         "container_init_resident_memory_bytes",
-        "Resident memory of all processes of the program. Memory that they share is counted for each",
+        "Resident memory of the program's processes; shared memory counts once per process",
         totals.resident_pages * rustix::param::page_size() as u64,
     );
     families.gauge(
         "container_init_open_fds",
-        "Open file descriptors in all processes of the program",
+        "Open file descriptors in the program's processes",
         totals.open_files,
     );
     families.counter(
         "container_init_restarts_total",
-        "How often the program was started again after a failure",
+        "Restarts of the program after a failure",
         totals.restarts,
     );
     families.counter(
         "container_init_orphans_reaped_total",
-        "Processes that container-init has reaped because their parent had ended",
+        "Orphaned processes reaped by container-init",
         totals.orphans_reaped,
     );
 }
@@ -118,7 +112,7 @@ fn add_totals(totals: &Totals, families: &mut Families) {
 pub(crate) fn add_last_save(has_failed: bool, families: &mut Families) {
     families.gauge(
         "container_init_last_save_failed",
-        "1 if the last save of the state has failed, also one before a restart of the container, otherwise 0",
+        "1 if the last state save failed, even before a container restart",
         has_failed,
     );
 }
@@ -126,7 +120,7 @@ pub(crate) fn add_last_save(has_failed: bool, families: &mut Families) {
 fn add_fetch_result(has_succeeded: bool, families: &mut Families) {
     families.gauge(
         "container_init_metrics_from_up",
-        "1 if the program's own metrics could be read from --metrics-from for this page, otherwise 0",
+        "1 if scraping --metrics-from succeeded",
         has_succeeded,
     );
 }
@@ -154,7 +148,7 @@ impl Metrics {
             ..Totals::default()
         };
         let pid = Pid::as_raw(self.program.pid());
-        if !self.program.is_foreign() {
+        if !self.program.is_external() {
             totals.cpu_ticks = Process::read(getpid()).map_or(0, |own| own.stat.reaped_ticks);
         } else if self.counted_pid.swap(pid, Ordering::Relaxed) != pid {
             // The counter of a restarted container begins again.
@@ -172,10 +166,10 @@ impl Metrics {
             let files = std::fs::read_dir(format!("/proc/{}/fd", process.pid));
             totals.open_files += files.map_or(0, |files| files.count() as u64);
         }
-        totals.cpu_ticks = totals.cpu_ticks.max(
-            self.cpu_ticks
-                .fetch_max(totals.cpu_ticks, Ordering::Relaxed),
-        );
+        let highest_ticks = self
+            .cpu_ticks
+            .fetch_max(totals.cpu_ticks, Ordering::Relaxed);
+        totals.cpu_ticks = totals.cpu_ticks.max(highest_ticks);
         totals
     }
 
@@ -184,11 +178,11 @@ impl Metrics {
             return Err("the program is paused".to_owned());
         }
         let request = probe::client(url)?.get(url).timeout(FETCH_TIME_MAX);
-        let answer = probe::send(request.header("Accept", "text/plain; version=0.0.4")).await?;
-        if !answer.status().is_success() {
-            return Err(format!("status {}", answer.status()));
+        let response = probe::send(request.header("Accept", "text/plain; version=0.0.4")).await?;
+        if !response.status().is_success() {
+            return Err(format!("status {}", response.status()));
         }
-        let page = http_client::body(answer, PAGE_BYTES_MAX).await;
+        let page = http_client::body(response, RESPONSE_BYTES_MAX).await;
         Ok(String::from_utf8_lossy(&page.map_err(|error| error.to_string())?).into_owned())
     }
 }
@@ -206,7 +200,7 @@ impl Wrapped for Metrics {
             return page;
         };
         let fetched = self.runtime.block_on(self.fetch(url));
-        let merged = fetched.and_then(|own| merge::pages(&page, &own));
+        let merged = fetched.and_then(|own| merge::join(&page, &own));
 
         let mut families = Families::default();
         add_fetch_result(merged.is_ok(), &mut families);
@@ -221,7 +215,7 @@ impl Wrapped for Metrics {
             Err(error) if logged.is_new(&error) => {
                 tracing::warn!(
                     error,
-                    "reading --metrics-from failed; the page has only the metrics of container-init"
+                    "reading --metrics-from failed; serving only container-init's metrics"
                 );
             }
             Err(_) => {}

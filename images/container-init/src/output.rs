@@ -1,14 +1,15 @@
 //! Copies the output of the program to the output of the container, and keeps its last lines, for `--logs tee`.
 //!
 //! One thread for each stream copies bytes and keeps a bounded number of them. Another thread makes log lines of
-//! those a few times a second. If the program writes faster than that, lines are missing in `ctl logs`, but never in the
-//! output of the container.
+//! those a few times a second. If the program writes faster than that, lines are missing in `ctl logs`, but never in
+//! the output of the container.
 
 mod pseudo_terminal;
 mod streams;
 
 use std::collections::VecDeque;
 use std::fs::File;
+use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Condvar, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
@@ -24,13 +25,13 @@ const STREAMS: [&str; 2] = ["stdout", "stderr"];
 const CHUNK_BYTES: usize = 64 * 1024;
 /// A pipe takes up to this many bytes at once, without bytes of another writer between them.
 const ATOMIC_BYTES: usize = 4096;
-/// Most bytes that wait to become log lines. Older ones are dropped.
+/// Maximum number of bytes that wait to become log lines. Older ones are dropped.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 /// Estimated memory of a chunk in addition to its content, in bytes.
 const CHUNK_OVERHEAD: usize = 64;
 /// A longer line is split.
 const LINE_BYTES_MAX: usize = 16 * 1024;
-/// Most bytes of a stack dump.
+/// Maximum number of bytes of a stack dump.
 const CAPTURE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Pause after log lines were made, which bounds the CPU time for that.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(50);
@@ -129,7 +130,7 @@ impl Tee {
             let length = match source.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(length) => length,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == Interrupted => continue,
                 Err(_) => break,
             };
             self.keep(stream, &buffer[..length]);
@@ -186,11 +187,10 @@ impl Tee {
             state.waiting_bytes = 0;
             drop(state);
 
-            for (stream, bytes) in dropped
-                .into_iter()
-                .enumerate()
-                .filter(|(_, bytes)| *bytes > 0)
-            {
+            for (stream, bytes) in dropped.into_iter().enumerate() {
+                if bytes == 0 {
+                    continue;
+                }
                 lines[stream].skip_to_next_line();
                 let note = format!(
                     "({bytes} bytes are missing here, but not in the output of the container)"
@@ -227,12 +227,7 @@ fn write_all(mut output: &File, mut bytes: &[u8]) -> io::Result<()> {
         match output.write(bytes) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(length) => bytes = &bytes[length..],
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) =>
-            {
+            Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {
                 // The next write reports an error again.
                 let _ = poll(&mut [PollFd::new(output, PollFlags::OUT)], None);
             }

@@ -3,14 +3,12 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use management::duration;
 use management::secret::{hide_in_line, hide_in_words, redact_one};
 use reqwest::Url;
 
-use crate::config::values::http_url;
 use crate::program::Program;
 
 const EXPECTED: &str =
@@ -25,16 +23,10 @@ pub(crate) enum Probe {
     Http(String),
     /// A connection to `HOST:PORT` is accepted.
     Tcp(String),
-    /// A command ends with code 0.
+    /// A command exits with code 0.
     Command(String),
     /// A file exists, and was changed within this time if one is given.
     File(PathBuf, Option<Duration>),
-}
-
-/// Runs probes and hooks.
-#[derive(Clone)]
-pub(crate) struct Caller {
-    pub(crate) program: Arc<Program>,
 }
 
 impl Probe {
@@ -67,8 +59,8 @@ impl Probe {
         }
     }
 
-    /// Reads checks that are separated by commas. A comma that is not followed by a check is part of a command, and so is
-    /// one between two URLs of the same scheme in a command.
+    /// Reads checks that are separated by commas. A comma that is not followed by a check is part of a command, and so
+    /// is one between two URLs of the same scheme in a command.
     pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         let mut checks = Vec::new();
         let mut start = 0;
@@ -99,6 +91,14 @@ impl Probe {
     }
 }
 
+/// Parses and normalises an `http://` or `https://` URL.
+pub(crate) fn http_url(text: &str) -> Result<String, String> {
+    match Url::parse(text) {
+        Ok(url) if ["http", "https"].contains(&url.scheme()) => Ok(url.into()),
+        _ => Err("expected a URL such as http://127.0.0.1:8080/path".to_owned()),
+    }
+}
+
 /// Whether the texts before and after a comma end and begin with URLs of the same scheme, as in `http://a,http://b`.
 fn is_between_urls(before: &str, after: &str) -> bool {
     let last_word = before.rsplit(' ').next().unwrap_or_default();
@@ -122,22 +122,22 @@ impl fmt::Display for Probe {
     }
 }
 
-impl Caller {
+impl Program {
     /// Runs a probe once. An error names the probe and says what is wrong.
     pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), String> {
-        let result = tokio::time::timeout(timeout, self.ask(probe)).await;
+        let result = tokio::time::timeout(timeout, self.run_probe(probe)).await;
         let result = result
-            .unwrap_or_else(|_| Err(format!("no answer within {}", duration::format(timeout))));
+            .unwrap_or_else(|_| Err(format!("no response within {}", duration::format(timeout))));
         result.map_err(|error| format!("{}: {error}", probe.short_name()))
     }
 
-    async fn ask(&self, probe: &Probe) -> Result<(), String> {
+    async fn run_probe(&self, probe: &Probe) -> Result<(), String> {
         match probe {
             Probe::Http(url) => {
-                let answer = send(check_client(url)?.get(url)).await?;
-                let status = answer.status();
+                let response = send(check_client(url)?.get(url)).await?;
+                let status = response.status();
                 // A server may log an error if its client leaves before the end of the answer.
-                let _ = http_client::body(answer, 64 * 1024).await;
+                let _ = http_client::body(response, 64 * 1024).await;
                 if status.is_success() || status.is_redirection() {
                     Ok(())
                 } else {
@@ -148,7 +148,7 @@ impl Caller {
                 let connection = tokio::net::TcpStream::connect(address).await;
                 connection.map(drop).map_err(|error| error.to_string())
             }
-            Probe::Command(line) => self.program.commands.run_check(line).await,
+            Probe::Command(line) => self.commands.run_check(line).await,
             Probe::File(path, age_max) => {
                 let metadata = tokio::fs::metadata(path).await;
                 let changed = metadata
@@ -199,8 +199,8 @@ fn is_loopback(url: &str) -> bool {
 }
 
 pub(crate) async fn send(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
-    let answer = request.send().await;
-    answer.map_err(|error| http_client::Error::from(error).to_string())
+    let response = request.send().await;
+    response.map_err(|error| http_client::Error::from(error).to_string())
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ impl Process {
         Some(Self { pid, stat })
     }
 
-    /// Whether the process has ended and waits for its parent to reap it. A process whose first thread has ended looks
+    /// Whether the process has exited and waits for its parent to reap it. A process whose first thread has ended looks
     /// the same, but still has other threads.
     pub(crate) fn is_zombie(&self) -> bool {
         self.stat.state == 'Z' && self.stat.threads <= 1
@@ -78,6 +78,13 @@ impl Process {
 pub(crate) fn are_visible() -> bool {
     let can_search = || fs::File::open("/proc").is_ok_and(|_open| fs::File::open("/proc").is_ok());
     processes::is_own_namespace() && can_search()
+}
+
+/// The arguments of a process, starting with its name. Empty if the process has exited or is starting its program.
+pub(crate) fn command_line(pid: Pid) -> Vec<String> {
+    let bytes = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let line = String::from_utf8_lossy(&bytes);
+    line.split_terminator('\0').map(str::to_owned).collect()
 }
 
 /// All processes that `/proc` shows.

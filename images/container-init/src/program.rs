@@ -21,7 +21,7 @@ pub(crate) struct Program {
     /// The first process of the program; 0 while it does not run.
     pid: AtomicI32,
     /// Whether another process has started the program, as with `sidecar`.
-    is_foreign: bool,
+    is_external: bool,
     /// Whether the program runs or will be started, or its processes, its save or its output are not finished.
     pub(crate) is_unfinished: AtomicBool,
     /// Whether `--startup` or `--ready` has passed since the last start of the program.
@@ -33,10 +33,10 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(crate) fn new(is_foreign: bool) -> Self {
+    pub(crate) fn new(is_external: bool) -> Self {
         Self {
             pid: AtomicI32::new(0),
-            is_foreign,
+            is_external,
             is_unfinished: AtomicBool::new(true),
             has_passed_check: AtomicBool::new(false),
             commands: Commands::default(),
@@ -57,8 +57,14 @@ impl Program {
         self.apply_pause();
     }
 
-    pub(crate) fn is_foreign(&self) -> bool {
-        self.is_foreign
+    pub(crate) fn is_external(&self) -> bool {
+        self.is_external
+    }
+
+    /// Whether a signal such as SIGSTOP has stopped the program's first process.
+    pub(crate) fn is_stopped(&self) -> bool {
+        let process = self.pid().and_then(Process::read);
+        process.is_some_and(|process| process.is_stopped())
     }
 
     /// How long before this process the program was started. Only the program of a sidecar can be older.
@@ -75,7 +81,7 @@ impl Program {
     /// and hooks do not, nor does what `docker exec` has started.
     pub(crate) fn processes(&self) -> Vec<Process> {
         let own = getpid();
-        if self.is_foreign {
+        if self.is_external {
             let Some(pid) = self.pid() else {
                 return Vec::new();
             };
@@ -122,6 +128,5 @@ impl Program {
 
 /// Whether a process is the helper with which the management interface reads stacks.
 fn is_helper(pid: Pid) -> bool {
-    let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    line == format!("/proc/self/exe\0{HELPER_ARGUMENT}\0").as_bytes()
+    process_tree::command_line(pid) == ["/proc/self/exe", HELPER_ARGUMENT]
 }

@@ -8,18 +8,18 @@ use std::time::SystemTime;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-/// Folders that are tried if the kernel refuses a file in memory, as some sandboxes do.
-const FOLDERS: [&str; 2] = ["/dev/shm", "/tmp"];
+/// Directories that are tried if the kernel refuses a file in memory, as some sandboxes do.
+const DIRS: [&str; 2] = ["/dev/shm", "/tmp"];
 
-/// An empty file in memory. Without that, the file is in `folder` or in a temporary folder of the system.
-pub(crate) fn file(folder: Option<&Path>) -> io::Result<File> {
+/// An empty file in memory. Without that, the file is in `dir` or in a temporary directory of the system.
+pub(crate) fn file(dir: Option<&Path>) -> io::Result<File> {
     let error = match memfd_create(crate::IMAGE.name, MemfdFlags::CLOEXEC) {
         Ok(file) => return Ok(file.into()),
         Err(error) => error,
     };
 
-    let mut folders = folder.into_iter().chain(FOLDERS.map(Path::new));
-    let file = folders.find_map(|folder| file_in(folder).ok());
+    let mut dirs = dir.into_iter().chain(DIRS.map(Path::new));
+    let file = dirs.find_map(|dir| file_in(dir).ok());
     file.ok_or_else(|| {
         io::Error::other(format!(
             "creating a temporary file failed in memory ({error}), in /dev/shm and in /tmp"
@@ -27,10 +27,10 @@ pub(crate) fn file(folder: Option<&Path>) -> io::Result<File> {
     })
 }
 
-fn file_in(folder: &Path) -> io::Result<File> {
+fn file_in(dir: &Path) -> io::Result<File> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!(".container-init-{}-{}", std::process::id(), now.as_nanos());
-    let path = folder.join(name);
+    let path = dir.join(name);
 
     let file = File::options()
         .read(true)

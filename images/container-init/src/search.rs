@@ -1,6 +1,6 @@
 //! Finds the program of a sidecar among the processes of a pod.
 //!
-//! The processes of one container have the same control group, and the oldest is the one that the engine has started.
+//! The processes of one container have the same cgroup, and the oldest is the one that the engine has started.
 //! All of this is in files of `/proc` that every user may read.
 
 use std::fs;
@@ -45,7 +45,7 @@ struct Entry {
     has_command_line: bool,
     /// Whether an argument is `exec`. With that, leader-elector runs the application instead of being a sidecar.
     has_exec_argument: bool,
-    control_group: String,
+    cgroup: String,
     start_ticks: u64,
     /// Whether the process lives, and runs a program of its own. A worker that was only forked does not, nor does a
     /// container that the engine is still setting up.
@@ -74,24 +74,22 @@ pub(crate) fn find(name: Option<&str>) -> Result<Pid, NotFound> {
 // === impl Entry ===
 
 impl Entry {
-    /// Returns `None` if the process has ended in the meantime.
+    /// Returns `None` if the process has exited in the meantime.
     fn read(process: Process) -> Option<Self> {
-        let read = |file: &str| {
-            let bytes = fs::read(format!("/proc/{}/{file}", process.pid)).ok()?;
-            Some(String::from_utf8_lossy(&bytes).into_owned())
-        };
-        let short_name = read("comm")?.trim_end().to_owned();
-        let command_line = read("cmdline")?;
-        let first_word = command_line.split('\0').next()?;
+        let cgroup = fs::read(format!("/proc/{}/cgroup", process.pid)).unwrap_or_default();
+        let command_line = process_tree::command_line(process.pid);
+        let first_word = command_line.first().map_or("", String::as_str);
         let file_name = first_word.rsplit('/').next()?.to_owned();
 
+        // The files of a process that has exited in the meantime look empty.
+        Process::read(process.pid)?;
         Some(Self {
             pid: process.pid,
             parent: process.stat.parent,
-            names: [short_name, file_name],
+            names: [process.stat.name.clone(), file_name],
             has_command_line: !command_line.is_empty(),
-            has_exec_argument: command_line.split('\0').any(|word| word == "exec"),
-            control_group: read("cgroup").unwrap_or_default(),
+            has_exec_argument: command_line.iter().any(|word| word == "exec"),
+            cgroup: String::from_utf8_lossy(&cgroup).into_owned(),
             start_ticks: process.stat.start_ticks,
             runs_program: !process.is_zombie() && !process.stat.is_only_forked,
             has_terminal: process.stat.has_terminal,
@@ -152,21 +150,19 @@ impl Table {
             return false;
         }
         let own = self.get(self.own);
-        if let Some(own) = own.filter(|own| own.control_group == entry.control_group) {
+        if let Some(own) = own.filter(|own| own.cgroup == entry.cgroup) {
             // A sidecar that a shell has started beside the program has no container of its own.
             return !self.is_first_of_container(own);
         }
 
         self.lineage(entry)
-            .take_while(|it| it.control_group == entry.control_group)
+            .take_while(|it| it.cgroup == entry.cgroup)
             .any(|it| self.is_first_of_container(it))
     }
 
     fn is_first_of_container(&self, entry: &Entry) -> bool {
         let order = |entry: &Entry| (entry.start_ticks, entry.pid.as_raw_pid());
-        let is_older = |other: &Entry| {
-            other.control_group == entry.control_group && order(other) < order(entry)
-        };
+        let is_older = |other: &Entry| other.cgroup == entry.cgroup && order(other) < order(entry);
         // The pause process adopts the processes that a container leaves behind.
         let is_orphan = entry.parent == Some(Pid::INIT);
         !is_orphan && !self.entries.iter().any(is_older)

@@ -14,7 +14,7 @@ use process_wrap::std::{CommandWrap, ProcessSession, PropagateThreadDeath, Reset
 use rustix::fs::Access;
 use rustix::process::{Pid, parent_process_death_signal, set_parent_process_death_signal};
 
-use crate::{config, limits};
+use crate::{environment, limits};
 
 /// The shell that runs the commands of checks and hooks.
 pub(crate) const SHELL: &str = "/bin/sh";
@@ -43,8 +43,8 @@ pub(crate) struct Child<'a> {
     /// The arguments, beginning with the name of the program.
     pub(crate) arguments: &'a [OsString],
     pub(crate) isolation: Isolation,
-    /// The working folder, if it is not ours.
-    pub(crate) folder: Option<&'a Path>,
+    /// The working directory, if it is not ours.
+    pub(crate) dir: Option<&'a Path>,
     /// Standard input, output and error. `None` leaves ours to the child.
     pub(crate) streams: [Option<BorrowedFd<'a>>; 3],
 }
@@ -61,16 +61,16 @@ pub(crate) struct NotStarted {
     pub(crate) is_at_limit: bool,
 }
 
-/// Finds the file of a program. A name without a slash is searched in the folders of `PATH`.
+/// Finds the file of a program. A name without a slash is searched in the directories of `PATH`.
 pub(crate) fn find(name: &OsStr) -> Result<PathBuf, NotStarted> {
     if name.as_bytes().contains(&b'/') {
         return Ok(name.into());
     }
-    let search_path = config::search_path();
+    let search_path = environment::search_path();
     let mut not_executable = None;
-    for folder in std::env::split_paths(&search_path) {
-        // An empty entry means the working folder.
-        let path = Path::new(".").join(folder).join(name);
+    for dir in std::env::split_paths(&search_path) {
+        // An empty entry means the working directory.
+        let path = Path::new(".").join(dir).join(name);
         if name.is_empty() || !path.exists() {
             continue;
         }
@@ -88,7 +88,7 @@ pub(crate) fn find(name: &OsStr) -> Result<PathBuf, NotStarted> {
             reason.push_str("; give the program and each of its arguments as separate words");
         } else if Path::new(name).is_file() {
             reason = format!(
-                "{reason}; for the file in the working folder, write ./{}",
+                "{reason}; for the file in the working directory, write ./{}",
                 name.display()
             );
         }
@@ -114,13 +114,13 @@ pub(crate) fn ensure_runnable(path: PathBuf) -> Result<PathBuf, NotStarted> {
 }
 
 impl Child<'_> {
-    /// Starts the child, with no signal blocked. If the kernel allows it, the child gets SIGTERM when the calling thread
-    /// ends first.
+    /// Starts the child, with no signal blocked. If the kernel allows it, the child gets SIGTERM when the calling
+    /// thread ends first.
     pub(crate) fn start(&self) -> Result<Pid, NotStarted> {
         self.spawn().map_err(|error| {
-            if let Some(folder) = self.folder {
+            if let Some(dir) = self.dir {
                 // The explanation looks at the file, whose path may be relative. A failure only makes it less exact.
-                let _ = std::env::set_current_dir(folder);
+                let _ = std::env::set_current_dir(dir);
             }
             let number = error.raw_os_error().map_or(Errno::EINVAL, Errno::from_raw);
             NotStarted::new(self.path, number)
@@ -138,8 +138,8 @@ impl Child<'_> {
             .stdin(stream(0)?)
             .stdout(stream(1)?)
             .stderr(stream(2)?);
-        if let Some(folder) = self.folder {
-            command.current_dir(folder);
+        if let Some(dir) = self.dir {
+            command.current_dir(dir);
         }
         if self.isolation == Isolation::Group {
             command.process_group(0);
@@ -158,7 +158,7 @@ impl Child<'_> {
     }
 }
 
-/// Whether a file is neither a script nor a program for this processor. An emulator may still be able to run it.
+/// Whether a file is neither a script nor a program for this CPU. An emulator may still be able to run it.
 pub(crate) fn is_foreign_binary(path: &Path) -> bool {
     // The numbers of x86-64 and of aarch64 in an ELF header.
     let machine: u16 = if cfg!(target_arch = "x86_64") {
@@ -179,12 +179,12 @@ impl NotStarted {
         let reason = match error {
             Errno::ENOENT if path.exists() => missing_interpreter(&start),
             Errno::ENOENT | Errno::ENOTDIR => "the file does not exist".to_owned(),
-            Errno::EACCES if path.is_dir() => "it is a folder".to_owned(),
+            Errno::EACCES if path.is_dir() => "it is a directory".to_owned(),
             Errno::EACCES => "permission denied; make the file executable with chmod +x, and check that its file \
                               system is not mounted with noexec".to_owned(),
-            Errno::ENOEXEC if is_text(path) => "the script has no first line such as #!/bin/sh".to_owned(),
-            Errno::ENOEXEC => "it is not a program for this processor; the image may be built for another platform".to_owned(),
-            Errno::EAGAIN => "the limit of processes is reached; raise it, as with --pids-limit".to_owned(),
+            Errno::ENOEXEC if is_text(path) => "the script has no shebang line such as #!/bin/sh".to_owned(),
+            Errno::ENOEXEC => "it is not an executable for this CPU architecture; the image may be built for another platform".to_owned(),
+            Errno::EAGAIN => "the PID limit is reached; raise it, for example with --pids-limit".to_owned(),
             error => error.desc().to_lowercase(),
         };
         let is_missing = matches!(error, Errno::ENOENT | Errno::ENOTDIR);
@@ -205,7 +205,7 @@ fn missing_interpreter(start: &[u8]) -> String {
     let line =
         String::from_utf8_lossy(line.split(|byte| *byte == b'\n').next().unwrap_or_default());
     if line.ends_with('\r') {
-        return "the script has Windows line ends (CRLF), so its interpreter is not found; save it with LF".to_owned();
+        return "the script has Windows line endings (CRLF), so its interpreter is not found; save it with LF".to_owned();
     }
     let interpreter = line.split_whitespace().next().unwrap_or_default();
     format!(

@@ -1,12 +1,12 @@
 //! The loop of the main thread: starts the program, passes on signals, reaps children, restarts and stops.
 
+mod emulation;
 mod end;
 mod events;
+mod external;
 mod follow;
-mod foreign;
 mod job_control;
 mod network;
-mod originals;
 mod start;
 mod stop;
 
@@ -26,10 +26,10 @@ use crate::program::Program;
 use crate::signal::{self, Received, Signal, Signals};
 use crate::terminal::Terminal;
 use crate::warn;
-use end::End;
+use end::Exit;
 pub(crate) use events::{Event, Events, Sender};
+use external::External;
 use follow::Follow;
-use foreign::Foreign;
 use network::NetworkWatch;
 use stop::Stop;
 
@@ -52,7 +52,7 @@ const POLLING: RetryPolicy = RetryPolicy {
 pub(crate) trait Observer {
     /// The program has started or ended.
     fn set_running(&self, is_running: bool);
-    /// The first process of the program has ended with this exit code.
+    /// The first process of the program has exited with this exit code.
     fn exited(&self, exit_code: u8);
     /// A sidecar has searched its program in vain.
     fn explain_missing_program(&self, reason: &str);
@@ -79,12 +79,12 @@ pub(crate) struct Supervisor {
     /// The standard streams of the program, with `--logs tee`.
     streams: Streams,
     /// The program of a sidecar.
-    foreign: Option<Foreign>,
+    external: Option<External>,
     /// The search of [`Target::Followed`].
     follow: Option<Follow>,
     network: Option<NetworkWatch>,
     phase: Phase,
-    last_end: Option<End>,
+    last_exit: Option<Exit>,
     /// The first signal that has asked for a stop.
     stop_signal: Option<Signal>,
     stop: Option<Stop>,
@@ -101,7 +101,7 @@ enum Phase {
         pid: Pid,
         since: Instant,
     },
-    /// The first process has ended, and the others were asked to end. They are killed at `until`.
+    /// The first process has exited, and the others were asked to end. They are killed at `until`.
     Leftovers {
         exit_code: u8,
         until: Instant,
@@ -111,17 +111,17 @@ enum Phase {
         exit_code: u8,
         at: Instant,
     },
-    /// This process ends with this code.
+    /// This process exits with this code.
     Finished(u8),
 }
 
 impl Supervisor {
     pub(crate) fn new(mut config: Config, signals: Signals) -> io::Result<Self> {
         let mut phase = Phase::Waiting;
-        let mut foreign = None;
-        let program = Program::new(config.target.is_foreign());
-        if let Target::Foreign(pid) = config.target {
-            foreign = Some(Foreign::watch(pid)?);
+        let mut external = None;
+        let program = Program::new(config.target.is_external());
+        if let Target::External(pid) = config.target {
+            external = Some(External::watch(pid)?);
             program.set_pid(Some(pid));
             phase = Phase::Running {
                 pid,
@@ -135,7 +135,7 @@ impl Supervisor {
         if config.resets_ignored_signals {
             signal::reset_ignored();
         }
-        // Process 1 gets all orphans anyway.
+        // PID 1 gets all orphans anyway.
         if config.adopts_orphans && !process::getpid().is_init() {
             config.adopts_orphans = start::adopt_orphans(&config);
         }
@@ -156,10 +156,10 @@ impl Supervisor {
             is_in_background: false,
             streams: Streams::default(),
             network: None,
-            foreign,
+            external,
             follow,
             phase,
-            last_end: None,
+            last_exit: None,
             stop_signal: None,
             stop: None,
             group_stop_signal: None,
@@ -200,7 +200,7 @@ impl Supervisor {
         }
     }
 
-    /// Runs until the program has ended for good, and returns the exit code of this process.
+    /// Runs until the program has exited for good, and returns the exit code of this process.
     pub(crate) fn run(&mut self) -> u8 {
         loop {
             // Ends come first, so that no signal goes to a program that has ended already.
@@ -211,7 +211,7 @@ impl Supervisor {
             if let Phase::Finished(exit_code) = self.phase {
                 self.program.set_paused(false);
                 self.streams = Streams::default();
-                self.foreign = None;
+                self.external = None;
                 return exit_code;
             }
 
@@ -269,7 +269,7 @@ impl Supervisor {
         let now = Instant::now();
         let next_beat = self.observer.as_ref().map(|observer| now + observer.beat());
         let mut descriptors = vec![self.signals.descriptor(), self.events.descriptor()];
-        descriptors.extend(self.foreign.as_ref().map(Foreign::descriptor));
+        descriptors.extend(self.external.as_ref().map(External::descriptor));
         let lacks_descriptor = descriptors.iter().any(Option::is_none);
         let next_check = lacks_descriptor.then(|| now + POLLING.pause_max);
 
@@ -284,8 +284,8 @@ impl Supervisor {
         // After an interruption, the loop just looks at everything once more.
         let _ = poll(&mut sources, timeout.as_ref());
 
-        if self.foreign.as_ref().is_some_and(Foreign::has_ended) {
-            self.on_foreign_end();
+        if self.external.as_ref().is_some_and(External::has_ended) {
+            self.on_external_exit();
         }
     }
 
@@ -319,14 +319,14 @@ impl Supervisor {
                 Phase::Running {
                     pid: program,
                     since,
-                } if program == pid => self.on_end(pid, exit_code, since),
+                } if program == pid => self.on_exit(pid, exit_code, since),
                 _ if self.program.commands.ended(pid, exit_code) => {}
                 _ if management::was_helper(pid) => {}
                 _ => {
                     self.program.orphans_reaped.fetch_add(1, Ordering::Relaxed);
                     if self.config.verbosity >= Verbosity::Orphans {
                         warn(&format!(
-                            "reaped the orphan {pid}, which ended with code {exit_code}"
+                            "reaped the orphan {pid}, which exited with code {exit_code}"
                         ));
                     }
                 }
@@ -347,13 +347,13 @@ impl Supervisor {
                 // Children can also be commands of health checks, which are not waited for.
                 let are_gone = !has_children || self.has_no_leftovers();
                 if are_gone || (are_killed && now >= until) {
-                    self.phase = self.after_end(exit_code);
+                    self.phase = self.after_exit(exit_code);
                 } else if now >= until {
                     warn(
-                        "processes that the program has left behind did not end after SIGTERM; killing them",
+                        "processes left behind by the program did not exit after SIGTERM; killing them",
                     );
                     self.kill_all();
-                    if let Some(end) = &mut self.last_end {
+                    if let Some(end) = &mut self.last_exit {
                         end.has_killed_leftovers = true;
                     }
                     self.phase = Phase::Leftovers {
@@ -382,14 +382,9 @@ impl Supervisor {
         }
     }
 
-    fn on_signal(
-        &mut self,
-        Received {
-            signal,
-            is_from_kernel,
-        }: Received,
-    ) {
-        let is_resize = signal == Signal::WINCH && is_from_kernel;
+    fn on_signal(&mut self, received: Received) {
+        let signal = received.signal;
+        let is_resize = signal == Signal::WINCH && received.is_from_kernel;
         if is_resize {
             self.streams.copy_size();
         }
@@ -403,7 +398,7 @@ impl Supervisor {
         if self.config.begins_stop(signal) && self.on_stop_signal(signal) {
             return;
         }
-        let has_reached_group = !self.program.is_foreign() && self.send(passed_on);
+        let has_reached_group = !self.program.is_external() && self.send(passed_on);
         if has_reached_group && self.config.begins_stop(signal) {
             self.group_stop_signal = Some(passed_on);
         }
@@ -420,14 +415,14 @@ impl Supervisor {
             }
             Event::Stop(within) => self.begin_stop(within),
             Event::Kill => self.begin_stop(Duration::ZERO),
-            Event::InterfaceFailed => self.go_on_without_interface(),
+            Event::InterfaceFailed => self.continue_without_interface(),
         }
     }
 
     /// Without the interface, this loop carries out a stop by itself.
-    fn go_on_without_interface(&mut self) {
+    fn continue_without_interface(&mut self) {
         crate::error(
-            "the management interface has failed; the program goes on without health checks, hooks and restarts",
+            "the management interface failed; the program keeps running without health checks, hooks and restarts",
         );
         self.observer = None;
         self.program.set_paused(false);
@@ -472,7 +467,7 @@ impl Supervisor {
         {
             let name = signal::name(signal);
             warn(&format!(
-                "the program has become another user, and cannot be sent {name}; add the capability KILL"
+                "the program switched to another user and cannot be sent {name}; add the capability KILL"
             ));
         }
         has_reached_group
@@ -480,7 +475,7 @@ impl Supervisor {
 
     /// Sends a signal to the process group of the program. Returns whether that has included the first process.
     fn send_to_group(&self, first: Pid, signal: Signal) -> bool {
-        if !self.program.is_foreign() {
+        if !self.program.is_external() {
             // The program may have left its group.
             return process::kill_process_group(first, signal).is_ok();
         }

@@ -19,13 +19,13 @@ use crate::signal::{self, Signal};
 const SILENCE: Duration = Duration::from_millis(300);
 /// Longest time for a dump.
 const TIME_MAX: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The admin endpoints that only this image has.
 pub(super) const CALLS: &[AdminCall<Dumper>] = &[AdminCall::post(
     "/mgmt/v1/threads/dump",
     Scope::Operate,
-    "Send `--dump-signal` to the program, and answer with what it prints then",
+    "Send `--dump-signal` to the program and return its thread dump",
     |method| on(method, dump),
 )];
 
@@ -34,16 +34,16 @@ pub(super) const CALLS: &[AdminCall<Dumper>] = &[AdminCall::post(
 pub(super) struct Dumper {
     pub(super) program: Arc<Program>,
     /// `None` without `--dump-signal`.
-    pub(super) way: Option<(Signal, Arc<Tee>)>,
+    pub(super) signal_and_output: Option<(Signal, Arc<Tee>)>,
 }
 
 /// Ends a capture, also if the client has disconnected.
 struct Capture<'t>(&'t Tee);
 
 async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
-    let Some((signal, tee)) = &dumper.way else {
+    let Some((signal, tee)) = &dumper.signal_and_output else {
         return Err(Problem::unsupported(
-            "no signal is known that makes this program print its stacks; set --dump-signal, such as QUIT for a JVM",
+            "thread dumps are not configured; set --dump-signal, such as QUIT for a JVM",
         ));
     };
     let pid = dumper.program.pid().filter(|_| !dumper.program.is_paused());
@@ -67,13 +67,13 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
     let start = Instant::now();
     let mut last_growth = start;
     let mut length = 0;
-    // A Go program ends after its dump, and this process with it.
+    // A Go program exits after its dump, and this process with it.
     let is_running = || dumper.program.pid() == Some(pid);
     while start.elapsed() < TIME_MAX
         && (length == 0 || last_growth.elapsed() < SILENCE)
         && is_running()
     {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if tee.captured_bytes() != length {
             length = tee.captured_bytes();
             last_growth = Instant::now();
@@ -83,7 +83,7 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
     let output = String::from_utf8_lossy(&capture.0.end_capture()).into_owned();
     if output.is_empty() {
         return Err(Problem::conflict(format!(
-            "the program has printed nothing after {name}; check --dump-signal"
+            "the program printed nothing after {name}; check --dump-signal"
         )));
     }
     Ok(Json(json!({"signal": name, "output": output})))

@@ -12,21 +12,21 @@ use tokio::sync::watch;
 use super::state::State;
 use super::work::Work;
 use crate::config::Args;
-use crate::probe::{Caller, Probe};
-use crate::process_tree::Process;
+use crate::probe::Probe;
+use crate::program::Program;
 
 /// Failures of `--live` in a row after which `/livez` fails. One slow answer must not restart a container.
 const LIVE_FAILURES_MAX: u32 = 3;
 /// Longest time between two checks of a program that is starting.
 const STARTUP_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Most file descriptors that one check needs.
+/// Maximum number of file descriptors that one check needs.
 const CHECK_DESCRIPTORS: usize = 8;
 const NOT_STARTED: &str = "the program has not started yet";
 
 /// The health of the program.
 pub(super) struct Health {
     handle: Handle,
-    caller: Caller,
+    program: Arc<Program>,
     every: Duration,
     timeout: Duration,
     /// Whether the program runs and has passed `--startup`.
@@ -44,7 +44,7 @@ impl Health {
     /// start. `work` drains a program that starts during a drain.
     pub(super) fn start(
         handle: &Handle,
-        caller: Caller,
+        program: Arc<Program>,
         args: &Args,
         running: watch::Receiver<bool>,
         state: Option<Arc<State>>,
@@ -52,7 +52,7 @@ impl Health {
     ) {
         let health = Arc::new(Self {
             handle: handle.clone(),
-            caller,
+            program,
             every: args.check_every,
             timeout: args.check_timeout,
             has_started: watch::Sender::new(false),
@@ -75,13 +75,14 @@ impl Health {
                 Arc::clone(&health).live(probe.clone())
             });
         }
-        let asked = Arc::clone(&health);
-        handle.set_liveness(move || asked.liveness());
+        let liveness_health = Arc::clone(&health);
+        handle.set_liveness(move || liveness_health.liveness());
 
-        // A sidecar that cannot identify the program knows nothing against it, unless it has a check or a restore to run.
+        // A sidecar that cannot identify the program knows nothing against it, unless it has a check or a restore to
+        // run.
         let has_conditions =
             args.startup.is_some() || args.ready.is_some() || args.restore.is_some();
-        if health.caller.program.is_foreign() && !has_conditions {
+        if health.program.is_external() && !has_conditions {
             let is_found = running.clone();
             handle.set_pod_readiness(move || {
                 if *is_found.borrow() {
@@ -129,14 +130,14 @@ impl Health {
                 self.set_started(!lacks_state);
             }
             if running.changed().await.is_err() {
-                // The supervisor has ended, and the process ends next.
+                // The supervisor has finished, and the process exits next.
                 std::future::pending::<()>().await;
             }
             self.set_started(false);
             let reason = if *running.borrow() {
                 NOT_STARTED
             } else {
-                "the program has ended"
+                "the program has exited"
             };
             self.handle.explain_not_ready(reason.to_owned());
         }
@@ -155,7 +156,7 @@ impl Health {
             return;
         };
         let mut logged = LoggedReasons::default();
-        while let Err(reason) = self.caller.check(probe, self.timeout).await {
+        while let Err(reason) = self.program.check(probe, self.timeout).await {
             if logged.is_new(&reason) {
                 tracing::info!(reason, "waiting for the program to start");
                 self.handle
@@ -167,34 +168,26 @@ impl Health {
     }
 
     fn set_has_passed_check(&self) {
-        self.caller
-            .program
-            .has_passed_check
-            .store(true, Ordering::Relaxed);
+        self.program.has_passed_check.store(true, Ordering::Relaxed);
     }
 
-    /// Runs a check, unless the program cannot answer yet. `has_passed` is the previous result of the check.
+    /// Runs a check, unless the program cannot respond yet. `has_passed` is the previous result of the check.
     async fn check(&self, probe: &Probe, has_passed: bool) -> Option<Result<(), String>> {
         let mut has_started = self.has_started.subscribe();
         // Waiting here lets the first check run at the moment of the start.
         let started = tokio::time::timeout(self.every, has_started.wait_for(|it| *it));
         started.await.ok()?.ok()?;
-        if self.caller.program.is_paused() {
+        if self.program.is_paused() {
             return Some(Ok(()));
         }
         // Clients of the probe port can use up our descriptors, and that says nothing about the program.
         if has_passed && lacks_descriptors() {
             return Some(Ok(()));
         }
-        let result = self.caller.check(probe, self.timeout).await;
+        let result = self.program.check(probe, self.timeout).await;
         // A pause may have begun during the check.
-        Some(result.or_else(|error| {
-            if self.caller.program.is_paused() {
-                Ok(())
-            } else {
-                Err(error)
-            }
-        }))
+        let is_paused = self.program.is_paused();
+        Some(if is_paused { Ok(()) } else { result })
     }
 
     async fn ready(self: Arc<Self>, probe: Probe) -> Result<(), String> {
@@ -203,7 +196,7 @@ impl Health {
             let has_passed = self.is_ready.load(Ordering::Relaxed);
             let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
             self.is_ready.store(result.is_ok(), Ordering::Relaxed);
-            if result.is_ok() && !self.caller.program.is_paused() {
+            if result.is_ok() && !self.program.is_paused() {
                 self.set_has_passed_check();
             }
             let was_ready = self.was_ready.fetch_or(result.is_ok(), Ordering::Relaxed);
@@ -230,21 +223,17 @@ impl Health {
     }
 
     fn liveness(&self) -> Result<(), String> {
-        let program = &self.caller.program;
+        let program = &self.program;
         if program.is_paused() {
             return Ok(());
         }
         if self.live_failures.load(Ordering::Relaxed) >= LIVE_FAILURES_MAX {
             return Err(format!(
-                "the check --live has failed {LIVE_FAILURES_MAX} times in a row: {}",
+                "the --live check failed {LIVE_FAILURES_MAX} times in a row: {}",
                 lock(&self.live_error)
             ));
         }
-        if program
-            .pid()
-            .and_then(Process::read)
-            .is_some_and(|it| it.is_stopped())
-        {
+        if program.is_stopped() {
             return Err("the program was stopped by a signal, and waits for SIGCONT".to_owned());
         }
         Ok(())

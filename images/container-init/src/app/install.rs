@@ -8,15 +8,15 @@ use anyhow::{Context, Result};
 use processes::own_program;
 
 use crate::IMAGE;
-use crate::config::replaced;
+use crate::config::emulation;
 
-/// Copies the binary into a folder, and adds links with the names of the replaced tools. A running copy is not
+/// Copies the binary into a directory, and adds links with the names of the replaced tools. A running copy is not
 /// disturbed, and a file that has the name of a link stays.
-pub(super) fn run(folder: &Path) -> Result<()> {
-    let binary = own_program::install(IMAGE.name, folder)?;
+pub(super) fn run(dir: &Path) -> Result<()> {
+    let binary = own_program::install(IMAGE.name, dir)?;
 
-    for name in replaced::NAMES {
-        let link = folder.join(name);
+    for name in emulation::NAMES {
+        let link = dir.join(name);
         match symlink(IMAGE.name, &link) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             result => {

@@ -26,7 +26,7 @@ use crate::config::Args;
 use crate::hook::Hook;
 use crate::metrics::{self, Metrics};
 use crate::output::Tee;
-use crate::probe::{Caller, Probe};
+use crate::probe::Probe;
 use crate::program::Program;
 use crate::signal;
 use crate::supervisor::{Event, OWN_FAILURE, Observer, Sender, Supervisor};
@@ -48,8 +48,8 @@ pub(super) struct Interface {
     in_kubernetes: bool,
 }
 
-/// Passes on what the supervisor sees.
-struct Link {
+/// Reports the events of the supervisor to the management interface.
+struct InterfaceObserver {
     handle: Handle,
     heartbeat: Heartbeat,
     running: watch::Sender<bool>,
@@ -84,9 +84,6 @@ impl Interface {
         let handle = builder.effective(effective).start()?;
 
         let program = Arc::clone(supervisor.program());
-        let caller = Caller {
-            program: Arc::clone(&program),
-        };
         let hooks_of_stop = [&args.save, &args.drain];
         if hooks_of_stop
             .iter()
@@ -97,17 +94,17 @@ impl Interface {
         if !args.saves() {
             handle.without_saved_state(NO_STATE);
         }
-        let state = State::new(&handle, &caller, &args, &shared, supervisor.sender());
+        let state = State::new(&handle, &program, &args, &shared, supervisor.sender());
         let work = Arc::new(Work::new(
             &handle,
-            caller.clone(),
+            Arc::clone(&program),
             &args,
             supervisor.sender(),
             state.clone(),
             &shared,
         ));
         handle.set_drain(Arc::<Work>::clone(&work));
-        if !program.is_foreign() {
+        if !program.is_external() {
             // If the time for a shutdown is over before the real code is known, the program is killed.
             handle.set_exit_code(KILLED);
         }
@@ -139,31 +136,34 @@ impl Interface {
             handle.add_facts(move |facts| state.describe(facts));
         }
         if let Some(Err(error)) = tee.map(|tee| tee.publish_to(handle.clone())) {
-            tracing::warn!(%error, "starting a thread failed; `ctl logs` lacks the lines of the program");
+            tracing::warn!(%error, "starting a thread failed; `ctl logs` will not show the program's output");
         }
-        let way = args.dump_signal.zip(tee.cloned());
+        let dumper = Dumper {
+            program: Arc::clone(&program),
+            signal_and_output: args.dump_signal.zip(tee.cloned()),
+        };
         let receiver = Receiver {
             program: Arc::clone(&program),
             is_group: args.group,
         };
         handle.add_admin_calls(send_signal::CALLS, receiver);
-        handle.add_admin_calls(dump::CALLS, Dumper { program, way });
+        handle.add_admin_calls(dump::CALLS, dumper);
 
         let is_restored_first =
-            matches!(args.restore, Some(Hook::Command(_))) && !caller.program.is_foreign();
+            matches!(args.restore, Some(Hook::Command(_))) && !program.is_external();
         let restored_later = state.clone().filter(|_| !is_restored_first);
 
         let (running, starts) = watch::channel(false);
         Health::start(
             &handle,
-            caller,
+            Arc::clone(&program),
             &args,
             starts,
             restored_later,
             Arc::clone(&work),
         );
         let heartbeat = handle.heartbeat("main");
-        supervisor.set_observer(Box::new(Link {
+        supervisor.set_observer(Box::new(InterfaceObserver {
             handle: handle.clone(),
             heartbeat,
             running,
@@ -172,7 +172,7 @@ impl Interface {
             state: state.clone(),
             is_restored_first,
             events: supervisor.sender(),
-            program: Arc::clone(supervisor.program()),
+            program,
             save_dir: shared.save_dir.clone(),
             marks: Cell::default(),
         }));
@@ -194,11 +194,11 @@ impl Interface {
         self.state.clone().filter(|_| self.is_restored_first)
     }
 
-    /// Saves the state after the program has ended with `exit_code`. Returns the exit code of this process.
+    /// Saves the state after the program has exited with `exit_code`. Returns the exit code of this process.
     pub(super) fn finish_saving(&self, supervisor: &mut Supervisor, mut exit_code: u8) -> u8 {
         let is_due = |state: &Arc<State>| {
-            let has_ended_orderly = supervisor.has_ended_orderly();
-            has_ended_orderly.is_some_and(|it| state.prepare_save_after_exit(it))
+            let has_exited_cleanly = supervisor.has_exited_cleanly();
+            has_exited_cleanly.is_some_and(|it| state.prepare_save_after_exit(it))
         };
         if self.state.as_ref().is_some_and(is_due) {
             // Code 0 must not hide that the last state is lost.
@@ -245,7 +245,7 @@ impl Interface {
         supervisor.wait_while(self.grace, is_running);
         if is_saved.get().is_none() {
             tracing::error!(
-                "the hook --save-after-exit has not finished in time; the previous state stays; set a longer --grace"
+                "the --save-after-exit hook timed out; keeping the previous state; set a longer --grace"
             );
         }
         is_saved.get() == Some(&true)
@@ -257,7 +257,7 @@ impl Interface {
         self.state.as_ref().is_some_and(is_running) && !has_ended(self.handle.state())
     }
 
-    /// Lets the interface finish its answers, after the program has ended with `exit_code`. Returns the exit code of
+    /// Lets the interface finish its responses, after the program has exited with `exit_code`. Returns the exit code of
     /// this process.
     pub(super) fn finish(self, exit_code: u8) -> u8 {
         self.handle.finish_now();
@@ -281,7 +281,7 @@ fn outlive_panics(events: Sender) {
     panics::contain(move |thread| match thread {
         "management" => events.send(Event::InterfaceFailed),
         prepare::THREAD => events.send(Event::Fail(
-            "preparing the start of the program has failed".to_owned(),
+            "failed to prepare the program's start".to_owned(),
         )),
         // Only one request or one check stays without an answer.
         _ => {}
@@ -299,7 +299,7 @@ fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
 
         // The management thread ends the process without waiting for the supervisor. It cannot do so during this task.
         program.commands.kill_all();
-        if program.is_foreign() {
+        if program.is_external() {
             program.set_paused(false);
         } else if program.is_unfinished.load(Ordering::Relaxed) {
             program.kill_processes();
@@ -337,11 +337,7 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
         };
         effective.insert(flag, entry);
     }
-    let words: Vec<_> = args
-        .program
-        .iter()
-        .map(|word| word.to_string_lossy())
-        .collect();
+    let words: Vec<_> = args.program.iter().map(|it| it.to_string_lossy()).collect();
     let program = management::secret::hide_in_words(words.iter().map(AsRef::as_ref));
     effective.insert(
         "program",
@@ -349,7 +345,7 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
     );
 }
 
-impl Observer for Link {
+impl Observer for InterfaceObserver {
     fn set_running(&self, is_running: bool) {
         let marks = Marks::of(&self.program, self.save_dir.as_deref());
         self.marks.replace(marks).remove_all();

@@ -24,7 +24,7 @@ pub(super) enum Mark {
 #[derive(Default)]
 pub(super) struct Marks {
     /// The possible paths of a mark without their extension, the best one first.
-    places: Vec<PathBuf>,
+    paths: Vec<PathBuf>,
 }
 
 impl Mark {
@@ -40,7 +40,7 @@ impl Mark {
 impl Marks {
     /// The marks of the program that runs at this moment.
     pub(super) fn of(program: &Program, save_dir: Option<&Path>) -> Self {
-        let pid = program.pid().filter(|_| program.is_foreign());
+        let pid = program.pid().filter(|_| program.is_external());
         let Some(Process { pid, stat }) = pid.and_then(Process::read) else {
             return Self::default();
         };
@@ -50,11 +50,11 @@ impl Marks {
 
         // A sidecar of another user cannot enter the program's root. The containers of a pod share `/dev/shm`.
         let program_root = PathBuf::from(format!("/proc/{pid}/root"));
-        let mut folders = vec![program_root.join("dev/shm")];
-        folders.extend(save_dir.map(Path::to_owned));
-        folders.push("/dev/shm".into());
-        let places = folders.iter().map(|folder| folder.join(&name)).collect();
-        Self { places }
+        let mut dirs = vec![program_root.join("dev/shm")];
+        dirs.extend(save_dir.map(Path::to_owned));
+        dirs.push("/dev/shm".into());
+        let paths = dirs.iter().map(|dir| dir.join(&name)).collect();
+        Self { paths }
     }
 
     pub(super) fn has(&self, mark: Mark) -> bool {
@@ -62,14 +62,14 @@ impl Marks {
     }
 
     pub(super) fn set(&self, mark: Mark) {
-        if self.places.is_empty() || self.has(mark) {
+        if self.paths.is_empty() || self.has(mark) {
             return;
         }
         if !self.paths(mark).any(|path| File::create_new(path).is_ok()) {
             tracing::warn!(
                 mark = mark.extension(),
-                "no file can be created in /dev/shm or in --save-dir, so the next sidecar will not know what this one \
-                 has done to the program"
+                "failed to create a marker file in /dev/shm or --save-dir; a restarted sidecar will not know whether \
+                 the program was restored or drained"
             );
         }
     }
@@ -89,7 +89,7 @@ impl Marks {
     }
 
     fn paths(&self, mark: Mark) -> impl Iterator<Item = PathBuf> {
-        let places = self.places.iter();
-        places.map(move |place| place.with_extension(mark.extension()))
+        let stems = self.paths.iter();
+        stems.map(move |path| path.with_extension(mark.extension()))
     }
 }

@@ -2,8 +2,9 @@
 
 use std::{panic, thread};
 
-/// After this call, a thread that panics is reported and then sleeps for ever. Release builds abort the process only after
-/// the panic hook has returned. `on_panic` gets the name of the thread. A panic of the calling thread stays fatal.
+/// After this call, a thread that panics is reported and then sleeps for ever. Release builds abort the process only
+/// after the panic hook has returned. `on_panic` gets the name of the thread. A panic of the calling thread stays
+/// fatal.
 pub(super) fn contain(on_panic: impl Fn(&str) + Send + Sync + 'static) {
     let caller = thread::current().id();
     let report = panic::take_hook();

@@ -9,7 +9,7 @@ use management::{Handle, Loaded, LoggedReasons, blocking, duration};
 use super::state::State;
 use crate::config::{Args, combinations};
 use crate::hook::Hook;
-use crate::probe::{Caller, Probe};
+use crate::program::Program;
 use crate::supervisor::{Event, Supervisor};
 
 /// The name of the thread that prepares the start.
@@ -22,7 +22,8 @@ pub(super) fn is_needed(args: &Args) -> bool {
     !args.wait_for.is_empty() || matches!(args.restore, Some(Hook::Command(_)))
 }
 
-/// The time between two tries of `--wait-for`. A long time that is meant for the health checks must not delay the start.
+/// The time between two tries of `--wait-for`. A long time that is meant for the health checks must not delay the
+/// start.
 pub(super) fn retry_pause(loaded: &Loaded<Args>) -> Duration {
     let args = &loaded.args;
     let has_other_checks = args.startup.is_some() || args.live.is_some() || args.ready.is_some();
@@ -40,14 +41,9 @@ pub(super) fn start(
     state: Option<Arc<State>>,
     handle: Option<Handle>,
 ) -> io::Result<()> {
-    let args = Args {
-        check_every: retry_pause,
-        ..args.clone()
-    };
+    let args = args.clone();
     let events = supervisor.sender();
-    let caller = Caller {
-        program: Arc::clone(supervisor.program()),
-    };
+    let program = Arc::clone(supervisor.program());
     let runtime = if args.wait_for.is_empty() {
         None
     } else {
@@ -56,8 +52,8 @@ pub(super) fn start(
     blocking::spawn_thread(THREAD, move || {
         let mut result = Ok(());
         if let Some(runtime) = runtime {
-            result = runtime.block_on(wait_for_all(&caller, &args, handle.as_ref()));
-            // A name server that does not answer must not hold up the start.
+            result = runtime.block_on(wait_for_all(&program, &args, retry_pause, handle.as_ref()));
+            // A name server that does not respond must not hold up the start.
             runtime.shutdown_background();
         }
         match result {
@@ -71,39 +67,32 @@ pub(super) fn start(
     Ok(())
 }
 
-async fn wait_for_all(caller: &Caller, args: &Args, handle: Option<&Handle>) -> Result<(), String> {
-    let deadline = Instant::now() + args.wait_timeout;
-    for probe in args.wait_for.iter().flatten() {
-        wait_for(caller, probe, args, deadline, handle).await?;
-    }
-    Ok(())
-}
-
-async fn wait_for(
-    caller: &Caller,
-    probe: &Probe,
+/// Waits until each check of `--wait-for` has passed, one after the other.
+async fn wait_for_all(
+    program: &Program,
     args: &Args,
-    deadline: Instant,
+    retry_pause: Duration,
     handle: Option<&Handle>,
 ) -> Result<(), String> {
-    let mut logged = LoggedReasons::default();
-    loop {
-        let Err(reason) = caller.check(probe, args.check_timeout).await else {
-            return Ok(());
-        };
-        if Instant::now() >= deadline {
-            let waited = duration::format(args.wait_timeout);
-            return Err(format!(
-                "the program is not started, because --wait-for has not passed within {waited}: {reason}"
-            ));
-        }
-        if logged.is_new(&reason) {
-            crate::warn(&format!("waiting before the program is started: {reason}"));
-            if let Some(handle) = handle {
-                handle.explain_not_ready(format!("--wait-for has not passed yet: {reason}"));
+    let deadline = Instant::now() + args.wait_timeout;
+    for probe in args.wait_for.iter().flatten() {
+        let mut logged = LoggedReasons::default();
+        while let Err(reason) = program.check(probe, args.check_timeout).await {
+            if Instant::now() >= deadline {
+                let waited = duration::format(args.wait_timeout);
+                return Err(format!(
+                    "not starting the program: --wait-for did not pass within {waited}: {reason}"
+                ));
             }
+            if logged.is_new(&reason) {
+                crate::warn(&format!("waiting before the program is started: {reason}"));
+                if let Some(handle) = handle {
+                    handle.explain_not_ready(format!("--wait-for has not passed yet: {reason}"));
+                }
+            }
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            tokio::time::sleep(retry_pause.min(time_left)).await;
         }
-        let time_left = deadline.saturating_duration_since(Instant::now());
-        tokio::time::sleep(args.check_every.min(time_left)).await;
     }
+    Ok(())
 }

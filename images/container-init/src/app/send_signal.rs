@@ -46,7 +46,7 @@ async fn send(State(receiver): State<Receiver>, body: Bytes) -> Result<Json<Valu
     // The kernel discards such a signal without an error.
     if pid.is_init() && Process::read(pid).is_some_and(|process| !process.handles(signal)) {
         return Err(not_sent(
-            "the program is process 1, which gets only signals for which it has a handler",
+            "the program is PID 1, which only receives signals that it handles",
         ));
     }
 

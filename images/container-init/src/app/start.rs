@@ -19,7 +19,7 @@ use crate::supervisor::Supervisor;
 
 /// Below this limit of processes, a program could use them all up before the interface has its threads.
 const LOW_PROCESS_LIMIT: u64 = 1000;
-/// Most descriptors that the start of the program needs.
+/// Maximum number of descriptors that the start of the program needs.
 const DESCRIPTORS_OF_START: usize = 5;
 
 /// Starts to copy the program's output, if the settings ask for that.
@@ -27,7 +27,7 @@ pub(super) fn tee(args: &Args, supervisor: &mut Supervisor) -> Option<Arc<Tee>> 
     if args.logs == Logs::Inherit && args.dump_signal.is_none() {
         return None;
     }
-    let _room_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
+    let _reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
     match Tee::start(supervisor.may_relay_terminal()) {
         Ok((tee, streams)) => {
             supervisor.set_streams(streams);
@@ -64,12 +64,13 @@ pub(super) fn interface_and_program(
         return Ok(started.map_err(report_missing_interface).ok());
     }
 
-    let room_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
+    let reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
     let started = Interface::start(loaded, supervisor, tee);
-    drop(room_for_program);
+    drop(reserved_for_program);
 
     // Without the interface, the state would be neither restored nor saved. A sidecar would have nothing to do.
-    let is_optional = !args.saves() && args.restore.is_none() && !supervisor.program().is_foreign();
+    let is_optional =
+        !args.saves() && args.restore.is_none() && !supervisor.program().is_external();
     let interface = match started {
         Ok(interface) => Some(interface),
         Err(error) if is_optional && is_refused_by_kernel(&error) => {
@@ -115,13 +116,8 @@ fn start_program(
     }
     let state = interface.and_then(Interface::state_to_restore_first);
     let handle = interface.map(Interface::handle).cloned();
-    Ok(prepare::start(
-        args,
-        retry_pause,
-        supervisor,
-        state,
-        handle,
-    )?)
+    prepare::start(args, retry_pause, supervisor, state, handle)?;
+    Ok(())
 }
 
 /// Whether a thread or a descriptor was refused. Other errors come from settings that the user must correct.

@@ -17,7 +17,7 @@ use management::{Handle, RestoreInterrupted, SaveTime, SavedState, SharedArgs, l
 use super::marks::{Mark, Marks};
 use crate::config::Args;
 use crate::hook::Hook;
-use crate::probe::{Caller, Probe};
+use crate::program::Program;
 use crate::scratch;
 use crate::supervisor::{Event, Sender};
 use failure::SaveFailure;
@@ -28,24 +28,17 @@ const END_NOTICED_WITHIN: Duration = Duration::from_millis(500);
 /// The state of the program.
 pub(super) struct State {
     handle: Handle,
-    caller: Caller,
-    save: Option<Hook>,
-    save_after_exit: Option<Hook>,
-    restore: Option<Hook>,
-    timeout: Duration,
-    startup: Option<Probe>,
-    ready: Option<Probe>,
-    check_timeout: Duration,
-    /// The value of `--save-dir`.
-    folder: Option<PathBuf>,
+    program: Arc<Program>,
+    args: Args,
+    save_dir: Option<PathBuf>,
     /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
     /// by that of an empty program.
     pub(super) is_restored: AtomicBool,
     /// Whether the program had its state when it ended.
     was_restored: AtomicBool,
-    /// Whether the program has ended for good, so that a save runs `--save-after-exit` in place of `--save`.
+    /// Whether the program has exited for good, so that a save runs `--save-after-exit` in place of `--save`.
     is_after_exit: AtomicBool,
-    /// Whether the last run of `--restore` has failed because the program has ended or a shutdown has begun.
+    /// Whether the last run of `--restore` has failed because the program has exited or a shutdown has begun.
     was_interrupted: AtomicBool,
     /// Whether a hook is saving the state.
     is_hook_saving: AtomicBool,
@@ -81,7 +74,7 @@ impl State {
     /// Returns `None` if no hook saves or restores the state.
     pub(super) fn new(
         handle: &Handle,
-        caller: &Caller,
+        program: &Arc<Program>,
         args: &Args,
         shared: &SharedArgs,
         events: Sender,
@@ -91,15 +84,9 @@ impl State {
         }
         Some(Arc::new(Self {
             handle: handle.clone(),
-            caller: caller.clone(),
-            save: args.save.clone(),
-            save_after_exit: args.save_after_exit.clone(),
-            restore: args.restore.clone(),
-            timeout: args.hook_timeout,
-            startup: args.startup.clone(),
-            ready: args.ready.clone(),
-            check_timeout: args.check_timeout,
-            folder: shared.save_dir.clone(),
+            program: Arc::clone(program),
+            args: args.clone(),
+            save_dir: shared.save_dir.clone(),
             is_restored: AtomicBool::new(false),
             was_restored: AtomicBool::new(false),
             is_after_exit: AtomicBool::new(false),
@@ -120,7 +107,7 @@ impl State {
     /// Notes that a sidecar owes the state to a program that has just started, in case the sidecar is restarted before
     /// the program can take it.
     pub(super) fn program_has_started(&self) {
-        if self.restore.is_some() && self.caller.program.is_foreign() {
+        if self.args.restore.is_some() && self.program.is_external() {
             let marks = self.marks();
             if self.find_origin(&marks) == Origin::Restore {
                 marks.set(Mark::AwaitsState);
@@ -139,16 +126,16 @@ impl State {
         let origin = self.find_origin(&marks);
         *lock(&self.origin) = origin;
         match origin {
-            _ if self.restore.is_none() => {}
-            Origin::Restore if self.folder.is_some() => {}
+            _ if self.args.restore.is_none() => {}
+            Origin::Restore if self.save_dir.is_some() => {}
             Origin::Restore => {
-                let has_succeeded = self.restore_without_folder();
+                let has_succeeded = self.restore_without_save_dir();
                 if !has_succeeded {
                     return;
                 }
             }
             Origin::Continued => {
-                tracing::info!("the program has got its state from an earlier sidecar")
+                tracing::info!("an earlier sidecar already restored the program's state")
             }
             Origin::Unknown => tracing::warn!(
                 "the state is not restored, because the program started long before this sidecar and may have newer \
@@ -156,7 +143,7 @@ impl State {
             ),
         }
 
-        if self.save.is_some() || self.save_after_exit.is_some() {
+        if self.args.saves() {
             self.is_starting.store(true, Ordering::Relaxed);
             self.handle.keep_state(Arc::<Self>::clone(self));
             self.is_starting.store(false, Ordering::Relaxed);
@@ -169,16 +156,16 @@ impl State {
     }
 
     fn marks(&self) -> Marks {
-        Marks::of(&self.caller.program, self.folder.as_deref())
+        Marks::of(&self.program, self.save_dir.as_deref())
     }
 
     fn find_origin(&self, marks: &Marks) -> Origin {
-        let program = &self.caller.program;
+        let program = &self.program;
         if marks.has(Mark::HasState) {
             Origin::Continued
-        } else if !program.is_foreign()
+        } else if !program.is_external()
             || marks.has(Mark::AwaitsState)
-            || program.head_start() <= self.timeout
+            || program.head_start() <= self.args.hook_timeout
         {
             Origin::Restore
         } else {
@@ -189,7 +176,7 @@ impl State {
     /// Notes that the saved state has nothing that the program lacks.
     fn set_continued(&self, marks: &Marks) {
         *lock(&self.origin) = Origin::Continued;
-        if self.restore.is_some() {
+        if self.args.restore.is_some() {
             marks.set(Mark::HasState);
             marks.remove(Mark::AwaitsState);
         }
@@ -200,7 +187,7 @@ impl State {
         if let Some(failure) = self.failure.text() {
             facts.add(Level::Warning, "last save", &format!("failed at {failure}"));
         }
-        if self.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
+        if self.args.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
             let reason = "not restored, because the program started long before this sidecar";
             facts.add(Level::Warning, "saved state", reason);
         }
@@ -215,7 +202,7 @@ impl State {
         self.failure.text().is_some()
     }
 
-    /// Records a save that is missing when this process ends. Returns whether a save has failed and no file says so.
+    /// Records a save that is missing when this process exits. Returns whether a save has failed and no file says so.
     pub(super) fn record_last_failure(&self) -> bool {
         let has_failed_save =
             self.failure.is_open() || self.has_skipped_save.load(Ordering::Relaxed);
@@ -225,7 +212,7 @@ impl State {
         has_failed_save && self.failure.is_unrecorded()
     }
 
-    /// Is called when the program has ended. A further start needs a restore of its own.
+    /// Is called when the program has exited. A further start needs a restore of its own.
     pub(super) fn program_has_ended(&self) {
         let was_restored = self.is_restored.swap(false, Ordering::Relaxed);
         self.was_restored.store(was_restored, Ordering::Relaxed);
@@ -233,27 +220,25 @@ impl State {
 
     /// Makes the next save run `--save-after-exit`. Returns false if there is no such hook, or if the program's files
     /// may be worse than the state that is saved already.
-    pub(super) fn prepare_save_after_exit(self: &Arc<Self>, has_ended_orderly: bool) -> bool {
-        if self.save_after_exit.is_none() {
+    pub(super) fn prepare_save_after_exit(self: &Arc<Self>, has_exited_cleanly: bool) -> bool {
+        if self.args.save_after_exit.is_none() {
             return false;
         }
         let skip = |reason: &str| {
             tracing::warn!(
                 reason,
-                "the hook --save-after-exit is not run; the previous state stays"
+                "skipping the --save-after-exit hook; keeping the previous state"
             );
             false
         };
-        if !has_ended_orderly {
-            return skip(
-                "the program has failed or was killed, so its files may be old or damaged",
-            );
+        if !has_exited_cleanly {
+            return skip("the program failed or was killed, so its files may be stale or corrupt");
         }
-        if self.restore.is_none() {
+        if self.args.restore.is_none() {
             // The program may have ended before its start was noticed.
             self.handle.keep_state(Arc::<Self>::clone(self));
         } else if !self.was_restored.load(Ordering::Relaxed) {
-            return skip("the hook --restore has not succeeded since the program started");
+            return skip("the --restore hook has not succeeded since the program started");
         }
 
         self.is_after_exit.store(true, Ordering::SeqCst);
@@ -261,7 +246,7 @@ impl State {
     }
 
     /// Runs a hook that knows by itself where the state is. Returns whether it has succeeded.
-    fn restore_without_folder(&self) -> bool {
+    fn restore_without_save_dir(&self) -> bool {
         let Err(error) = self.restore(1, &mut io::empty()) else {
             tracing::info!("the state is restored");
             return true;
@@ -271,7 +256,7 @@ impl State {
         } else {
             // There is no file that could be moved aside, so the next save would overwrite the only copy.
             self.events.send(Event::Fail(format!(
-                "the hook --restore has failed: {error:#}; exiting, so that no save overwrites the state. If there is \
+                "the --restore hook failed: {error:#}; exiting, so that no save overwrites the state. If there is \
                  no saved state yet, the hook must succeed"
             )));
         }
@@ -281,14 +266,14 @@ impl State {
     /// Saves a second time during a stop, because the program has taken work since the first save. Returns within
     /// `time_max`.
     pub(super) async fn save_again(&self, time_max: Duration) {
-        let is_running = self.caller.program.pid().is_some();
+        let is_running = self.program.pid().is_some();
         let Some(first_duration) = lock(&self.save_duration).filter(|_| is_running) else {
             return;
         };
         if first_duration > time_max {
             self.has_skipped_save.store(true, Ordering::Relaxed);
             tracing::warn!(
-                "no time is left for a second save, so changes since the start of the stop are lost; set a longer --grace"
+                "no time is left for a second save, so changes made during shutdown are lost; set a longer --grace"
             );
             return;
         }
@@ -299,7 +284,7 @@ impl State {
             .spawn(async move { handle.save_state().await });
         if tokio::time::timeout(time_max, save).await.is_err() {
             tracing::warn!(
-                "the second save has not finished in time; sending the stop signal without waiting for it"
+                "the second save timed out; sending the stop signal without waiting for it"
             );
         }
     }
@@ -311,76 +296,76 @@ impl State {
         }
         let has_had_state =
             self.is_restored.load(Ordering::Relaxed) || self.was_restored.load(Ordering::Relaxed);
-        if self.save_after_exit.is_some() && has_had_state {
-            return Some(
-                "the hook --save-after-exit has not saved the last changes of the program",
-            );
+        if self.args.save_after_exit.is_some() && has_had_state {
+            return Some("the --save-after-exit hook did not save the program's last changes");
         }
         self.has_skipped_save.load(Ordering::Relaxed).then_some(
-            "changes since the start of the stop are lost, because no time was left for a second save; set a longer \
+            "changes made during shutdown are lost, because no time was left for a second save; set a longer \
              --grace",
         )
     }
 
     /// The hook that can save the state at this moment.
     fn save_hook(&self) -> Result<&Hook> {
-        if let Some(hook) = &self.save_after_exit
+        if let Some(hook) = &self.args.save_after_exit
             && self.is_after_exit.load(Ordering::SeqCst)
         {
             return Ok(hook);
         }
-        let hook = self.save.as_ref().context(
+        let hook = self.args.save.as_ref().context(
             "the state cannot be saved while the program runs: --save is not set, and --save-after-exit \
-             runs only after the program has ended",
+             runs only after the program exits",
         )?;
 
         // A hook that finds no program may print nothing, and that would replace a good state.
         ensure!(
-            self.caller.program.pid().is_some(),
-            "the program is not running, so the hook --save cannot get its state"
+            self.program.pid().is_some(),
+            "the program is not running, so the --save hook cannot get its state"
         );
-        let lacks_state = self.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
+        let lacks_state = self.args.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
         ensure!(
             !lacks_state,
-            "the hook --restore has not succeeded since the program started, so saving could replace a good state \
+            "the --restore hook has not succeeded since the program started, so saving could replace a good state \
              with an empty one"
         );
         Ok(hook)
     }
 
-    /// Whether the program has loaded its state, as far as the checks tell. A save during a slow start would replace the
-    /// state by a part of it.
+    /// Whether the program has loaded its state, as far as the checks tell. A save during a slow start would replace
+    /// the state by a part of it.
     ///
     /// # Errors
     /// `--startup` says that the program is still starting.
     fn has_loaded(&self) -> Result<bool> {
-        let program = &self.caller.program;
+        let program = &self.program;
         if self.is_after_exit.load(Ordering::SeqCst)
             || program.has_passed_check.load(Ordering::Relaxed)
         {
             return Ok(true);
         }
-        let Some(probe) = self.startup.as_ref().or(self.ready.as_ref()) else {
+        let Some(probe) = self.args.startup.as_ref().or(self.args.ready.as_ref()) else {
             return Ok(true);
         };
 
         // The program may have finished its start since the last check.
-        let check = self.caller.check(probe, self.check_timeout);
+        let check = self.program.check(probe, self.args.check_timeout);
         let has_passed = program
             .while_running(|| self.handle.runtime().block_on(check))
             .is_ok();
         ensure!(
-            has_passed || self.startup.is_none(),
+            has_passed || self.args.startup.is_none(),
             "the program has not passed --startup yet, so its state may be incomplete and is not saved"
         );
         Ok(has_passed)
     }
 
     fn run_save_hook(&self, saved: &File) -> Result<()> {
-        let program = &self.caller.program;
+        let program = &self.program;
         let hook = self.save_hook()?;
-        let call = self.caller.call(hook, None, Some(saved), self.timeout);
-        Ok(program.while_running(|| self.handle.runtime().block_on(call))?)
+        let request = self
+            .program
+            .run_hook(hook, None, Some(saved), self.args.hook_timeout);
+        Ok(program.while_running(|| self.handle.runtime().block_on(request))?)
     }
 }
 
@@ -390,7 +375,7 @@ impl SavedState for State {
     }
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
-        let mut saved = scratch::file(self.folder.as_deref())?;
+        let mut saved = scratch::file(self.save_dir.as_deref())?;
         let is_after_exit = self.is_after_exit.load(Ordering::SeqCst);
         let start = Instant::now();
         *lock(&self.save_duration) = None;
@@ -404,10 +389,8 @@ impl SavedState for State {
 
         saved.rewind()?;
         let bytes = io::copy(&mut saved, output)?;
-        if bytes == 0 && self.folder.is_some() {
-            tracing::warn!(
-                "the saved state is empty, because the hook that saves it has printed or answered nothing"
-            );
+        if bytes == 0 && self.save_dir.is_some() {
+            tracing::warn!("the saved state is empty, because the save hook produced no output");
         }
         Ok(())
     }
@@ -442,28 +425,29 @@ impl SavedState for State {
 
     fn restore(&self, _version: u32, input: &mut dyn Read) -> Result<()> {
         let hook = self
+            .args
             .restore
             .as_ref()
             .context("--restore is not set, so no hook can pass the state to the program")?;
-        let mut saved = scratch::file(self.folder.as_deref())?;
+        let mut saved = scratch::file(self.save_dir.as_deref())?;
         io::copy(input, &mut saved)?;
 
-        let program = &self.caller.program;
+        let program = &self.program;
         let pid = program.pid();
         let is_starting = self.is_starting.load(Ordering::Relaxed);
         // A command runs before the program, except in a sidecar.
-        let needs_program = matches!(hook, Hook::Http(_)) || program.is_foreign();
+        let needs_program = matches!(hook, Hook::Http(_)) || program.is_external();
         let marks = self.marks();
-        let call = async {
+        let request = async {
             if is_starting && needs_program {
                 self.restore_when_started(hook, &saved).await
             } else {
-                self.caller
-                    .call_after_start(hook, Some(&saved), self.timeout)
+                self.program
+                    .run_hook_with_retries(hook, Some(&saved), self.args.hook_timeout)
                     .await
             }
         };
-        let Err(failure) = program.while_running(|| self.handle.runtime().block_on(call)) else {
+        let Err(failure) = program.while_running(|| self.handle.runtime().block_on(request)) else {
             self.set_continued(&marks);
             return Ok(());
         };
@@ -488,7 +472,7 @@ impl SavedState for State {
     }
 
     fn save_time(&self) -> SaveTime {
-        match self.save {
+        match self.args.save {
             Some(_) => SaveTime::BeforeDrain,
             None => SaveTime::ChosenByImage,
         }

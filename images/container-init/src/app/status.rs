@@ -1,4 +1,4 @@
-//! Describes the program with its restarts and its last exit, for `ctl status` and the page.
+//! Describes the program with its restarts and its last exit, for `ctl status` and the web UI.
 
 use std::ffi::OsString;
 use std::sync::atomic::Ordering;
@@ -10,6 +10,7 @@ use management::{lock, secret};
 use processes::oom_kills;
 use rustix::process::Pid;
 
+use crate::process_tree;
 use crate::program::Program;
 
 /// The exit code of a program that was killed with SIGKILL.
@@ -70,7 +71,7 @@ impl ProgramStatus {
             code == KILLED && kills_at_start.is_some() && oom_kills() > kills_at_start;
         if is_out_of_memory {
             tracing::error!(
-                "the program was killed, and the container has run out of memory (OOM kill); raise its memory limit"
+                "the program was killed because the container ran out of memory (OOM kill); raise its memory limit"
             );
         }
         lock(&self.history).last_exit = Some(Exit {
@@ -85,7 +86,11 @@ impl ProgramStatus {
         let pid = self.program.pid();
         let history = *lock(&self.history);
         let command = match pid {
-            Some(pid) if self.program.is_foreign() => command_of(pid),
+            Some(pid) if self.program.is_external() => {
+                // A process that sets its own title leaves empty arguments behind.
+                let words = process_tree::command_line(pid).into_iter();
+                words.filter(|word| !word.is_empty()).collect()
+            }
             _ => self.command.clone(),
         };
         if let Some(path) = command.first() {
@@ -98,7 +103,7 @@ impl ProgramStatus {
 
         let (level, state) = self.state(pid, &history);
         facts.add(level, "program", &state);
-        let restarts = if self.program.is_foreign() {
+        let restarts = if self.program.is_external() {
             history.starts.saturating_sub(1)
         } else {
             self.program.restarts.load(Ordering::Relaxed)
@@ -128,7 +133,7 @@ impl ProgramStatus {
         if self.program.is_paused() {
             return (Level::Warning, format!("process {pid}, frozen by a pause"));
         }
-        let verb = if self.program.is_foreign() {
+        let verb = if self.program.is_external() {
             "found"
         } else {
             "started"
@@ -148,14 +153,6 @@ impl Exit {
         let age = rough_duration(self.at.elapsed());
         format!("code {}{cause}, {age} ago", self.code)
     }
-}
-
-/// The command line of a process. Empty if the process has ended.
-fn command_of(pid: Pid) -> Vec<String> {
-    let bytes = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let line = String::from_utf8_lossy(&bytes);
-    let words = line.split('\0').filter(|word| !word.is_empty());
-    words.map(str::to_owned).collect()
 }
 
 #[cfg(test)]

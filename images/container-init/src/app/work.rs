@@ -14,8 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::marks::{Mark, Marks};
 use super::state::State;
 use crate::config::Args;
-use crate::hook::{Failure, Hook};
-use crate::probe::Caller;
+use crate::hook::Failure;
 use crate::program::Program;
 use crate::supervisor::{Event, Sender};
 
@@ -58,10 +57,8 @@ enum Task {
 /// Runs `--drain` and `--undrain`, and knows whether the program is drained.
 struct Hooks {
     handle: Handle,
-    caller: Caller,
-    drain: Option<Hook>,
-    undrain: Option<Hook>,
-    timeout: Duration,
+    program: Arc<Program>,
+    args: Args,
     save_dir: Option<PathBuf>,
     /// Whether the program should take no new work.
     is_drain_wanted: bool,
@@ -73,7 +70,7 @@ struct Hooks {
 impl Work {
     pub(super) fn new(
         handle: &Handle,
-        caller: Caller,
+        program: Arc<Program>,
         args: &Args,
         events: Sender,
         state: Option<Arc<State>>,
@@ -81,7 +78,6 @@ impl Work {
     ) -> Self {
         let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
         let (hooks, tasks) = mpsc::unbounded_channel();
-        let program = Arc::clone(&caller.program);
         let status = Arc::new(Mutex::new(Status {
             is_drain_requested: false,
             unfinished: 0,
@@ -90,23 +86,21 @@ impl Work {
         if args.drain.is_some() || args.undrain.is_some() {
             // After a failed undrain, the program takes no work, and so is not ready.
             let status = Arc::clone(&status);
-            let ask = move || std::future::ready(lock(&status).last_result.clone());
+            let last_result = move || std::future::ready(lock(&status).last_result.clone());
             handle.check(
                 "hooks",
                 Critical::Yes,
                 args.check_every,
                 args.check_timeout,
-                ask,
+                last_result,
             );
         }
 
         let _entered = handle.runtime().enter();
         let runner = Hooks {
             handle: handle.clone(),
-            caller,
-            drain: args.drain.clone(),
-            undrain: args.undrain.clone(),
-            timeout: args.hook_timeout,
+            program: Arc::clone(&program),
+            args: args.clone(),
             save_dir: shared.save_dir.clone(),
             is_drain_wanted: false,
             drained: None,
@@ -198,7 +192,7 @@ impl Hooks {
 
     /// Repeats `--drain` while the program may still be starting, unless another task is waiting.
     async fn drain_after_start(&mut self, tasks: &mpsc::UnboundedReceiver<Task>) {
-        let deadline = Instant::now() + self.timeout;
+        let deadline = Instant::now() + self.args.hook_timeout;
         while let Some(result) = self.try_to_drain().await {
             if result.is_ok() || !tasks.is_empty() || Instant::now() >= deadline {
                 return self.report("--drain", result);
@@ -209,13 +203,16 @@ impl Hooks {
 
     /// Runs `--drain`. Returns `None` if no drain is wanted, or the program is drained or not running.
     async fn try_to_drain(&mut self) -> Option<Result<(), Failure>> {
-        let pid = self.caller.program.pid();
+        let pid = self.program.pid();
         let is_needed = self.is_drain_wanted && pid.is_some() && pid != self.drained;
-        let hook = self.drain.as_ref().filter(|_| is_needed)?;
+        let hook = self.args.drain.as_ref().filter(|_| is_needed)?;
 
         self.marks().set(Mark::Drained);
         let is_last_try = self.handle.is_shutting_down();
-        let result = self.caller.call(hook, None, None, self.timeout).await;
+        let result = self
+            .program
+            .run_hook(hook, None, None, self.args.hook_timeout)
+            .await;
         if result.is_ok() || is_last_try {
             self.drained = pid;
         }
@@ -225,25 +222,28 @@ impl Hooks {
     async fn undo_earlier_drain(&mut self) {
         if self.marks().has(Mark::Drained) {
             tracing::info!("an earlier sidecar has left the program drained");
-            self.drained = self.caller.program.pid();
+            self.drained = self.program.pid();
             self.undrain().await;
         }
     }
 
     fn marks(&self) -> Marks {
-        Marks::of(&self.caller.program, self.save_dir.as_deref())
+        Marks::of(&self.program, self.save_dir.as_deref())
     }
 
     async fn undrain(&mut self) {
         let was_drained = self.drained.take().is_some();
-        if was_drained && self.undrain.is_none() {
+        if was_drained && self.args.undrain.is_none() {
             tracing::warn!(
                 "no hook undoes --drain, so the program may still refuse work; set --undrain"
             );
         }
-        let is_running = self.caller.program.pid().is_some();
-        if let Some(hook) = self.undrain.as_ref().filter(|_| is_running) {
-            let result = self.caller.call(hook, None, None, self.timeout).await;
+        let is_running = self.program.pid().is_some();
+        if let Some(hook) = self.args.undrain.as_ref().filter(|_| is_running) {
+            let result = self
+                .program
+                .run_hook(hook, None, None, self.args.hook_timeout)
+                .await;
             if result.is_ok() {
                 self.marks().remove(Mark::Drained);
             }
@@ -253,11 +253,11 @@ impl Hooks {
 
     fn report(&self, flag: &str, result: Result<(), Failure>) {
         match &result {
-            Ok(()) => tracing::info!("the hook {flag} has succeeded"),
-            Err(error) => tracing::error!(%error, "the hook {flag} has failed"),
+            Ok(()) => tracing::info!("the {flag} hook succeeded"),
+            Err(error) => tracing::error!(%error, "the {flag} hook failed"),
         }
         lock(&self.status).last_result =
-            result.map_err(|error| format!("the hook {flag} has failed: {error}"));
+            result.map_err(|error| format!("the {flag} hook failed: {error}"));
     }
 }
 
@@ -288,7 +288,7 @@ impl Drain for Work {
 
     fn pause_effect(&self) -> Option<&'static str> {
         Some(
-            "a pause freezes the program with SIGSTOP, so the program answers no request until the pause ends",
+            "a pause freezes the program with SIGSTOP, so it serves no requests until it is resumed",
         )
     }
 
@@ -322,7 +322,9 @@ impl Drain for Work {
         self.runtime.spawn(async move {
             // A hook that hangs must leave the program time to stop.
             if tokio::time::timeout(within / 2, drained).await.is_err() {
-                tracing::warn!("the hook --drain has not finished in time; sending the stop signal without waiting for it");
+                tracing::warn!(
+                    "the --drain hook timed out; sending the stop signal without waiting for it"
+                );
             }
             if let Some(state) = state {
                 state.save_again(time_left() / 2).await;

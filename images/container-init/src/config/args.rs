@@ -8,7 +8,7 @@ use management::duration;
 
 use super::values::{self, Restart, StopSteps};
 use crate::hook::Hook;
-use crate::probe::Probe;
+use crate::probe::{self, Probe};
 use crate::signal::{self, Signal};
 
 /// One value of `--wait-for`. Without this name, clap would take the inner list for the values of one flag.
@@ -17,79 +17,76 @@ type Checks = Vec<Probe>;
 /// Flags that only this image has.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Run no program and open no port: only wait for SIGTERM or SIGINT. Such a container holds a network that others
-    /// join, as a pod does
+    /// Run no program and open no ports; only wait for SIGTERM or SIGINT, like a pod's pause container
     #[arg(long)]
     pub(crate) idle: bool,
-    /// For `sidecar`: name of the program's process, such as nginx. The sidecar waits for it, also after a restart.
-    /// Default: the first process of the pod's only application container
+    /// For `sidecar`: process name to attach to, such as nginx. Default: the main process of the pod's only application
+    /// container
     #[arg(long, value_name = "NAME")]
     pub(crate) process: Option<String>,
-    /// Signals that stop the program, each with the time until the next one, such as TERM:10s,INT:5s,KILL. Default: the
-    /// signal that was received. At the end of --grace, all processes are killed
+    /// Stop signals, each with a timeout, such as TERM:10s,INT:5s,KILL. Default: the signal received. All processes are
+    /// killed when --grace expires
     #[arg(long, value_name = "STEPS", value_parser = values::stop_steps)]
     pub(crate) stop: Option<StopSteps>,
-    /// Pass on signal A as signal B, such as TERM=QUIT. With B = 0, the signal is dropped. Can be repeated
+    /// Forward signal A as B, such as TERM=QUIT; A=0 drops it. Repeatable
     #[arg(long, value_name = "A=B", value_delimiter = ',', value_parser = values::rewrite)]
     pub(crate) rewrite: Vec<(Signal, Option<Signal>)>,
-    /// Send signals to the whole process group of the program, not only to its first process
+    /// Send signals to the program's whole process group
     #[arg(long)]
     pub(crate) group: bool,
-    /// Do not tell the program of a new size of the terminal. Always on for Apache, which would stop
+    /// Do not forward terminal resizes (SIGWINCH). Always on for Apache
     #[arg(long)]
     pub(crate) ignore_resize: bool,
-    /// Exit with code B if the program ends with code A, such as 143=0. Can be repeated
+    /// Exit with code B if the program exits with A, such as 143=0. Repeatable
     #[arg(long, value_name = "A=B", value_delimiter = ',', value_parser = values::exit_map)]
     pub(crate) exit_map: Vec<(u8, u8)>,
-    /// Whether a program that fails is started again: never, on-failure, or on-failure:N for at most N times
+    /// Restart policy: never, on-failure, or on-failure:N for at most N restarts
     #[arg(long, value_name = "POLICY", default_value = "never", value_parser = values::restart)]
     pub(crate) restart: Restart,
-    /// Start the program only when this check passes, such as `tcp://db:5432`. Can be repeated, or have several checks
-    /// with commas between them
+    /// Delay the program until this check passes, such as `tcp://db:5432`. Repeatable or comma-separated
     // No value has this delimiter. It keeps the variable from being split at a comma inside a command.
     #[arg(long, value_name = "CHECK", value_delimiter = '\0', value_parser = Probe::parse_list)]
     pub(crate) wait_for: Vec<Checks>,
-    /// Exit with code 125 if a check of --wait-for has not passed after this time
+    /// Exit with code 125 if --wait-for has not passed within this time
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub(crate) wait_timeout: Duration,
-    /// Check that says when the program has started: `http://…`, `tcp://HOST:PORT`, `exec:COMMAND` or `file:PATH:AGE`.
-    /// The other checks begin after it has passed
+    /// Startup check: `http://…`, `tcp://HOST:PORT`, `exec:COMMAND` or `file:PATH:AGE`. Other checks wait until it
+    /// passes
     #[arg(long, value_name = "CHECK", value_parser = Probe::parse)]
     pub(crate) startup: Option<Probe>,
-    /// Check for /livez, which fails after three failures in a row. Written like --startup
+    /// Liveness check; /livez fails after three consecutive failures. Same syntax as --startup
     #[arg(long, value_name = "CHECK", value_parser = Probe::parse)]
     pub(crate) live: Option<Probe>,
-    /// Check for /readyz. Written like --startup
+    /// Readiness check for /readyz. Same syntax as --startup
     #[arg(long, value_name = "CHECK", value_parser = Probe::parse)]
     pub(crate) ready: Option<Probe>,
-    /// Time between two runs of a check
+    /// Interval between checks
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = values::positive_duration)]
     pub(crate) check_every: Duration,
-    /// A check fails if it takes longer than this
+    /// Timeout for each check
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = values::positive_duration)]
     pub(crate) check_timeout: Duration,
-    /// Hook that makes the program take no new work, at a drain and before a stop: `exec:COMMAND`, or a URL for a POST
+    /// Hook that makes the program stop accepting work, on drain and shutdown: `exec:COMMAND`, or a URL to POST to
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) drain: Option<Hook>,
-    /// Hook that makes the program take work again after a drain
+    /// Hook that makes the program accept work again after a drain
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) undrain: Option<Hook>,
-    /// Hook that saves the state of the program before a stop. With --save-dir, its output is kept as the state
+    /// Hook that saves the program's state before shutdown. With --save-dir, its output is stored
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) save: Option<Hook>,
-    /// Hook that saves the files of the program after a stop, or after the program has ended with code 0. With
-    /// --save-dir, its output is kept as the state
+    /// Hook that saves the program's files after a graceful shutdown or exit code 0. With --save-dir, its output is
+    /// stored
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) save_after_exit: Option<Hook>,
-    /// Hook that gets the saved state as its input. A command runs before the program starts, and a URL is called
-    /// as soon as the program answers
+    /// Hook that receives the saved state. A command runs before the program starts; a URL is called once the program
+    /// responds
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) restore: Option<Hook>,
-    /// A hook fails if it takes longer than this
+    /// Timeout for each hook
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = values::positive_duration)]
     pub(crate) hook_timeout: Duration,
-    /// Whether the program writes directly to the output of the container (inherit), or through pipes, so that
-    /// `ctl logs` shows its lines too (tee)
+    /// Where the program's output goes: inherit (container log only) or tee (also `ctl logs`)
     #[arg(
         long,
         value_name = "MODE",
@@ -97,13 +94,13 @@ pub(crate) struct Args {
         ignore_case = true
     )]
     pub(crate) logs: Logs,
-    /// URL of the program's own metrics for Prometheus. They are added to /metrics
-    #[arg(long, value_name = "URL", value_parser = values::http_url)]
+    /// URL of the program's Prometheus metrics, to merge into /metrics
+    #[arg(long, value_name = "URL", value_parser = probe::http_url)]
     pub(crate) metrics_from: Option<String>,
-    /// Signal that makes the program print its stacks, for `ctl threads --dump`: QUIT for a JVM. Turns on --logs tee
+    /// Signal that triggers a thread dump for `ctl threads --dump`, such as QUIT for a JVM. Implies --logs tee
     #[arg(long, value_name = "SIGNAL", value_parser = signal::parse)]
     pub(crate) dump_signal: Option<Signal>,
-    /// Whether the management interface is served. Without it, no port is opened
+    /// Whether to serve the management interface; off opens no ports
     #[arg(long, value_name = "SWITCH", default_value = "on", ignore_case = true)]
     pub(crate) interface: Switch,
     /// The program to run, and its arguments

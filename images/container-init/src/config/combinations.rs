@@ -108,7 +108,7 @@ pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), Config
             "this setting needs the management interface; remove it, or remove --interface off",
         );
     }
-    if target.is_foreign()
+    if target.is_external()
         && let Some(flag) = first_set(&NEED_CHILD)
     {
         return refuse(
@@ -127,8 +127,7 @@ pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), Config
     if loaded.shared.save_dir.is_some() && args.saves() != args.restore.is_some() {
         return refuse(
             "save-dir",
-            "this folder needs both --save and --restore, where --save-after-exit can stand for --save; add the \
-             missing hook",
+            "this directory needs both --save (or --save-after-exit) and --restore; add the missing hook",
         );
     }
 
@@ -152,8 +151,8 @@ pub(crate) fn warnings(loaded: &Loaded<Args>, target: &Target) -> Vec<String> {
     let mut warnings = Vec::new();
     if args.save.is_some() && args.drain.is_none() && args.save_after_exit.is_none() {
         warnings.push(
-            "--save runs while the program still takes work, so a stop can lose its last writes; add \
-             --save-after-exit, or a hook --drain that stops the writes"
+            "--save runs while the program still accepts work, so a shutdown can lose its last writes; add \
+                 --save-after-exit, or a --drain hook that stops the writes"
                 .to_owned(),
         );
     }
@@ -191,13 +190,13 @@ fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static
 
     match target {
         Target::Command(_) => flags.push(("process", "without the command sidecar".to_owned())),
-        Target::Foreign(_) => flags.push(("process", "with --pid".to_owned())),
+        Target::External(_) => flags.push(("process", "with --pid".to_owned())),
         Target::Followed(_) | Target::Nothing => {}
     }
-    if target.is_foreign() {
+    if target.is_external() {
         flags.push((
             "ignore-resize",
-            "in a sidecar, which passes on no signals".to_owned(),
+            "in a sidecar, which forwards no signals".to_owned(),
         ));
         flags.push(("idle", "in a sidecar".to_owned()));
     }

@@ -10,7 +10,7 @@ use crate::signal::{self, Signal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StopStep {
     pub(crate) signal: Signal,
-    /// `None` in the last step, which lasts until the end of the grace.
+    /// `None` in the last step, which lasts until the end of the grace period.
     pub(crate) wait: Option<Duration>,
 }
 
@@ -55,7 +55,7 @@ pub(super) fn rewrite(text: &str) -> Result<(Signal, Option<Signal>), String> {
     let (from, to) = signal_pair(text)?;
     if [Signal::KILL, Signal::STOP, Signal::CHILD].contains(&from) {
         return Err(
-            "expected a signal that can be passed on; KILL, STOP and CHLD cannot".to_owned(),
+            "expected a signal that can be forwarded; KILL, STOP and CHLD cannot".to_owned(),
         );
     }
     Ok((from, to))
@@ -100,13 +100,6 @@ pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
         return Err("expected a duration from 10ms to 24h".to_owned());
     }
     Ok(duration)
-}
-
-pub(crate) fn http_url(text: &str) -> Result<String, String> {
-    match reqwest::Url::parse(text) {
-        Ok(url) if ["http", "https"].contains(&url.scheme()) => Ok(url.into()),
-        _ => Err("expected a URL such as http://127.0.0.1:8080/path".to_owned()),
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads the counters of the whole container: its control group in version 1 or 2, and its network.
+//! Reads the counters of the whole container: its cgroup in version 1 or 2, and its network.
 
 use std::fs;
 
@@ -18,31 +18,31 @@ pub(super) fn read(families: &mut Families) {
     families.gauges(
         "container_init_cgroup_memory_bytes",
         &[],
-        "Memory that the container uses, including its share of the page cache",
+        "Container memory usage, including page cache",
         sample(memory.number(&["memory.current", "memory.usage_in_bytes"])),
     );
     families.gauges(
         "container_init_cgroup_memory_limit_bytes",
         &[],
-        "Memory limit of the container. Missing if there is no limit",
+        "Container memory limit; absent if unlimited",
         sample(memory_limit.filter(|limit| *limit < NO_LIMIT)),
     );
     families.counters(
         "container_init_oom_kills_total",
         &[],
-        "Processes that the kernel has killed because the container was out of memory",
+        "Processes in the container killed by the OOM killer",
         sample(processes::oom_kills()),
     );
     families.counters(
         "container_init_cpu_throttled_periods_total",
         &[],
-        "Scheduler periods in which the container was held back by its CPU limit",
+        "Scheduler periods in which the container was CPU-throttled",
         sample(cpu.counter(&["cpu.stat"], "nr_throttled")),
     );
     families.counters(
         "container_init_cpu_throttled_seconds_total",
         &[],
-        "Time for which the container was held back by its CPU limit, in seconds",
+        "Time the container spent CPU-throttled",
         throttled_seconds(&cpu).map(|seconds| ([""; 0], seconds)),
     );
     read_network(families);
@@ -53,7 +53,8 @@ fn read_network(families: &mut Families) {
     let mut bytes = Vec::new();
     let mut lost = Vec::new();
     for (name, counters) in devices.lines().filter_map(|line| line.rsplit_once(':')) {
-        // Eight counters for receiving are followed by eight for sending. Each begins with bytes, packets, errors, drops.
+        // Eight counters for receiving are followed by eight for sending. Each begins with bytes, packets, errors,
+        // drops.
         let counters: Vec<u64> = counters
             .split_whitespace()
             .filter_map(|it| it.parse().ok())
@@ -67,13 +68,13 @@ fn read_network(families: &mut Families) {
     families.counters(
         "container_init_network_bytes_total",
         labels,
-        "Bytes that a network device of the container has received (in) or sent (out)",
+        "Network bytes received (in) or sent (out) by the container",
         bytes,
     );
     families.counters(
         "container_init_network_lost_packets_total",
         labels,
-        "Packets that a network device of the container has dropped or found damaged",
+        "Network packets dropped or in error",
         lost,
     );
 }

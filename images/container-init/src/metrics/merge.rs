@@ -1,4 +1,4 @@
-//! Joins the program's page of metrics with ours. Both are in Prometheus' text format.
+//! Merges the program's metrics with those of container-init. Both are in Prometheus' text format.
 //!
 //! The program's series keep their names and labels. Where we have a metric of the same name, such as
 //! `process_cpu_seconds_total`, they get the label `source="child"`. Timestamps are removed, and so are the series
@@ -29,7 +29,7 @@ struct Sample<'p> {
 
 /// The metrics of a page, in their order.
 #[derive(Default)]
-struct Page<'p> {
+struct Exposition<'p> {
     families: Vec<Family<'p>>,
     positions: HashMap<&'p str, usize>,
 }
@@ -38,9 +38,9 @@ struct Page<'p> {
 ///
 /// # Errors
 /// The program's page has a line that is not valid, which would make Prometheus refuse the whole page.
-pub(super) fn pages(ours: &str, program: &str) -> Result<String, String> {
-    let mut page = Page::parse(ours)?;
-    let mut program = Page::parse(program.trim_start_matches('\u{feff}'))?;
+pub(super) fn join(ours: &str, program: &str) -> Result<String, String> {
+    let mut page = Exposition::parse(ours)?;
+    let mut program = Exposition::parse(program.trim_start_matches('\u{feff}'))?;
     program.remove_creation_times();
     for mut family in program.families {
         let Some(position) = page.positions.get(family.name) else {
@@ -60,7 +60,7 @@ pub(super) fn pages(ours: &str, program: &str) -> Result<String, String> {
     Ok(page.text())
 }
 
-impl<'p> Page<'p> {
+impl<'p> Exposition<'p> {
     fn parse(text: &'p str) -> Result<Self, String> {
         let mut page = Self::default();
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -78,17 +78,13 @@ impl<'p> Page<'p> {
 
     fn add_comment(&mut self, comment: &'p str) {
         let mut words = comment.splitn(3, ' ');
-        match (
-            words.next(),
-            words.next().filter(|name| is_name(name)),
-            words.next(),
-        ) {
-            (Some("HELP"), Some(name), help) => self.family(name).help = help,
-            (
-                Some("TYPE"),
-                Some(name),
-                Some(kind @ ("counter" | "gauge" | "histogram" | "summary")),
-            ) => {
+        let keyword = words.next();
+        let Some(name) = words.next().filter(|name| is_name(name)) else {
+            return;
+        };
+        match (keyword, words.next()) {
+            (Some("HELP"), help) => self.family(name).help = help,
+            (Some("TYPE"), Some(kind @ ("counter" | "gauge" | "histogram" | "summary"))) => {
                 self.family(name).kind = Some(kind);
             }
             _ => {}
@@ -139,13 +135,8 @@ impl<'p> Page<'p> {
             if let Some(help) = family.help {
                 text.extend(["# HELP ", family.name, " ", help, "\n"]);
             }
-            text.extend([
-                "# TYPE ",
-                family.name,
-                " ",
-                family.kind.unwrap_or("untyped"),
-                "\n",
-            ]);
+            let kind = family.kind.unwrap_or("untyped");
+            text.extend(["# TYPE ", family.name, " ", kind, "\n"]);
             for sample in &family.samples {
                 text.push_str(sample.name);
                 match (sample.labels, sample.is_marked) {
@@ -224,12 +215,12 @@ mod tests {
                        # HELP process_open_fds Theirs\nprocess_open_fds 40\n\nodd{text=\"a\\\"} b\"} NaN\n# EOF\n";
         let expected = "process_open_fds{source=\"child\"} 40\n# TYPE took histogram\ntook_bucket{le=\"+Inf\"} 2\n\
                         took_sum 0.5\n# TYPE odd untyped\nodd{text=\"a\\\"} b\"} NaN\n";
-        assert_eq!(pages(OURS, program).unwrap(), format!("{OURS}{expected}"));
+        assert_eq!(join(OURS, program).unwrap(), format!("{OURS}{expected}"));
     }
 
     #[test]
     fn a_page_that_is_not_metrics_is_refused() {
-        let error = pages(OURS, "up 1\n<html> 5\n").unwrap_err();
+        let error = join(OURS, "up 1\n<html> 5\n").unwrap_err();
         assert_eq!(error, "line 2 is not in Prometheus' text format");
     }
 
@@ -243,8 +234,8 @@ mod tests {
                 let position = rng.below(characters.len());
                 characters[position] = *rng.pick(&['{', '}', '"', '\\', ' ', '\n', '#', 'é', '1']);
             }
-            if let Ok(merged) = pages(OURS, &String::from_iter(characters)) {
-                assert!(Page::parse(&merged).is_ok(), "{merged}");
+            if let Ok(merged) = join(OURS, &String::from_iter(characters)) {
+                assert!(Exposition::parse(&merged).is_ok(), "{merged}");
             }
         }
     }

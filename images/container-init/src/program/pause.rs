@@ -76,7 +76,7 @@ impl Program {
         for Process { pid, .. } in &processes {
             if pid.is_init() {
                 return Err(
-                    "the program is process 1, for which the kernel drops SIGSTOP; start the program with an init \
+                    "the program is PID 1, for which the kernel drops SIGSTOP; start the program with an init \
                      process, as with `docker run --init`, or use `docker pause`"
                         .to_owned(),
                 );

@@ -10,7 +10,7 @@ fn process(pid: i32, parent: i32, container: &str, name: &str) -> Entry {
         names: [name.chars().take(15).collect(), name.to_owned()],
         has_command_line: true,
         has_exec_argument: false,
-        control_group: container.to_owned(),
+        cgroup: container.to_owned(),
         start_ticks: pid.unsigned_abs().into(),
         runs_program: true,
         has_terminal: false,

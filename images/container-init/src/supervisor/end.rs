@@ -23,9 +23,9 @@ const CRASH_SIGNALS: [Signal; 7] = [
     Signal::SYS,
 ];
 
-/// How the program has ended.
+/// How the program has exited.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct End {
+pub(super) struct Exit {
     /// The exit code of the first process, before `--exit-map`.
     pub(super) exit_code: u8,
     /// Whether the program has reported success, or has got the signal of a stop.
@@ -33,9 +33,9 @@ pub(super) struct End {
     pub(super) has_killed_leftovers: bool,
 }
 
-impl End {
+impl Exit {
     /// Whether the program had the chance to write its files completely.
-    fn is_orderly(self) -> bool {
+    fn is_clean(self) -> bool {
         let signal = i32::from(self.exit_code) - 128;
         let has_crashed = CRASH_SIGNALS.iter().any(|it| it.as_raw() == signal);
         // A shell dies of the stop signal at once, and its child is the one that writes the files.
@@ -45,14 +45,14 @@ impl End {
 }
 
 impl Supervisor {
-    /// Whether the program has ended with success or in a stop, and was not killed. `None` if it has never ended.
-    pub(crate) fn has_ended_orderly(&self) -> Option<bool> {
-        self.last_end.map(End::is_orderly)
+    /// Whether the program has exited with success or in a stop, and was not killed. `None` if it has never ended.
+    pub(crate) fn has_exited_cleanly(&self) -> Option<bool> {
+        self.last_exit.map(Exit::is_clean)
     }
 
-    /// The first process of the program has ended.
-    pub(super) fn on_end(&mut self, pid: Pid, exit_code: u8, since: Instant) {
-        self.report(&format!("the program has ended with exit code {exit_code}"));
+    /// The first process of the program has exited.
+    pub(super) fn on_exit(&mut self, pid: Pid, exit_code: u8, since: Instant) {
+        self.report(&format!("the program exited with code {exit_code}"));
         if let Some(observer) = &self.observer {
             observer.exited(exit_code);
         }
@@ -68,10 +68,10 @@ impl Supervisor {
             self.restart_backoff.reset();
         }
 
-        let was_asked = self.stop.as_ref().is_some_and(Stop::has_asked);
-        self.last_end = Some(End {
+        let was_signalled = self.stop.as_ref().is_some_and(Stop::has_signalled);
+        self.last_exit = Some(Exit {
             exit_code,
-            is_expected: was_asked || self.config.mapped(exit_code) == 0,
+            is_expected: was_signalled || self.config.mapped(exit_code) == 0,
             has_killed_leftovers: false,
         });
 
@@ -89,11 +89,11 @@ impl Supervisor {
             // The leftovers have gone to another parent, so only their process group is known, which is usually empty.
             let _ = kill_process_group(group, Signal::TERM);
         }
-        let has_leftovers = self.ask_leftovers_to_end(group);
+        let has_leftovers = self.terminate_leftovers(group);
         if has_leftovers && exit_code == 0 && !self.is_stopping() {
             warn(
-                "the program has ended and left processes behind, which are stopped now; if it is a server that \
-                 goes to the background, make it stay in the foreground",
+                "the program exited and left processes behind; stopping them. If it is a server that daemonizes, \
+                 keep it in the foreground",
             );
         }
 
@@ -111,7 +111,7 @@ impl Supervisor {
     }
 
     /// Decides between a restart and the end.
-    pub(super) fn after_end(&mut self, exit_code: u8) -> Phase {
+    pub(super) fn after_exit(&mut self, exit_code: u8) -> Phase {
         let restarts = self.program.restarts.load(Ordering::Relaxed);
         let may_restart = matches!(self.config.restart, Restart::OnFailure(max) if restarts < max);
         if exit_code == 0 || self.config.restart == Restart::Never || self.is_stopping() {
@@ -119,14 +119,14 @@ impl Supervisor {
         }
         if !may_restart {
             warn(&format!(
-                "the program has failed with exit code {exit_code}, and --restart allows no further start"
+                "the program failed with exit code {exit_code}, and the --restart limit is reached"
             ));
             return Phase::Finished(exit_code);
         }
         let pause = self.restart_backoff.next_pause();
         let time = management::duration::format(pause);
         warn(&format!(
-            "the program has failed with exit code {exit_code}; starting it again in {time}"
+            "the program failed with exit code {exit_code}; restarting it in {time}"
         ));
         Phase::Restarting {
             exit_code,
@@ -140,8 +140,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_orderly_unless_the_writer_of_the_files_was_cut_off() {
-        for (exit_code, is_expected, has_killed_leftovers, is_orderly) in [
+    fn an_exit_is_clean_unless_the_writer_of_the_files_was_killed() {
+        for (exit_code, is_expected, has_killed_leftovers, is_clean) in [
             (0, true, false, true),
             (1, true, false, true),
             (143, true, false, true),
@@ -151,12 +151,12 @@ mod tests {
             (139, true, false, false),
             (143, true, true, false),
         ] {
-            let end = End {
+            let end = Exit {
                 exit_code,
                 is_expected,
                 has_killed_leftovers,
             };
-            assert_eq!(end.is_orderly(), is_orderly, "{end:?}");
+            assert_eq!(end.is_clean(), is_clean, "{end:?}");
         }
     }
 }

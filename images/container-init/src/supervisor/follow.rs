@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use management::LoggedReasons;
 use rustix::process::Pid;
 
-use super::foreign::Foreign;
+use super::external::External;
 use super::{Phase, Supervisor};
 use crate::search::{self, NotFound};
 
@@ -58,8 +58,8 @@ impl Supervisor {
     }
 
     /// Acts on the end of a process that is not a child of this one.
-    pub(super) fn on_foreign_end(&mut self) {
-        self.report("the process has ended");
+    pub(super) fn on_external_exit(&mut self) {
+        self.report("the process exited");
         if self.follow.is_some() && self.stop.is_none() {
             self.detach();
         } else {
@@ -68,11 +68,11 @@ impl Supervisor {
     }
 
     fn attach(&mut self, pid: Pid, now: Instant) {
-        let Ok(foreign) = Foreign::watch(pid) else {
+        let Ok(external) = External::watch(pid) else {
             self.keep_waiting("the process that was found cannot be watched", now);
             return;
         };
-        self.foreign = Some(foreign);
+        self.external = Some(external);
         self.phase = Phase::Running { pid, since: now };
         self.report(&format!("the program runs as process {pid}"));
         self.set_pid(Some(pid));
@@ -84,7 +84,7 @@ impl Supervisor {
     }
 
     fn detach(&mut self) {
-        self.foreign = None;
+        self.external = None;
         self.phase = Phase::Waiting;
         self.set_pid(None);
 

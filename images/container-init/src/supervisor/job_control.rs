@@ -28,7 +28,7 @@ impl Supervisor {
     /// Does for job control what a signal asks of this process itself.
     pub(super) fn follow_signal(&mut self, signal: Signal) {
         let suspends = [Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal);
-        // SIGSTOP cannot stop process 1, but it would discard a SIGCONT that has just arrived.
+        // SIGSTOP cannot stop PID 1, but it would discard a SIGCONT that has just arrived.
         let can_stop = !getpid().is_init();
         if suspends && can_stop && self.config.job_control == JobControl::FollowsSignals {
             // The shell that has started this process must see it stop.

@@ -5,12 +5,13 @@ use std::time::Instant;
 
 use rustix::process::{Pid, Signal, getpid, kill_process_group, set_child_subreaper};
 
-use super::{Phase, Supervisor, originals};
-use crate::config::replaced::Tool;
-use crate::config::{self, Config, Target};
+use super::{Phase, Supervisor, emulation};
+use crate::config::emulation::Tool;
+use crate::config::{Config, Target};
+use crate::environment;
 use crate::spawn::{self, Child, Isolation, NotStarted};
-use crate::step::{self, TerminalAction};
 use crate::terminal::Terminal;
+use crate::trampoline::{self, TerminalAction};
 
 impl Supervisor {
     /// Starts the program, if there is one to start. If that fails, this process is finished, except that a restart
@@ -30,8 +31,8 @@ impl Supervisor {
             }
             Err(error) => {
                 crate::error(&error.to_string());
-                if let Some(end) = self.last_end.filter(|_| error.is_at_limit) {
-                    self.phase = self.after_end(self.config.mapped(end.exit_code));
+                if let Some(end) = self.last_exit.filter(|_| error.is_at_limit) {
+                    self.phase = self.after_exit(self.config.mapped(end.exit_code));
                     return;
                 }
                 let exit_code = self.config.not_started_code.unwrap_or(error.code);
@@ -42,14 +43,14 @@ impl Supervisor {
 
     /// Whether `--logs tee` may pass on the keys of the terminal. The job of a shell must leave Ctrl-Z to the terminal.
     pub(crate) fn may_relay_terminal(&self) -> bool {
-        !self.config.keeps_terminal() && leads_session() && step::own_binary().is_some()
+        !self.config.keeps_terminal() && leads_session() && trampoline::own_binary().is_some()
     }
 
     fn spawn(&mut self, words: &[OsString]) -> Result<Pid, NotStarted> {
         let path = spawn::find(&words[0]).and_then(spawn::ensure_runnable)?;
         let mut isolation = self.config.isolation;
         let mut terminal = match self.config.tool {
-            Some(tool) => originals::terminal_of(tool),
+            Some(tool) => emulation::terminal_of(tool),
             None => Terminal::in_foreground(),
         };
         self.is_in_background = terminal.as_ref().is_some_and(|it| !it.is_ours());
@@ -77,29 +78,29 @@ impl Supervisor {
             None if has_own_terminal => TerminalAction::Control,
             None => TerminalAction::None,
         };
-        let needs_step = action != TerminalAction::None
-            || config::has_sockets(getpid())
+        let needs_trampoline = action != TerminalAction::None
+            || environment::has_sockets(getpid())
             || spawn::is_foreign_binary(&path);
         let not_started_code = self.config.not_started_code;
-        let step = needs_step
-            .then(|| step::command(&path, words, action, not_started_code))
+        let trampoline = needs_trampoline
+            .then(|| trampoline::command(&path, words, action, not_started_code))
             .flatten();
-        let (file, arguments) = step
+        let (file, arguments) = trampoline
             .as_ref()
             .map_or((&path, words), |(file, arguments)| (file, arguments));
-        let folder = originals::leave_working_folder(self.config.tool);
+        let dir = emulation::leave_working_dir(self.config.tool);
         let child = Child {
             path: file,
             arguments,
             isolation,
-            folder: folder.as_ref().map(|folder| folder.link.as_path()),
+            dir: dir.as_ref().map(|dir| dir.link.as_path()),
             streams: self.streams.descriptors(),
         };
         let pid = child.start()?;
 
-        if let (Some(terminal), None) = (&terminal, step) {
+        if let (Some(terminal), None) = (&terminal, trampoline) {
             terminal.give_to(nix::unistd::Pid::from_raw(pid.as_raw_pid()));
-            // Without the step, the program may have read too early, and the terminal has stopped it then.
+            // Without the trampoline, the program may have read too early, and the terminal has stopped it then.
             let _ = kill_process_group(pid, Signal::CONT);
         }
         self.terminal = terminal;
@@ -115,7 +116,7 @@ pub(super) fn adopt_orphans(config: &Config) -> bool {
     // The original dumb-init never asks for orphans, so its users miss nothing.
     if config.tool != Some(Tool::DumbInit) {
         crate::warn(&format!(
-            "orphans of the program go to process 1, because the kernel refuses PR_SET_CHILD_SUBREAPER: {error}"
+            "orphans of the program go to PID 1, because the kernel refuses PR_SET_CHILD_SUBREAPER: {error}"
         ));
     }
     false

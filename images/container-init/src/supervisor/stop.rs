@@ -20,7 +20,7 @@ pub(super) struct Stop {
     /// When everything is killed.
     deadline: Instant,
     /// Whether the program has got a signal of this stop.
-    has_asked: bool,
+    has_signalled: bool,
     has_killed: bool,
 }
 
@@ -29,8 +29,8 @@ impl Stop {
         self.deadline
     }
 
-    pub(super) fn has_asked(&self) -> bool {
-        self.has_asked
+    pub(super) fn has_signalled(&self) -> bool {
+        self.has_signalled
     }
 
     /// When something must be done next.
@@ -56,7 +56,7 @@ impl Supervisor {
             return false;
         };
         // Some programs stop faster after a second signal.
-        if self.stop.as_ref().is_some_and(Stop::has_asked) {
+        if self.stop.as_ref().is_some_and(Stop::has_signalled) {
             return false;
         }
         if let Some(observer) = &self.observer {
@@ -86,13 +86,13 @@ impl Supervisor {
         let now = Instant::now();
         let requested = self.stop_signal.unwrap_or(Signal::TERM);
         match &mut self.phase {
-            Phase::Waiting if self.program.is_foreign() => self.phase = Phase::Finished(0),
+            Phase::Waiting if self.program.is_external() => self.phase = Phase::Finished(0),
             Phase::Waiting => {
                 let as_if_signalled = u8::try_from(128 + requested.as_raw()).unwrap_or(OWN_FAILURE);
                 self.phase = Phase::Finished(self.config.mapped(as_if_signalled));
             }
             // A sidecar leaves the end of the program to the engine, unless it was given signals to send.
-            Phase::Running { .. } if self.program.is_foreign() && self.config.stop.is_empty() => {
+            Phase::Running { .. } if self.program.is_external() && self.config.stop.is_empty() => {
                 self.phase = Phase::Finished(0);
             }
             Phase::Leftovers {
@@ -116,7 +116,7 @@ impl Supervisor {
             steps,
             next_step: Some(now),
             deadline: now + within,
-            has_asked: false,
+            has_signalled: false,
             has_killed: false,
         });
     }
@@ -129,7 +129,7 @@ impl Supervisor {
         if stop.has_killed {
             if now >= stop.deadline + KILL_TIME {
                 warn(
-                    "the program has not ended after SIGKILL; it may wait for a disk that does not answer",
+                    "the program did not exit after SIGKILL; it may be blocked on an unresponsive disk",
                 );
                 self.phase = Phase::Finished(OWN_FAILURE);
             }
@@ -144,14 +144,14 @@ impl Supervisor {
             stop.has_killed = true;
             stop.next_step = None;
             stop.deadline = now;
-            warn(if stop.has_asked {
-                "the program has not ended in time; killing all its processes"
+            warn(if stop.has_signalled {
+                "the program did not exit in time; killing all its processes"
             } else {
                 "killing all processes of the program without a stop signal"
             });
             self.kill_all();
         } else if let Some(step) = step {
-            stop.has_asked = true;
+            stop.has_signalled = true;
             stop.next_step = step.wait.map(|wait| now + wait);
             self.report(&format!(
                 "stopping the program with {}",
@@ -161,12 +161,7 @@ impl Supervisor {
                 self.group_stop_signal = Some(signal);
             }
             // A stopped program would not act on the signal.
-            if self
-                .program
-                .pid()
-                .and_then(process_tree::Process::read)
-                .is_some_and(|it| it.is_stopped())
-            {
+            if self.program.is_stopped() {
                 self.send(Signal::CONT);
             }
         }
@@ -174,7 +169,7 @@ impl Supervisor {
 
     /// Kills the program at once, and ends with this code.
     pub(crate) fn abandon(&mut self, exit_code: u8) {
-        if !self.program.is_foreign() {
+        if !self.program.is_external() {
             self.kill_all();
         }
         self.phase = Phase::Finished(exit_code);
@@ -182,7 +177,7 @@ impl Supervisor {
 
     /// Sends SIGTERM to all processes that are left after the end of the first one, whose id was `group`. Returns
     /// whether any were seen.
-    pub(super) fn ask_leftovers_to_end(&self, group: Pid) -> bool {
+    pub(super) fn terminate_leftovers(&self, group: Pid) -> bool {
         if !process_tree::are_visible() {
             signal_blindly(Some(group), by_number::Signal::SIGTERM);
             return false;
@@ -225,7 +220,7 @@ impl Supervisor {
     }
 }
 
-/// Signals processes without `/proc`: all others in the container if this is process 1, otherwise a process group.
+/// Signals processes without `/proc`: all others in the container if this is PID 1, otherwise a process group.
 fn signal_blindly(group: Option<Pid>, signal: by_number::Signal) {
     // Both calls fail if there is no such process.
     if getpid().is_init() {

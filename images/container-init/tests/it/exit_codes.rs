@@ -62,35 +62,36 @@ fn exit_map_changes_only_the_listed_codes() {
     }
 }
 
-/// A folder with files that are hard to start.
+/// A directory with files that are hard to start.
 fn awkward_programs() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    // A shell writes the files. If this process did, a child of another test could hold them open, and they could not run.
+    let dir = tempfile::tempdir().unwrap();
+    // A shell writes the files. If this process did, a child of another test could hold them open, and they could not
+    // run.
     let script = r"
         printf '#!/bin/sh\n' > not-executable
         printf '#!/bin/sh\r\n' > crlf
         printf '#!/no/python\n' > no-interpreter
         printf 'echo ran with $1\n' > no-first-line
         printf '\177ELF\0\0\0\0\n' > foreign
-        mkdir folder
+        mkdir directory
         chmod +x crlf no-interpreter no-first-line foreign";
     let mut shell = child::command("sh", &["-ec", script]);
-    assert!(shell.current_dir(&folder).status().unwrap().success());
-    folder
+    assert!(shell.current_dir(&dir).status().unwrap().success());
+    dir
 }
 
 #[test]
 fn a_program_that_cannot_be_started_is_named_with_the_cause() {
-    let folder = awkward_programs();
+    let dir = awkward_programs();
     let cases = [
         ("missing", 127, "does not exist"),
         ("not-executable", 126, "chmod +x"),
-        ("folder", 126, "is a folder"),
-        ("crlf", 127, "Windows line ends"),
+        ("directory", 126, "is a directory"),
+        ("crlf", 127, "Windows line endings"),
         ("no-interpreter", 127, "/no/python"),
     ];
     for (name, code, cause) in cases {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         let scenario = |init: Init| {
             let mut outcome = as_process_1(&init.command(&[], &[&path]));
             let is_explained = outcome.messages.contains(path.to_str().unwrap())
@@ -119,13 +120,13 @@ fn a_program_that_cannot_be_started_is_named_with_the_cause() {
 
 #[test]
 fn a_name_is_searched_in_the_path() {
-    let folder = awkward_programs();
-    let path = format!("{}:{}", folder.path().display(), inits::PATH);
+    let dir = awkward_programs();
+    let path = format!("{}:{}", dir.path().display(), inits::PATH);
     for (name, expected) in [
         ("missing", "exit 127"),
         ("", "exit 127"),
         ("not-executable", "exit 126"),
-        ("folder", "exit 126"),
+        ("directory", "exit 126"),
     ] {
         same(&[TINI, OWN].concat(), expected, |init| {
             as_process_1(init.command(&[], &[name]).env("PATH", &path))
@@ -145,8 +146,8 @@ fn a_name_is_searched_in_the_path() {
 
 #[test]
 fn a_script_without_a_first_line_is_run_by_the_shell() {
-    let folder = awkward_programs();
-    let path = folder.path().join("no-first-line");
+    let dir = awkward_programs();
+    let path = dir.path().join("no-first-line");
     same(&ALL, "ran with this, exit 0", |init| {
         as_process_1(&init.command(&[], &[path.to_str().unwrap(), "this"]))
     });
@@ -154,9 +155,9 @@ fn a_script_without_a_first_line_is_run_by_the_shell() {
 
 #[test]
 fn a_binary_for_another_processor_is_not_given_to_the_shell() {
-    let folder = awkward_programs();
+    let dir = awkward_programs();
     same(&OWN, "exit 126", |init| {
-        let outcome = as_process_1(&init.command(&[], &[folder.path().join("foreign")]));
+        let outcome = as_process_1(&init.command(&[], &[dir.path().join("foreign")]));
         assert!(
             outcome.messages.contains("another platform"),
             "{}",

@@ -10,7 +10,7 @@ use crate::wrapped::{BINARY, Wrapped};
 
 #[test]
 fn the_start_warns_of_flags_that_do_less_than_expected() {
-    const LAST_WRITES: &str = "a stop can lose its last writes";
+    const LAST_WRITES: &str = "a shutdown can lose its last writes";
     for (init, flags, warning, is_expected) in [
         (OwnWithInterface, "--save=exec:true", LAST_WRITES, true),
         (
@@ -34,7 +34,7 @@ fn the_start_warns_of_flags_that_do_less_than_expected() {
         (
             Own,
             "--log-format=json",
-            r#""message":"the program has ended"#,
+            r#""message":"the program exited"#,
             true,
         ),
         (Own, "--log=error --hook-timeout=1s", "has no effect", false),
@@ -135,7 +135,7 @@ fn a_sidecar_signals_the_group_of_process_1_and_no_other_process() {
     let start = |command| Some(Child::start(program.beside(&command)));
     let sidecar = Wrapped::start_by(&std::env::temp_dir(), &args, start).unwrap();
 
-    // The sidecar may be killed with its namespace before it has answered.
+    // The sidecar may be killed with its namespace before it has responded.
     sidecar.ctl_command("shutdown").output().unwrap();
     program.end();
     let mut log = program.log();

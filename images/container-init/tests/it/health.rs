@@ -14,10 +14,10 @@ use crate::wrapped::{Wrapped, pid_in, read, state_of};
 
 /// Uses one kind of check for all three flags. The check fails at first, with `reason`. `set_passing` changes that.
 fn assert_check_decides(check: &str, reason: &str, mut set_passing: impl FnMut(bool)) {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let flags = ["--startup", check, "--live", check, "--ready", check];
     let args = [&flags[..], &["--check-every=30ms", "--", "sleep", "600"]].concat();
-    let wrapped = Wrapped::start(folder.path(), &args);
+    let wrapped = Wrapped::start(dir.path(), &args);
     let statuses = || ["/startupz", "/livez", "/readyz"].map(|path| wrapped.status(path));
 
     let waiting = wrapped.child.logged("waiting for the program to start");
@@ -68,8 +68,8 @@ fn check_by_tcp() {
 
 #[test]
 fn check_by_command() {
-    let folder = tempdir().unwrap();
-    let file = folder.path().join("healthy");
+    let dir = tempdir().unwrap();
+    let file = dir.path().join("healthy");
     let check = format!(
         "exec:test -e {} || {{ echo too busy; exit 3; }}",
         file.display()
@@ -86,8 +86,8 @@ fn check_by_command() {
 
 #[test]
 fn check_by_the_age_of_a_file() {
-    let folder = tempdir().unwrap();
-    let path = folder.path().join("alive");
+    let dir = tempdir().unwrap();
+    let path = dir.path().join("alive");
     let file = File::create(&path).unwrap();
     let set_fresh = |is_fresh: bool| {
         let age = Duration::from_secs(if is_fresh { 0 } else { 7200 });
@@ -103,7 +103,7 @@ fn check_by_the_age_of_a_file() {
 
 #[test]
 fn a_program_that_is_not_ready_is_still_live() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let args = [
         "--ready=file:ready",
         "--check-every=30ms",
@@ -111,26 +111,23 @@ fn a_program_that_is_not_ready_is_still_live() {
         "sleep",
         "600",
     ];
-    let wrapped = Wrapped::start(folder.path(), &args);
+    let wrapped = Wrapped::start(dir.path(), &args);
     wrapped.until_failure("/readyz", "file:ready: No such file");
     assert_eq!(wrapped.status("/livez"), 200);
 
-    fs::write(folder.path().join("ready"), "").unwrap();
+    fs::write(dir.path().join("ready"), "").unwrap();
     wrapped.until_status("/readyz", 200);
 }
 
 #[test]
 fn a_check_that_hangs_is_killed_with_its_children_and_reaped() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let check = "--ready=exec:sleep 600 & echo $! >> children; echo $$ >> shells; wait";
-    let wrapped = Wrapped::start(
-        folder,
-        &[check, "--check-timeout=300ms", "--", "sleep", "600"],
-    );
+    let wrapped = Wrapped::start(dir, &[check, "--check-timeout=300ms", "--", "sleep", "600"]);
 
-    wrapped.until_failure("/readyz", "no answer within 300ms");
-    for pid in [pid_in(folder, "shells"), pid_in(folder, "children")] {
+    wrapped.until_failure("/readyz", "no response within 300ms");
+    for pid in [pid_in(dir, "shells"), pid_in(dir, "children")] {
         wait::until("the process is gone, and is not a zombie", || {
             state_of(pid).is_none()
         });
@@ -139,8 +136,8 @@ fn a_check_that_hangs_is_killed_with_its_children_and_reaped() {
 
 #[test]
 fn a_check_that_hangs_delays_no_other_check_and_no_stop() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let checks = [
         "--live=exec:sleep 600 & echo $! > hanging; wait",
         "--ready=exec:echo >> runs",
@@ -152,12 +149,12 @@ fn a_check_that_hangs_delays_no_other_check_and_no_stop() {
         "sleep",
         "600",
     ];
-    let mut wrapped = Wrapped::start(folder, &[&checks[..], &rest].concat());
-    let hanging = pid_in(folder, "hanging");
+    let mut wrapped = Wrapped::start(dir, &[&checks[..], &rest].concat());
+    let hanging = pid_in(dir, "hanging");
 
-    let runs = read(folder, "runs").len();
+    let runs = read(dir, "runs").len();
     wait::until("the other check runs", || {
-        read(folder, "runs").len() > runs + 3
+        read(dir, "runs").len() > runs + 3
     });
     assert_eq!(wrapped.status("/readyz"), 200);
     assert_eq!(wrapped.metric("container_init_processes"), Some(1.0));
@@ -171,15 +168,15 @@ fn a_check_that_hangs_delays_no_other_check_and_no_stop() {
 #[test]
 fn readyz_names_the_check_that_the_start_waits_for() {
     for flag in ["--wait-for", "--startup"] {
-        let folder = tempdir().unwrap();
-        let wrapped = Wrapped::start(folder.path(), &[flag, "file:missing", "--", "sleep", "600"]);
+        let dir = tempdir().unwrap();
+        let wrapped = Wrapped::start(dir.path(), &[flag, "file:missing", "--", "sleep", "600"]);
         wrapped.until_failure("/readyz", &format!("{flag} has not passed yet"));
     }
 }
 
 #[test]
 fn the_open_port_does_not_show_the_arguments_of_a_check() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let args = [
         "--ready=exec:false hush",
         "--check-every=30ms",
@@ -187,10 +184,10 @@ fn the_open_port_does_not_show_the_arguments_of_a_check() {
         "sleep",
         "600",
     ];
-    let wrapped = Wrapped::start(folder.path(), &args);
+    let wrapped = Wrapped::start(dir.path(), &args);
     wrapped.until_failure(
         "/readyz",
-        "exec:false …: the command ended with exit code 1",
+        "exec:false …: the command failed with exit code 1",
     );
 }
 
@@ -199,7 +196,7 @@ fn checks_and_local_hooks_accept_a_self_signed_certificate_for_another_name() {
     if !crate::wrapped::is_installed("openssl") || !crate::wrapped::is_installed("python3") {
         return;
     }
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = r#"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=app.example \
                         -keyout key.pem -out certificate.pem && cat key.pem certificate.pem > both.pem &&
                     exec python3 "$0" "$1" both.pem"#;
@@ -217,10 +214,10 @@ fn checks_and_local_hooks_accept_a_self_signed_certificate_for_another_name() {
     let start = |mut command: std::process::Command| {
         command
             .env("SSL_CERT_FILE", "/dev/null")
-            .env("SSL_CERT_DIR", folder.path().join("none"));
+            .env("SSL_CERT_DIR", dir.path().join("none"));
         Some(testing::Child::start(command))
     };
-    let wrapped = Wrapped::start_by(folder.path(), &args, start).unwrap();
+    let wrapped = Wrapped::start_by(dir.path(), &args, start).unwrap();
     wrapped.until_status("/readyz", 200);
     wrapped.ctl("drain");
 }

@@ -22,10 +22,10 @@ const NOTING_HOOKS: [&str; 2] = [
 ];
 
 /// Starts a shell script, and waits until it has written the file `pid`.
-fn start_script(folder: &Path, flags: &[&str], script: &str) -> Wrapped {
-    let _ = fs::remove_file(folder.join("pid"));
-    let wrapped = Wrapped::ready(folder, &[flags, &["--", "sh", "-c", script]].concat());
-    pid_in(folder, "pid");
+fn start_script(dir: &Path, flags: &[&str], script: &str) -> Wrapped {
+    let _ = fs::remove_file(dir.join("pid"));
+    let wrapped = Wrapped::ready(dir, &[flags, &["--", "sh", "-c", script]].concat());
+    pid_in(dir, "pid");
     wrapped
 }
 
@@ -48,43 +48,43 @@ fn hook_server() -> (String, Arc<Mutex<Vec<String>>>) {
 
 #[test]
 fn drain_and_undrain_by_command() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let flags = [
         "--drain=exec:echo drain >> events",
         "--undrain=exec:echo undrain >> events",
     ];
-    let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
+    let mut wrapped = start_script(dir, &flags, NOTES_ITS_STOP);
 
     wrapped.ctl("drain");
-    wrapped.child.logged("the hook --drain has succeeded");
+    wrapped.child.logged("the --drain hook succeeded");
     assert_eq!(wrapped.status("/readyz"), 503);
     wrapped.ctl("undrain");
-    wrapped.child.logged("the hook --undrain has succeeded");
+    wrapped.child.logged("the --undrain hook succeeded");
     wrapped.until_status("/readyz", 200);
 
     // A program that is drained already is not drained again for its stop.
     wrapped.ctl("drain");
     assert_eq!(wrapped.stop(), Some(0));
-    assert_eq!(read(folder, "events"), "drain\nundrain\ndrain\nstop\n");
+    assert_eq!(read(dir, "events"), "drain\nundrain\ndrain\nstop\n");
 }
 
 #[test]
 fn all_hooks_by_url() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let (url, requests) = hook_server();
     let hooks =
         ["drain", "undrain", "save", "restore"].map(|name| format!("--{name}={url}/{name}"));
     let mut flags = hooks.each_ref().map(String::as_str).to_vec();
     flags.push("--save-dir=state");
 
-    let mut wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    let mut wrapped = start_script(dir.path(), &flags, NOTES_ITS_STOP);
     wrapped.ctl("drain");
-    wrapped.child.logged("the hook --drain has succeeded");
+    wrapped.child.logged("the --drain hook succeeded");
     wrapped.ctl("undrain");
-    wrapped.child.logged("the hook --undrain has succeeded");
+    wrapped.child.logged("the --undrain hook succeeded");
     assert_eq!(wrapped.stop(), Some(0));
-    let _restarted = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    let _restarted = start_script(dir.path(), &flags, NOTES_ITS_STOP);
 
     let expected = [
         "POST /drain",
@@ -100,8 +100,8 @@ fn all_hooks_by_url() {
 #[test]
 fn a_stop_saves_before_and_after_the_drain_and_then_signals() {
     for request in [None, Some("shutdown"), Some("preempt --deadline 50s")] {
-        let folder = tempdir().unwrap();
-        let mut wrapped = start_script(folder.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
+        let dir = tempdir().unwrap();
+        let mut wrapped = start_script(dir.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
         match request {
             Some(words) => drop(wrapped.ctl(words)),
             None => wrapped.child.signal(testing::Signal::SIGTERM),
@@ -109,7 +109,7 @@ fn a_stop_saves_before_and_after_the_drain_and_then_signals() {
 
         assert_eq!(wrapped.child.end().code(), Some(0), "{request:?}");
         assert_eq!(
-            read(folder.path(), "events"),
+            read(dir.path(), "events"),
             "save\ndrain\nsave\nstop\n",
             "{request:?}"
         );
@@ -118,16 +118,16 @@ fn a_stop_saves_before_and_after_the_drain_and_then_signals() {
 
 #[test]
 fn a_preemption_kills_a_program_that_ignores_sigterm() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let flags = [NOTING_HOOKS[0], "--grace=1h"];
-    let mut wrapped = start_script(folder.path(), &flags, IGNORES_ITS_STOP);
+    let mut wrapped = start_script(dir.path(), &flags, IGNORES_ITS_STOP);
 
     wrapped.ctl("preempt --deadline 4s");
 
     assert_eq!(wrapped.child.end().code(), Some(137));
-    assert_eq!(read(folder.path(), "events"), "save\nstop\n");
+    assert_eq!(read(dir.path(), "events"), "save\nstop\n");
     // At the deadline, container-init exits without waiting for the program that it has killed.
-    let program = pid_in(folder.path(), "pid");
+    let program = pid_in(dir.path(), "pid");
     wait::until("the program has ended", || {
         matches!(state_of(program), None | Some('Z'))
     });
@@ -138,7 +138,7 @@ fn redis_keeps_its_data_although_it_writes_no_file() {
     if !is_installed("redis-server") {
         return;
     }
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let port = free_port().to_string();
     let save = format!("--save=exec:redis-cli -p {port} --rdb -");
     let ready = format!("--ready=exec:redis-cli -p {port} ping | grep PONG");
@@ -170,19 +170,19 @@ fn redis_keeps_its_data_although_it_writes_no_file() {
             .stdout
     };
 
-    let mut wrapped = Wrapped::ready(folder.path(), &args);
+    let mut wrapped = Wrapped::ready(dir.path(), &args);
     assert_eq!(ask(&["set", "orders", "42"]), b"OK\n");
     assert_eq!(wrapped.stop(), Some(0));
-    assert!(!folder.path().join("dump.rdb").exists());
+    assert!(!dir.path().join("dump.rdb").exists());
 
-    let _restarted = Wrapped::ready(folder.path(), &args);
+    let _restarted = Wrapped::ready(dir.path(), &args);
     assert_eq!(ask(&["get", "orders"]), b"42\n");
 }
 
 #[test]
 fn a_save_that_fails_or_hangs_keeps_the_old_state() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let start = |save: &str, limit: &str| {
         let flags = [
             "--save-dir=state",
@@ -191,7 +191,7 @@ fn a_save_that_fails_or_hangs_keeps_the_old_state() {
             save,
             limit,
         ];
-        start_script(folder, &flags, NOTES_ITS_STOP)
+        start_script(dir, &flags, NOTES_ITS_STOP)
     };
     assert_eq!(start("exec:echo good", "--grace=1h").stop(), Some(0));
 
@@ -207,21 +207,21 @@ fn a_save_that_fails_or_hangs_keeps_the_old_state() {
         ),
     ] {
         assert_eq!(start(save, limit).stop(), Some(0), "{save} with {limit}");
-        let hook = pid_in(folder, "hook");
+        let hook = pid_in(dir, "hook");
         wait::until("the hook has ended", || {
             matches!(state_of(hook), None | Some('Z'))
         });
-        fs::remove_file(folder.join("restored")).unwrap();
+        fs::remove_file(dir.join("restored")).unwrap();
 
         let _restarted = start("exec:false", "--grace=1h");
-        assert_eq!(read(folder, "restored"), "good\n", "{save} with {limit}");
+        assert_eq!(read(dir, "restored"), "good\n", "{save} with {limit}");
     }
 }
 
 #[test]
 fn a_program_that_is_restarted_gets_its_state_again() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let flags = [
         "--restart=on-failure",
         "--save-dir=state",
@@ -230,26 +230,26 @@ fn a_program_that_is_restarted_gets_its_state_again() {
     ];
     // The file `memory` stands for the memory of the program, which a crash loses.
     let script = "touch restored; mv restored memory; echo $$ > pid; read line; rm pid; exit 1";
-    let mut first = start_script(folder, &flags, script);
-    fs::write(folder.join("memory"), "42 orders").unwrap();
+    let mut first = start_script(dir, &flags, script);
+    fs::write(dir.join("memory"), "42 orders").unwrap();
     first.stop();
 
-    let mut second = start_script(folder, &flags, script);
-    let crashed = read(folder, "pid");
+    let mut second = start_script(dir, &flags, script);
+    let crashed = read(dir, "pid");
     second.child.tell("");
     wait::until("the program is restarted", || {
-        ![crashed.as_str(), ""].contains(&read(folder, "pid").as_str())
+        ![crashed.as_str(), ""].contains(&read(dir, "pid").as_str())
     });
-    assert_eq!(read(folder, "memory"), "42 orders");
+    assert_eq!(read(dir, "memory"), "42 orders");
 }
 
 #[test]
 fn a_restore_by_url_is_repeated_after_a_restart() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let (url, requests) = hook_server();
     let restore = format!("--restore={url}/restore");
     let script = "echo $$ > pid; read line; exit 1";
-    let mut wrapped = start_script(folder.path(), &["--restart=on-failure", &restore], script);
+    let mut wrapped = start_script(dir.path(), &["--restart=on-failure", &restore], script);
 
     wrapped.child.tell("");
     wait::until("the state is restored twice", || {
@@ -272,15 +272,15 @@ fn a_restore_by_url_is_repeated_after_a_restart() {
 
 #[test]
 fn a_program_whose_undrain_has_failed_is_not_ready() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let flags = ["--undrain=exec:test -e mended", "--check-every=30ms"];
-    let wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    let wrapped = start_script(dir.path(), &flags, NOTES_ITS_STOP);
 
     wrapped.ctl("drain");
     let message = wrapped.ctl_refused("undrain");
-    assert!(message.contains("--undrain has failed"), "{message}");
-    wrapped.until_failure("/readyz", "the hook --undrain has failed");
-    fs::write(folder.path().join("mended"), "").unwrap();
+    assert!(message.contains("--undrain hook failed"), "{message}");
+    wrapped.until_failure("/readyz", "the --undrain hook failed");
+    fs::write(dir.path().join("mended"), "").unwrap();
     wrapped.ctl("drain");
     wrapped.ctl("undrain");
     wrapped.until_status("/readyz", 200);
@@ -288,27 +288,24 @@ fn a_program_whose_undrain_has_failed_is_not_ready() {
 
 #[test]
 fn a_get_request_does_not_run_the_save_hook() {
-    let folder = tempdir().unwrap();
-    let wrapped = start_script(folder.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
+    let dir = tempdir().unwrap();
+    let wrapped = start_script(dir.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
 
     let answer = http::get(wrapped.admin, "/mgmt/v1/state/snapshot").unwrap();
     assert_eq!(answer.status, 405);
-    assert_eq!(read(folder.path(), "events"), "");
-    wrapped.ctl(&format!(
-        "state save {}",
-        folder.path().join("copy").display()
-    ));
-    assert_eq!(read(folder.path(), "events"), "save\n");
+    assert_eq!(read(dir.path(), "events"), "");
+    wrapped.ctl(&format!("state save {}", dir.path().join("copy").display()));
+    assert_eq!(read(dir.path(), "events"), "save\n");
 }
 
 #[test]
 fn a_forced_shutdown_leaves_no_process() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script =
         "trap '' TERM; setsid sh -c 'echo $$ > session; exec sleep 600' & echo $$ > pid; wait";
     let check = "--live=exec:sleep 600 & echo $! > child-of-check; wait";
-    let mut wrapped = start_script(folder.path(), &[check, "--check-timeout=1h"], script);
-    let pids = ["pid", "session", "child-of-check"].map(|name| pid_in(folder.path(), name));
+    let mut wrapped = start_script(dir.path(), &[check, "--check-timeout=1h"], script);
+    let pids = ["pid", "session", "child-of-check"].map(|name| pid_in(dir.path(), name));
 
     assert!(wrapped.force_shutdown());
 
@@ -323,14 +320,14 @@ fn a_forced_shutdown_leaves_no_process() {
 
 #[test]
 fn a_save_that_prints_nothing_leaves_a_copy_of_the_previous_state() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     for save in ["--save=exec:echo 42 orders", "--save=exec:true"] {
         let flags = ["--save-dir=state", "--restore=exec:cat", save];
-        assert_eq!(start_script(folder, &flags, NOTES_ITS_STOP).stop(), Some(0));
+        assert_eq!(start_script(dir, &flags, NOTES_ITS_STOP).stop(), Some(0));
     }
 
-    let copy = read(folder, "state/container-init.state.before-empty");
+    let copy = read(dir, "state/container-init.state.before-empty");
     assert!(copy.contains("42 orders"), "{copy}");
 }
 
@@ -352,8 +349,8 @@ fn a_command_that_lacks_exec_is_refused_without_its_password() {
 
 #[test]
 fn a_save_may_end_the_program_and_go_on() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let save = "--save=exec:kill $(cat pid); while kill -0 $(cat pid); do sleep 0.01; done; sleep 0.5; echo 42 orders";
     let flags = [
         "--save-dir=state",
@@ -361,15 +358,15 @@ fn a_save_may_end_the_program_and_go_on() {
         save,
         "--grace=1h",
     ];
-    assert_eq!(start_script(folder, &flags, NOTES_ITS_STOP).stop(), Some(0));
+    assert_eq!(start_script(dir, &flags, NOTES_ITS_STOP).stop(), Some(0));
 
-    let _restarted = start_script(folder, &flags, NOTES_ITS_STOP);
-    assert_eq!(read(folder, "restored"), "42 orders\n");
+    let _restarted = start_script(dir, &flags, NOTES_ITS_STOP);
+    assert_eq!(read(dir, "restored"), "42 orders\n");
 }
 
 #[test]
-fn without_a_folder_a_failed_restore_keeps_the_program_from_running_and_saving() {
-    let folder = tempdir().unwrap();
+fn without_a_dir_a_failed_restore_keeps_the_program_from_running_and_saving() {
+    let dir = tempdir().unwrap();
     let args = [
         "--probe-addr=127.0.0.1:0",
         "--admin-addr=127.0.0.1:0",
@@ -381,20 +378,20 @@ fn without_a_folder_a_failed_restore_keeps_the_program_from_running_and_saving()
         "echo start >> events",
     ];
     let output = child::command(BINARY, &args)
-        .current_dir(&folder)
+        .current_dir(&dir)
         .output()
         .unwrap();
 
     let message = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(125), "{message}");
     assert!(message.contains("the store is down"), "{message}");
-    assert_eq!(read(folder.path(), "events"), "");
+    assert_eq!(read(dir.path(), "events"), "");
 }
 
 #[test]
 fn a_state_survives_a_crash_and_a_status_503_during_its_restore() {
-    let folder = tempdir().unwrap();
-    let path = folder.path().to_owned();
+    let dir = tempdir().unwrap();
+    let path = dir.path().to_owned();
     let requests = Arc::new(Mutex::new(Vec::new()));
     let received = Arc::clone(&requests);
     let server = Server::start(move |request| {
@@ -422,11 +419,11 @@ fn a_state_survives_a_crash_and_a_status_503_during_its_restore() {
         "--restart=on-failure",
     ];
     assert_eq!(
-        start_script(folder.path(), &flags, NOTES_ITS_STOP).stop(),
+        start_script(dir.path(), &flags, NOTES_ITS_STOP).stop(),
         Some(0)
     );
 
-    let _restarted = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    let _restarted = start_script(dir.path(), &flags, NOTES_ITS_STOP);
     wait::until("the restarted program has got the state", || {
         *requests.lock().unwrap() == ["42 orders\n"; 3]
     });
@@ -434,68 +431,68 @@ fn a_state_survives_a_crash_and_a_status_503_during_its_restore() {
 
 #[test]
 fn a_program_that_is_restarted_during_a_drain_is_drained_again() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let flags = [
         "--restart=on-failure",
         "--drain=exec:test -e pid && echo drain >> events",
     ];
     let script = "sleep 0.3; echo $$ > pid; read line; rm pid; exit 1";
-    let mut wrapped = start_script(folder, &flags, script);
+    let mut wrapped = start_script(dir, &flags, script);
     wrapped.ctl("drain");
-    wrapped.child.logged("the hook --drain has succeeded");
+    wrapped.child.logged("the --drain hook succeeded");
 
     wrapped.child.tell("");
     wait::until("the hook has run again", || {
-        read(folder, "events") == "drain\ndrain\n"
+        read(dir, "events") == "drain\ndrain\n"
     });
 }
 
 #[test]
 fn a_drain_that_has_failed_is_tried_once_more_before_the_stop() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let flags = ["--drain=exec:echo drain >> events; false"];
-    let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
+    let mut wrapped = start_script(dir, &flags, NOTES_ITS_STOP);
     let message = wrapped.ctl_refused("drain");
-    assert!(message.contains("--drain has failed"), "{message}");
+    assert!(message.contains("--drain hook failed"), "{message}");
 
     assert_eq!(wrapped.stop(), Some(0));
-    assert_eq!(read(folder, "events"), "drain\ndrain\nstop\n");
+    assert_eq!(read(dir, "events"), "drain\ndrain\nstop\n");
 }
 
 #[test]
 fn a_save_that_has_failed_is_tried_again_after_the_drain() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let flags = [
         "--save=exec:test -e drained && echo save >> events",
         "--drain=exec:touch drained",
     ];
-    let mut wrapped = start_script(folder.path(), &flags, NOTES_ITS_STOP);
+    let mut wrapped = start_script(dir.path(), &flags, NOTES_ITS_STOP);
 
     assert_eq!(wrapped.stop(), Some(0));
-    assert_eq!(read(folder.path(), "events"), "save\nstop\n");
+    assert_eq!(read(dir.path(), "events"), "save\nstop\n");
 }
 
 #[test]
 fn work_that_is_accepted_during_the_pre_drain_is_saved() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let hooks = ["--save=exec:cat memory", "--restore=exec:cat > restored"];
     let flags = [
         &hooks[..],
         &["--save-dir=state", "--pre-drain=10m", "--grace=1h"],
     ]
     .concat();
-    fs::write(folder.join("memory"), "41 orders").unwrap();
-    let mut wrapped = start_script(folder, &flags, NOTES_ITS_STOP);
+    fs::write(dir.join("memory"), "41 orders").unwrap();
+    let mut wrapped = start_script(dir, &flags, NOTES_ITS_STOP);
 
     wrapped.child.signal(testing::Signal::SIGTERM);
     wrapped.child.logged("the state is saved");
-    fs::write(folder.join("memory"), "42 orders").unwrap();
+    fs::write(dir.join("memory"), "42 orders").unwrap();
     // A second signal ends the pre-drain.
     assert_eq!(wrapped.stop(), Some(0));
 
-    let _restarted = start_script(folder, &flags, NOTES_ITS_STOP);
-    assert_eq!(read(folder, "restored"), "42 orders");
+    let _restarted = start_script(dir, &flags, NOTES_ITS_STOP);
+    assert_eq!(read(dir, "restored"), "42 orders");
 }

@@ -17,7 +17,7 @@ pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_container-init");
 pub(crate) const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/init_programs.py");
 pub(crate) const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
-/// Starts a command as process 1 and as the leader of a session, as a container engine does. A run that hangs is killed.
+/// Starts a command as PID 1 and as the leader of a session, as a container engine does. A run that hangs is killed.
 pub(crate) const CONTAINER: [&str; 10] = [
     "timeout",
     "--foreground",
@@ -106,12 +106,12 @@ impl Init {
         command
     }
 
-    /// Runs a program of `init_programs.py`, with this init as process 1.
+    /// Runs a program of `init_programs.py`, with this init as PID 1.
     pub(crate) fn program(self, flags: &[&str], name: &str) -> Outcome {
         as_process_1(&self.command(flags, &[PROGRAMS, name]))
     }
 
-    /// Runs a shell script, with this init as process 1.
+    /// Runs a shell script, with this init as PID 1.
     pub(crate) fn script(self, flags: &[&str], script: &str) -> Outcome {
         as_process_1(&self.command(flags, &["sh", "-c", script]))
     }
@@ -137,9 +137,9 @@ pub(crate) fn link(name: &str) -> PathBuf {
 /// A link with this name, which all tests share.
 pub(crate) fn link_to(target: &str, name: &str) -> PathBuf {
     // Each profile has its own binary, and so needs its own links.
-    let folder = Path::new(BINARY).with_file_name("container-init-links");
-    std::fs::create_dir_all(&folder).unwrap();
-    let link = folder.join(name);
+    let dir = Path::new(BINARY).with_file_name("container-init-links");
+    std::fs::create_dir_all(&dir).unwrap();
+    let link = dir.join(name);
     if std::fs::read_link(&link).is_ok_and(|previous| previous != Path::new(target)) {
         let _ = std::fs::remove_file(&link);
     }
@@ -185,7 +185,7 @@ pub(crate) fn as_ordinary_process(command: &Command) -> Outcome {
     under_shell(r#""$@"; exit $?"#, command)
 }
 
-/// Runs a shell script as process 1. The script gets the command as `"$@"`.
+/// Runs a shell script as PID 1. The script gets the command as `"$@"`.
 pub(crate) fn under_shell(script: &str, command: &Command) -> Outcome {
     as_process_1(&child::through(&["sh", "-c", script, "sh"], command))
 }

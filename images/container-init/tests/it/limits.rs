@@ -24,18 +24,18 @@ const WITHOUT_WAKE_UPS: &str = concat!(
 const ALL_NAMES: [Init; 5] = [AsTini, AsDumbInit, AsCatatonit, Own, OwnWithInterface];
 
 /// Starts container-init through `restrict`.
-fn started(folder: &Path, args: &[&str], restrict: impl FnOnce(&Command) -> Command) -> Wrapped {
+fn started(dir: &Path, args: &[&str], restrict: impl FnOnce(&Command) -> Command) -> Wrapped {
     let start = |command: Command| {
         let mut command = restrict(&command);
-        command.current_dir(folder);
+        command.current_dir(dir);
         Some(Child::start(command))
     };
-    Wrapped::start_by(folder, args, start).unwrap()
+    Wrapped::start_by(dir, args, start).unwrap()
 }
 
 /// Starts container-init through `restrict`, and waits until it is ready.
-fn ready(folder: &Path, args: &[&str], restrict: impl FnOnce(&Command) -> Command) -> Wrapped {
-    let wrapped = started(folder, args, restrict);
+fn ready(dir: &Path, args: &[&str], restrict: impl FnOnce(&Command) -> Command) -> Wrapped {
+    let wrapped = started(dir, args, restrict);
     wrapped.until_status("/readyz", 200);
     wrapped
 }
@@ -64,8 +64,8 @@ fn signals_and_exit_codes_pass_without_descriptors_that_wake_the_loop() {
 
 #[test]
 fn checks_and_hooks_work_without_the_optional_calls() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let args = [
         "--ready=exec:true",
         "--save-dir=state",
@@ -76,10 +76,10 @@ fn checks_and_hooks_work_without_the_optional_calls() {
         "600",
     ];
     for _ in 0..2 {
-        let mut wrapped = ready(folder, &args, without_optional_calls);
+        let mut wrapped = ready(dir, &args, without_optional_calls);
         assert_eq!(wrapped.stop(), Some(143));
     }
-    assert_eq!(read(folder, "restored"), "42 orders\n");
+    assert_eq!(read(dir, "restored"), "42 orders\n");
 }
 
 #[test]
@@ -95,8 +95,8 @@ fn a_sidecar_notices_the_end_of_the_program_without_the_optional_calls() {
 #[test]
 fn a_program_that_has_used_up_all_processes_is_saved_and_stopped() {
     let Some(user) = OwnUser::new() else { return };
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let args = [
         "--ready=file:pid",
         "--check-every=20ms",
@@ -108,20 +108,20 @@ fn a_program_that_has_used_up_all_processes_is_saved_and_stopped() {
         "-IS",
         ALL_THREADS,
     ];
-    let mut wrapped = ready(folder, &args, |command| {
+    let mut wrapped = ready(dir, &args, |command| {
         user.running(&child::through(&["prlimit", "--nproc=20"], command))
     });
 
     assert_eq!(wrapped.metric("container_init_processes"), Some(1.0));
     assert_eq!(wrapped.stop(), Some(143));
-    assert!(read(folder, "state/container-init.state").contains("42 orders"));
+    assert!(read(dir, "state/container-init.state").contains("42 orders"));
 }
 
 #[test]
 fn a_check_does_not_take_the_processes_that_are_reserved_for_a_hook() {
     let Some(user) = OwnUser::new() else { return };
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     // The shell counts without starting a process. A check that starts meanwhile keeps its process.
     let save =
         "--save=exec:i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done; echo 42 orders | cat";
@@ -137,13 +137,13 @@ fn a_check_does_not_take_the_processes_that_are_reserved_for_a_hook() {
         "-IS",
         ALL_THREADS,
     ];
-    let mut wrapped = started(folder, &args, |command| {
+    let mut wrapped = started(dir, &args, |command| {
         user.running(&child::through(&["prlimit", "--nproc=20"], command))
     });
 
     wrapped.child.logged("health check fails");
     assert_eq!(wrapped.stop(), Some(143));
-    assert!(read(folder, "state/container-init.state").contains("42 orders"));
+    assert!(read(dir, "state/container-init.state").contains("42 orders"));
 }
 
 #[test]
@@ -179,22 +179,22 @@ fn a_program_with_a_state_is_not_started_without_the_interface() {
 #[test]
 fn a_restart_is_tried_again_while_no_process_can_be_started() {
     let Some(user) = OwnUser::new() else { return };
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let script = "echo $$ > pid; read line; exit 1";
     let args = ["--restart=on-failure", "--", "/bin/sh", "-c", script];
-    let mut wrapped = ready(folder, &args, |command| user.running(command));
-    pid_in(folder, "pid");
-    fs::remove_file(folder.join("pid")).unwrap();
+    let mut wrapped = ready(dir, &args, |command| user.running(command));
+    pid_in(dir, "pid");
+    fs::remove_file(dir.join("pid")).unwrap();
 
     user.limit(&wrapped.child, "--nproc=1:");
     wrapped.child.tell("");
     wrapped.child.logged(
-        "cannot start /bin/sh: the limit of processes is reached; raise it, as with --pids-limit",
+        "cannot start /bin/sh: the PID limit is reached; raise it, for example with --pids-limit",
     );
 
     user.limit(&wrapped.child, "--nproc=100:");
-    pid_in(folder, "pid");
+    pid_in(dir, "pid");
 }
 
 #[test]

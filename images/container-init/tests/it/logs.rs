@@ -11,7 +11,7 @@ use testing::{Child, Rng, child, http, wait};
 
 use crate::wrapped::{Wrapped, pid_in};
 
-/// Starts a command with its standard output in the file `output` of its working folder.
+/// Starts a command with its standard output in the file `output` of its working directory.
 fn start_into_file(command: &Command) -> Child {
     let mut redirected = child::through(&["sh", "-c", "exec \"$@\" > output", "sh"], command);
     redirected.current_dir(command.get_current_dir().unwrap());
@@ -20,7 +20,7 @@ fn start_into_file(command: &Command) -> Child {
 
 #[test]
 fn binary_output_arrives_complete_and_unchanged() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let mut rng = Rng::from_environment();
     // The length of the block is odd, so that its copies meet the buffers at different places.
     let block: Vec<u8> = (0..1_000_003)
@@ -28,9 +28,9 @@ fn binary_output_arrives_complete_and_unchanged() {
         .collect();
     let mut bytes = block.repeat(50);
     bytes.extend(b"no final line break");
-    fs::write(folder.path().join("input"), &bytes).unwrap();
+    fs::write(dir.path().join("input"), &bytes).unwrap();
 
-    let [output, errors] = ["output", "errors"].map(|name| folder.path().join(name));
+    let [output, errors] = ["output", "errors"].map(|name| dir.path().join(name));
     let flags = [
         "--probe-addr=127.0.0.1:0",
         "--admin-addr=127.0.0.1:0",
@@ -44,7 +44,7 @@ fn binary_output_arrives_complete_and_unchanged() {
             "-c",
             r"printf 'a\000\377\r\nb' >&2; exec cat input",
         ])
-        .current_dir(folder.path())
+        .current_dir(dir.path())
         .stdout(File::create(&output).unwrap())
         .stderr(File::create(&errors).unwrap())
         .status();
@@ -58,7 +58,7 @@ fn binary_output_arrives_complete_and_unchanged() {
 
 #[test]
 fn a_follower_sees_old_and_new_lines_of_both_streams() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script =
         "echo first line; while read line; do echo \"out $line\"; echo \"err $line\" >&2; done";
     // The streams have their own names only if they lead to different places.
@@ -67,7 +67,7 @@ fn a_follower_sees_old_and_new_lines_of_both_streams() {
         Some(Child::start(child::through(&redirection, &command)))
     };
     let args = ["--logs=tee", "--", "sh", "-c", script];
-    let mut wrapped = Wrapped::start_by(folder.path(), &args, start).unwrap();
+    let mut wrapped = Wrapped::start_by(dir.path(), &args, start).unwrap();
     let follower = Child::start(wrapped.ctl_command("logs -f"));
     let until_line = |stream: &str, text: &str| {
         wait::until(&format!("the follower prints {text:?}"), || {
@@ -86,7 +86,7 @@ fn a_follower_sees_old_and_new_lines_of_both_streams() {
 
 #[test]
 fn output_that_cannot_be_written_is_reported_and_the_program_goes_on() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let args = [
         "--logs=tee",
         "--",
@@ -98,7 +98,7 @@ fn output_that_cannot_be_written_is_reported_and_the_program_goes_on() {
         let shell = ["sh", "-c", "exec \"$@\" > /dev/full", "sh"];
         Some(Child::start(child::through(&shell, &command)))
     };
-    let mut wrapped = Wrapped::start_by(folder.path(), &args, onto_full_disk).unwrap();
+    let mut wrapped = Wrapped::start_by(dir.path(), &args, onto_full_disk).unwrap();
 
     // The log begins with the interface, which may be after the first line of the program.
     wrapped.child.tell("");
@@ -114,12 +114,12 @@ fn output_that_cannot_be_written_is_reported_and_the_program_goes_on() {
 fn a_follower_that_never_reads_does_not_block_the_program() {
     const ROUNDS: u64 = 30;
     const ROUND_BYTES: u64 = 1_000_000;
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script =
         format!("while read line; do yes $(printf %0999d 0) | head -c {ROUND_BYTES}; done");
     let args = ["--logs=tee", "--", "sh", "-c", &script];
     let mut wrapped =
-        Wrapped::start_by(folder.path(), &args, |it| Some(start_into_file(&it))).unwrap();
+        Wrapped::start_by(dir.path(), &args, |it| Some(start_into_file(&it))).unwrap();
     let mut follower = http::connect(wrapped.admin, wait::LONGEST).unwrap();
     follower
         .write_all(&http::request("GET", "/mgmt/v1/logs?follow=1", &[], ""))
@@ -136,7 +136,7 @@ fn a_follower_that_never_reads_does_not_block_the_program() {
         let previous = last_lines();
         wrapped.child.tell("");
         wait::until("the output is complete", || {
-            fs::metadata(folder.path().join("output")).unwrap().len() == round * ROUND_BYTES
+            fs::metadata(dir.path().join("output")).unwrap().len() == round * ROUND_BYTES
         });
         wait::until("the log has new lines", || last_lines() != previous);
     }
@@ -147,8 +147,8 @@ fn a_follower_that_never_reads_does_not_block_the_program() {
 const LAST_OUTPUT: &str = "head -c 100000 /dev/zero";
 
 /// Starts a script whose standard output is the named pipe `output`. The returned file keeps the pipe open.
-fn start_unread(folder: &Path, flags: &[&str], script: &str) -> (Wrapped, File) {
-    let pipe = folder.join("output");
+fn start_unread(dir: &Path, flags: &[&str], script: &str) -> (Wrapped, File) {
+    let pipe = dir.join("output");
     assert!(
         Command::new("mkfifo")
             .arg(&pipe)
@@ -158,25 +158,23 @@ fn start_unread(folder: &Path, flags: &[&str], script: &str) -> (Wrapped, File) 
     );
     let reader = File::options().read(true).write(true).open(pipe).unwrap();
     let args = [flags, &["--logs=tee", "--", "sh", "-c", script]].concat();
-    let wrapped = Wrapped::start_by(folder, &args, |it| Some(start_into_file(&it))).unwrap();
+    let wrapped = Wrapped::start_by(dir, &args, |it| Some(start_into_file(&it))).unwrap();
     (wrapped, reader)
 }
 
 #[test]
 fn a_slow_reader_gets_the_end_of_the_output() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = format!("read line; {LAST_OUTPUT}");
-    let (mut wrapped, pipe) = start_unread(folder.path(), &[], &script);
+    let (mut wrapped, pipe) = start_unread(dir.path(), &[], &script);
     wrapped.child.tell("");
-    wrapped
-        .child
-        .logged("the program has ended with exit code 0");
+    wrapped.child.logged("the program exited with code 0");
 
     // During a stop, the output would be given up after 5 seconds.
     let end = Instant::now();
     wait::until("6 seconds are over", || end.elapsed().as_secs() >= 6);
     assert!(wrapped.child.is_running());
-    let mut output = File::open(folder.path().join("output")).unwrap();
+    let mut output = File::open(dir.path().join("output")).unwrap();
     drop(pipe);
     assert_eq!(output.read_to_end(&mut Vec::new()).unwrap(), 100_000);
     assert_eq!(wrapped.child.end().code(), Some(0));
@@ -184,12 +182,14 @@ fn a_slow_reader_gets_the_end_of_the_output() {
 
 #[test]
 fn output_that_is_not_read_does_not_change_the_exit_code_of_a_stop() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = format!("trap 'exit 3' TERM; {LAST_OUTPUT}; echo $$ > pid; sleep 600 & wait");
-    let (mut wrapped, _pipe) = start_unread(folder.path(), &[], &script);
-    pid_in(folder.path(), "pid");
+    let (mut wrapped, _pipe) = start_unread(dir.path(), &[], &script);
+    pid_in(dir.path(), "pid");
     assert_eq!(wrapped.stop(), Some(3));
-    wrapped.child.logged("the end of the program's output is lost, because the reader of the output did not take it in time");
+    wrapped
+        .child
+        .logged("the end of the program's output is lost, because it was not read in time");
 }
 
 #[test]

@@ -85,13 +85,13 @@ fn secret() -> String {
     CANARY.replace(' ', "-")
 }
 
-fn redis_setup(folder: &Path, _: &str) -> Setup {
+fn redis_setup(dir: &Path, _: &str) -> Setup {
     let port = free_port();
     let secret = secret();
     // Redis logs to a file, because it would hang in the tests that do not read the output.
     let args = format!(
         "-- redis-server --bind 127.0.0.1 --port {port} --dir {} --logfile redis.log --requirepass {secret}",
-        folder.display()
+        dir.display()
     );
     setup(
         &args,
@@ -102,7 +102,7 @@ fn redis_setup(folder: &Path, _: &str) -> Setup {
     )
 }
 
-fn nginx_setup(folder: &Path, _: &str) -> Setup {
+fn nginx_setup(dir: &Path, _: &str) -> Setup {
     let port = free_port();
     let config = format!(
         "daemon off; pid nginx.pid; events {{ worker_connections 16; }}
@@ -112,20 +112,20 @@ fn nginx_setup(folder: &Path, _: &str) -> Setup {
              server {{ listen 127.0.0.1:{port}; return 204; }}
          }}"
     );
-    fs::write(folder.join("nginx.conf"), config).unwrap();
+    fs::write(dir.join("nginx.conf"), config).unwrap();
     // If nginx gets a signal in the middle of its start, it acts on that signal only when the next one arrives.
     let args = format!(
         "--stop TERM:500ms,TERM --ready http://127.0.0.1:{port}/ --drain http://user:{}@127.0.0.1:{port}/drain \
          -- nginx -p {} -e error.log -c nginx.conf",
         secret().replace('/', "%2F"),
-        folder.display()
+        dir.display()
     );
     setup(&args, &[])
 }
 
-fn python_setup(folder: &Path, _: &str) -> Setup {
+fn python_setup(dir: &Path, _: &str) -> Setup {
     let port = free_port();
-    let script = folder.join("service.py");
+    let script = dir.join("service.py");
     fs::copy(PYTHON_SERVICE, &script).unwrap();
     // After a SIGINT in the middle of its start, Python ends with code 1.
     let args = format!(
@@ -137,23 +137,23 @@ fn python_setup(folder: &Path, _: &str) -> Setup {
     setup(&args, &[])
 }
 
-fn shell_setup(folder: &Path, _: &str) -> Setup {
-    let folder = folder.display();
+fn shell_setup(dir: &Path, _: &str) -> Setup {
+    let dir = dir.display();
     // `read` waits for ever, because the tests keep the standard input open.
-    let script = format!("echo started; echo $$ > {folder}/pid; read line\n");
-    fs::write(format!("{folder}/program.sh"), script).unwrap();
-    fs::write(format!("{folder}/data"), "some state\n").unwrap();
+    let script = format!("echo started; echo $$ > {dir}/pid; read line\n");
+    fs::write(format!("{dir}/program.sh"), script).unwrap();
+    fs::write(format!("{dir}/data"), "some state\n").unwrap();
     let variables = [
         (
             "READY",
-            format!("exec:read pid < {folder}/pid && kill -0 $pid"),
+            format!("exec:read pid < {dir}/pid && kill -0 $pid"),
         ),
-        ("SAVE", format!("exec:cat {folder}/data")),
-        ("RESTORE", format!("exec:cat > {folder}/restored")),
+        ("SAVE", format!("exec:cat {dir}/data")),
+        ("RESTORE", format!("exec:cat > {dir}/restored")),
     ];
     // A shell may miss a SIGINT that arrives during its start.
     let args = format!(
-        "--stop TERM --logs tee -- sh {folder}/program.sh --password {}",
+        "--stop TERM --logs tee -- sh {dir}/program.sh --password {}",
         secret()
     );
     setup(&args, &variables)

@@ -25,7 +25,7 @@ fn merged_metrics_pass_promtool_and_the_openmetrics_parser() {
         return;
     };
     let python = programs.join("python");
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let port = free_port().to_string();
     let url = format!("http://127.0.0.1:{port}/metrics");
     let args = [
@@ -38,7 +38,7 @@ fn merged_metrics_pass_promtool_and_the_openmetrics_parser() {
         MEASURED,
         &port,
     ];
-    let wrapped = Wrapped::ready(folder.path(), &args);
+    let wrapped = Wrapped::ready(dir.path(), &args);
 
     for (series, value) in [
         ("container_init_metrics_from_up", 1.0),
@@ -59,7 +59,7 @@ fn merged_metrics_pass_promtool_and_the_openmetrics_parser() {
 
     let accept = [("Accept", "application/openmetrics-text; version=1.0.0")];
     let page = http::call(wrapped.probe, "GET", "/metrics", &accept, "").unwrap();
-    let file = folder.path().join("page");
+    let file = dir.path().join("page");
     fs::write(&file, page.body).unwrap();
     let parsed =
         python::checked(Command::new(python).args(["-c", PRINT_SERIES]).arg(file)).unwrap();
@@ -75,10 +75,10 @@ fn merged_metrics_pass_promtool_and_the_openmetrics_parser() {
 
 #[test]
 fn a_page_that_is_not_metrics_is_left_out() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let server = Server::start(|_| (200, "<html>Welcome</html>".to_owned()));
     let flag = format!("--metrics-from=http://{}/", server.address);
-    let wrapped = Wrapped::ready(folder.path(), &[&flag, "--", "sleep", "600"]);
+    let wrapped = Wrapped::ready(dir.path(), &[&flag, "--", "sleep", "600"]);
 
     assert_eq!(wrapped.metric("container_init_metrics_from_up"), Some(0.0));
     assert_eq!(
@@ -87,7 +87,7 @@ fn a_page_that_is_not_metrics_is_left_out() {
     );
     wrapped
         .child
-        .logged("reading --metrics-from failed; the page has only the metrics of container-init");
+        .logged("reading --metrics-from failed; serving only container-init's metrics");
 }
 
 /// This is the case of tini#130.
@@ -96,10 +96,10 @@ fn a_zombie_whose_parent_lives_is_counted_and_named() {
     if !is_installed("python3") {
         return;
     }
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = "import os, time\nprint(os.spawnlp(os.P_NOWAIT, 'true', 'true'), file=open('zombie', 'w'), flush=True)\ntime.sleep(600)";
-    let wrapped = Wrapped::ready(folder.path(), &["--", "python3", "-c", script]);
-    let zombie = pid_in(folder.path(), "zombie");
+    let wrapped = Wrapped::ready(dir.path(), &["--", "python3", "-c", script]);
+    let zombie = pid_in(dir.path(), "zombie");
 
     wait::until("the zombie is counted", || {
         wrapped.metric("container_init_zombies") == Some(1.0)

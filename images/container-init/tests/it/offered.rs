@@ -7,19 +7,19 @@ use crate::wrapped::BINARY;
 #[test]
 fn other_names_offered_by_released_versions() {
     let mut offered = Offered::new(BINARY);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     offered.add_exit(
         "it is installed",
-        &["install", folder.path().to_str().unwrap()],
+        &["install", dir.path().to_str().unwrap()],
     );
-    for entry in folder.path().read_dir().unwrap() {
+    for entry in dir.path().read_dir().unwrap() {
         offered.add(format!(
             "installed file {}",
             entry.unwrap().file_name().display()
         ));
     }
     for name in ["tini", "dumb-init", "catatonit"] {
-        offered.add_help(name, &folder.path().join(name), &[]);
+        offered.add_help(name, &dir.path().join(name), &[]);
     }
     offered.compare("other-names.txt");
 }

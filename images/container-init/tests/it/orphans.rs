@@ -1,4 +1,4 @@
-//! Orphans, and processes that are left when the program ends.
+//! Orphans, and processes that are left when the program exits.
 
 use testing::child;
 

@@ -7,13 +7,13 @@ use crate::wrapped::{BINARY, Wrapped, pid_in, state_of};
 
 #[test]
 fn a_pause_stops_all_processes_and_ends_by_itself() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = "sleep 600 & echo $! > child
                   setsid sh -c 'echo $$ > session; exec sleep 600' &
                   (sleep 600 & echo $! > orphan)
                   echo $$ > first; wait";
-    let wrapped = Wrapped::ready(folder.path(), &["--", "sh", "-c", script]);
-    let pids = ["first", "child", "session", "orphan"].map(|name| pid_in(folder.path(), name));
+    let wrapped = Wrapped::ready(dir.path(), &["--", "sh", "-c", script]);
+    let pids = ["first", "child", "session", "orphan"].map(|name| pid_in(dir.path(), name));
 
     wrapped.ctl("pause --for 10m");
     wait::until("all processes are stopped", || {
@@ -31,9 +31,9 @@ fn a_pause_stops_all_processes_and_ends_by_itself() {
 
 #[test]
 fn a_pause_does_not_stop_what_docker_exec_has_started() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let args = ["--", "sleep", "600"];
-    let Some(wrapped) = Wrapped::start_by(folder.path(), &args, |it| Child::start_contained(&it))
+    let Some(wrapped) = Wrapped::start_by(dir.path(), &args, |it| Child::start_contained(&it))
     else {
         return;
     };
@@ -79,18 +79,18 @@ fn a_pause_of_process_1_is_refused() {
     let start = |command| Some(Child::start(program.beside(&command)));
     let sidecar = Wrapped::start_by(&std::env::temp_dir(), &["sidecar", "--pid=1"], start);
 
-    assert_refused(&sidecar.unwrap(), "the program is process 1");
+    assert_refused(&sidecar.unwrap(), "the program is PID 1");
 }
 
 #[test]
 fn a_pause_is_refused_if_one_process_belongs_to_another_user() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = "setpriv --reuid=65534 sh -c 'echo changed; exec sleep 600' & wait";
     let start = |command| {
         let without_kill = ["setpriv", "--bounding-set=-kill", "--inh-caps=-kill"];
         Child::start_contained(&child::through(&without_kill, &command))
     };
-    let Some(wrapped) = Wrapped::start_by(folder.path(), &["--", "sh", "-c", script], start) else {
+    let Some(wrapped) = Wrapped::start_by(dir.path(), &["--", "sh", "-c", script], start) else {
         return;
     };
     wait::until("the child has changed its user", || {
@@ -114,10 +114,10 @@ fn a_pause_is_refused_without_proc() {
 
 #[test]
 fn a_second_pause_stops_a_program_that_was_continued() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = "echo $$ > pid; read line";
-    let wrapped = Wrapped::ready(folder.path(), &["--", "sh", "-c", script]);
-    let pid = pid_in(folder.path(), "pid");
+    let wrapped = Wrapped::ready(dir.path(), &["--", "sh", "-c", script]);
+    let pid = pid_in(dir.path(), "pid");
     wrapped.ctl("pause --for 10m");
     assert_eq!(state_of(pid), Some('T'));
 

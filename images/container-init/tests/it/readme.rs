@@ -15,7 +15,7 @@ const STATE_PAGE: &str = "docs/container-init/state.md";
 const PORTS: [&str; 4] = ["6379", "8000", "9671", "9672"];
 
 /// Runs before the first example. The variables name the default ports, so that they can be replaced by free ones. The
-/// program ends with the test, also when a command has failed, and no loop waits for ever.
+/// program exits with the test, also when a command has failed, and no loop waits for ever.
 const PREPARE: &str = "\
 export CONTAINER_INIT_PROBE_ADDR=127.0.0.1:9671 CONTAINER_INIT_ADMIN_ADDR=127.0.0.1:9672
 trap 'kill $INIT 2>/dev/null || true' EXIT
@@ -30,11 +30,11 @@ fn run_on_free_ports(mut examples: Vec<Example>) {
         example.replace(&free_ports);
     }
 
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for name in ["data", "state"] {
-        fs::create_dir(folder.path().join(name)).unwrap();
+        fs::create_dir(dir.path().join(name)).unwrap();
     }
-    run_in_one_shell(&examples, BINARY, folder.path()).unwrap();
+    run_in_one_shell(&examples, BINARY, dir.path()).unwrap();
 }
 
 #[test]

@@ -187,7 +187,7 @@ fn a_continuation_right_after_a_suspension_is_passed_on() {
 }
 
 #[test]
-fn dumb_init_leaves_the_working_folder_to_the_program() {
+fn dumb_init_leaves_the_working_dir_to_the_program() {
     let script = r#"until [ "$(readlink /proc/1/cwd)" = / ]; do sleep 0.01; done; pwd -P"#;
     same(&DUMB_INIT, "/usr, exit 0", |init| {
         under_shell(
@@ -198,7 +198,7 @@ fn dumb_init_leaves_the_working_folder_to_the_program() {
 }
 
 #[test]
-fn as_dumb_init_the_working_folder_is_left_before_a_program_with_a_relative_path_starts() {
+fn as_dumb_init_the_working_dir_is_left_before_a_program_with_a_relative_path_starts() {
     same(&[AsDumbInit], "/, /usr, exit 0", |init| {
         let program = ["bin/readlink", "/proc/1/cwd", "/proc/self/cwd"];
         under_shell(r#"cd /usr; exec "$@""#, &init.command(&[], &program))
@@ -234,7 +234,7 @@ fn tini_turns_the_listed_exit_codes_into_0() {
 
 #[test]
 fn tini_gets_a_signal_when_its_parent_ends() {
-    // The program kills the shell between process 1 and tini.
+    // The program kills the shell between PID 1 and tini.
     let script = r#"sh -c 'PARENT=$$ "$@"; true' sh "$@" | cat"#;
     let program = [PROGRAMS, "kill_parent_of_init"];
     same(&TINI, "SIGUSR1, exit 0", |init| {
@@ -298,7 +298,7 @@ fn catatonit_without_a_program_waits_for_a_stop_signal() {
     for init in CATATONIT {
         for signal in [Signal::SIGINT, Signal::SIGTERM] {
             let mut container = Child::start_contained(&init.with_words(&["-P"])).unwrap();
-            // The kernel drops signals for process 1 until it is ready for them.
+            // The kernel drops signals for PID 1 until it is ready for them.
             let files = format!("/proc/{}/fd", container.pid());
             wait::until("the init process reads its signals", || {
                 let files = std::fs::read_dir(&files).unwrap().flatten();
@@ -315,11 +315,11 @@ fn catatonit_without_a_program_waits_for_a_stop_signal() {
 #[test]
 fn install_creates_links_that_work_and_can_be_repeated() {
     let volume = tempfile::tempdir().unwrap();
-    let folder = volume.path().join("new");
+    let dir = volume.path().join("new");
     let install = || {
         inits::run(child::command(
             inits::BINARY,
-            &["install", folder.to_str().unwrap()],
+            &["install", dir.to_str().unwrap()],
         ))
     };
     assert_eq!(install().exit_code, Some(0));
@@ -327,17 +327,17 @@ fn install_creates_links_that_work_and_can_be_repeated() {
 
     // The volume has another path in the container that uses it.
     let mounted = volume.path().join("mounted");
-    std::fs::rename(&folder, &mounted).unwrap();
+    std::fs::rename(&dir, &mounted).unwrap();
     for name in ["tini", "dumb-init", "catatonit"] {
         let outcome = inits::run(child::command(mounted.join(name), &["--version"]));
         assert_eq!(outcome.exit_code, Some(0), "{name}");
     }
 
-    std::fs::write(&folder, "a file is in the way").unwrap();
+    std::fs::write(&dir, "a file is in the way").unwrap();
     let refused = install();
     assert_eq!(refused.exit_code, Some(125));
     assert!(
-        refused.messages.contains(folder.to_str().unwrap()),
+        refused.messages.contains(dir.to_str().unwrap()),
         "{}",
         refused.messages
     );

@@ -47,10 +47,7 @@ fn leftovers_end_before_the_restart() {
 fn a_server_that_goes_to_the_background_gets_a_hint() {
     if inits::can_run() {
         let messages = Init::Own.script(&[], "sleep 600 &").messages;
-        assert!(
-            messages.contains("make it stay in the foreground"),
-            "{messages}"
-        );
+        assert!(messages.contains("keep it in the foreground"), "{messages}");
     }
 }
 
@@ -127,7 +124,7 @@ fn a_wait_that_times_out_gives_125() {
     same(&OWN, "exit 125", |init| {
         let outcome = as_process_1(&init.command(&flags, &["echo", "ran"]));
         assert!(
-            outcome.messages.contains("--wait-for has not passed"),
+            outcome.messages.contains("--wait-for did not pass"),
             "{}",
             outcome.messages
         );

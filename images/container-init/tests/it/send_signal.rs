@@ -9,31 +9,29 @@ use crate::wrapped::{Wrapped, pid_in, read, state_of};
 
 #[test]
 fn the_program_gets_exactly_the_named_signal_and_no_stop_begins() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let script = r#"for name in HUP TERM; do trap "echo $name >> events" $name; done
                     sleep 600 & echo $$ > pid; while :; do wait; done"#;
-    let wrapped = Wrapped::ready(folder, &["--rewrite=HUP=KILL", "--", "sh", "-c", script]);
-    let pid = pid_in(folder, "pid");
+    let wrapped = Wrapped::ready(dir, &["--rewrite=HUP=KILL", "--", "sh", "-c", script]);
+    let pid = pid_in(dir, "pid");
 
     assert_eq!(
         wrapped.ctl("signal hup"),
         format!("sent SIGHUP to process {pid}\n")
     );
-    wait::until("SIGHUP arrives", || read(folder, "events") == "HUP\n");
+    wait::until("SIGHUP arrives", || read(dir, "events") == "HUP\n");
     wrapped.ctl("signal 15");
-    wait::until("SIGTERM arrives", || {
-        read(folder, "events") == "HUP\nTERM\n"
-    });
+    wait::until("SIGTERM arrives", || read(dir, "events") == "HUP\nTERM\n");
     assert_eq!(wrapped.status("/readyz"), 200);
 }
 
 #[test]
 fn with_group_the_children_get_the_signal_too() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = "sleep 600 & trap '' USR1; echo $! > child; exec sleep 600";
-    let wrapped = Wrapped::ready(folder.path(), &["--group", "--", "sh", "-c", script]);
-    let child = pid_in(folder.path(), "child");
+    let wrapped = Wrapped::ready(dir.path(), &["--group", "--", "sh", "-c", script]);
+    let child = pid_in(dir.path(), "child");
 
     wrapped.ctl("signal USR1");
     wait::until("the child has ended", || {
@@ -60,7 +58,7 @@ fn a_sidecar_sends_the_signal_or_says_why_not() {
     wait::until("the pause has ended", || {
         state_of(program.pid().as_raw()) == Some('S')
     });
-    // The sidecar ends with its program, and may do so before it has answered.
+    // The sidecar exits with its program, and may do so before it has responded.
     sidecar.ctl_command("signal USR2").output().unwrap();
     assert_eq!(program.end().signal(), Some(Signal::SIGUSR2 as i32));
 }

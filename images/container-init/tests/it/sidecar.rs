@@ -35,12 +35,12 @@ fn a_sidecar_shows_and_pauses_the_program_and_ends_with_it() {
 
 #[test]
 fn a_sidecar_waits_for_a_named_program_and_finds_it_again_after_a_restart() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let name = format!("a-long-program-name-{}", std::process::id());
-    let path = folder.path().join(&name);
+    let path = dir.path().join(&name);
     std::os::unix::fs::symlink("/bin/sh", &path).unwrap();
     let restore = "--restore=exec:echo restore >> events";
-    let mut sidecar = Wrapped::start(folder.path(), &["sidecar", "--process", &name, restore]);
+    let mut sidecar = Wrapped::start(dir.path(), &["sidecar", "--process", &name, restore]);
     sidecar.until_status("/startupz", 200);
 
     for _ in 0..2 {
@@ -57,7 +57,7 @@ fn a_sidecar_waits_for_a_named_program_and_finds_it_again_after_a_restart() {
         drop(program);
     }
 
-    assert_eq!(read(folder.path(), "events"), "restore\nrestore\n");
+    assert_eq!(read(dir.path(), "events"), "restore\nrestore\n");
     sidecar.until_status("/readyz", 503);
     assert_eq!(sidecar.stop(), Some(0));
 }
@@ -65,9 +65,9 @@ fn a_sidecar_waits_for_a_named_program_and_finds_it_again_after_a_restart() {
 #[test]
 fn a_program_that_is_not_found_blocks_the_pod_only_if_it_has_a_check() {
     for (flags, status) in [(&[][..], 200), (&["--ready=exec:true"], 503)] {
-        let folder = tempdir().unwrap();
+        let dir = tempdir().unwrap();
         let args = [&["sidecar", "--process=no-such-program"], flags].concat();
-        let sidecar = Wrapped::start(folder.path(), &args);
+        let sidecar = Wrapped::start(dir.path(), &args);
         sidecar.until_failure("/readyz", "no other container runs a process called");
         assert_eq!(sidecar.status("/pod-readyz"), status);
     }
@@ -101,7 +101,7 @@ fn a_sidecar_with_stop_signals_stops_the_program() {
 
 #[test]
 fn a_sidecar_restores_only_into_a_program_that_has_just_started() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let program = Child::start(child::command("sleep", &["600"]));
     let start = Instant::now();
     let pid = program.pid().to_string();
@@ -111,19 +111,19 @@ fn a_sidecar_restores_only_into_a_program_that_has_just_started() {
             "--restore=exec:echo restore >> events",
         ];
         let args = [&hooks[..], &[timeout, "sidecar", "--pid", &pid]].concat();
-        assert_eq!(Wrapped::ready(folder.path(), &args).stop(), Some(0));
+        assert_eq!(Wrapped::ready(dir.path(), &args).stop(), Some(0));
     };
 
     run_sidecar("--hook-timeout=10m");
     wait::until("the program is old", || start.elapsed().as_secs() > 5);
     run_sidecar("--hook-timeout=5s");
-    assert_eq!(read(folder.path(), "events"), "restore\nsave\nsave\n");
+    assert_eq!(read(dir.path(), "events"), "restore\nsave\nsave\n");
 }
 
 #[test]
 fn check_judges_the_flags_and_the_program_and_starts_nothing() {
-    let folder = tempdir().unwrap();
-    fs::write(folder.path().join("script"), "#!/bin/sh\n").unwrap();
+    let dir = tempdir().unwrap();
+    fs::write(dir.path().join("script"), "#!/bin/sh\n").unwrap();
     for (words, exit_code, text) in [
         ("check", 0, "ok, grace: 25s"),
         (
@@ -147,10 +147,10 @@ fn check_judges_the_flags_and_the_program_and_starts_nothing() {
         (
             "--save-dir=state --save=exec:true check",
             2,
-            "needs both --save and --restore",
+            "needs both --save (or --save-after-exit) and --restore",
         ),
         ("--stop=TERM sidecar", 2, "name the program with --process"),
-        ("sidecar --process=/bin/sh", 2, "without its folder"),
+        ("sidecar --process=/bin/sh", 2, "without its directory"),
         ("--stop=TERM:30s,KILL check", 2, "set a longer --grace"),
         (
             "--stop=TERM:20s,INT --pre-drain=5s check",
@@ -160,7 +160,7 @@ fn check_judges_the_flags_and_the_program_and_starts_nothing() {
     ] {
         let words: Vec<&str> = words.split(' ').collect();
         let output = child::command(BINARY, &words)
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .output()
             .unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -171,5 +171,5 @@ fn check_judges_the_flags_and_the_program_and_starts_nothing() {
         );
         assert!(printed.contains(text), "{words:?}: {printed}");
     }
-    assert!(!folder.path().join("started").exists());
+    assert!(!dir.path().join("started").exists());
 }

@@ -186,7 +186,7 @@ fn activated_sockets_are_meant_for_the_program() {
 }
 
 #[test]
-fn limits_umask_folder_and_input_are_inherited() {
+fn limits_umask_dir_and_input_are_inherited() {
     let script = r#"ulimit -Sn 123; ulimit -Hn 456; umask 027; cd /usr; echo input | "$@""#;
     let program = ["sh", "-c", "ulimit -Sn; ulimit -Hn; umask; pwd -P; cat"];
     same(&ALL, "123, 456, 0027, /usr, input, exit 0", |init| {

@@ -15,23 +15,23 @@ use crate::wrapped::{Wrapped, read};
 /// The file `memory` stands for the memory of the program.
 const SAVE: &str = "--save=exec:cat memory";
 const RESTORE: &str = "--restore=exec:cat > memory";
-const FOLDER: &str = "--save-dir=state";
+const DIR: &str = "--save-dir=state";
 const STATE: &str = "state/container-init.state";
 const FAILURE: &str = "state/container-init.save-failed";
 const FAILURE_METRIC: &str = "container_init_last_save_failed";
-const SLOW_RESTORE: &str = "the program has not taken its saved state within --hook-timeout; the hook --restore goes \
-                            on, and nothing is saved until it succeeds";
+const SLOW_RESTORE: &str = "the program did not accept its saved state within --hook-timeout; still waiting for the \
+                            --restore hook, and nothing is saved until it succeeds";
 
 fn with_program<'a>(flags: &[&'a str]) -> Vec<&'a str> {
     [flags, &["--exit-map=143=0", "--", "sleep", "600"]].concat()
 }
 
 /// Leaves a saved state with 41 orders, and no file `memory`.
-fn save_41_orders(folder: &Path) {
-    fs::write(folder.join("memory"), "41 orders").unwrap();
-    let mut wrapped = Wrapped::ready(folder, &with_program(&[FOLDER, SAVE, RESTORE]));
+fn save_41_orders(dir: &Path) {
+    fs::write(dir.join("memory"), "41 orders").unwrap();
+    let mut wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, RESTORE]));
     assert_eq!(wrapped.stop(), Some(0));
-    fs::remove_file(folder.join("memory")).unwrap();
+    fs::remove_file(dir.join("memory")).unwrap();
 }
 
 /// A program for sidecars, whose marks are removed with it.
@@ -42,13 +42,13 @@ impl Program {
         Self(Child::start(child::command("sleep", &["600"])))
     }
 
-    fn sidecar(&self, folder: &Path, flags: &[&str]) -> Wrapped {
+    fn sidecar(&self, dir: &Path, flags: &[&str]) -> Wrapped {
         let pid = self.0.pid().to_string();
-        Wrapped::start(folder, &[flags, &["sidecar", "--pid", &pid]].concat())
+        Wrapped::start(dir, &[flags, &["sidecar", "--pid", &pid]].concat())
     }
 
-    fn ready_sidecar(&self, folder: &Path, flags: &[&str]) -> Wrapped {
-        let sidecar = self.sidecar(folder, flags);
+    fn ready_sidecar(&self, dir: &Path, flags: &[&str]) -> Wrapped {
+        let sidecar = self.sidecar(dir, flags);
         sidecar.until_status("/readyz", 200);
         sidecar
     }
@@ -69,30 +69,30 @@ impl Drop for Program {
 
 #[test]
 fn a_restarted_sidecar_does_not_restore_over_newer_data() {
-    let without_folder = "--restore=exec:printf '41 orders' > memory";
-    for flags in [&[FOLDER, SAVE, RESTORE][..], &[SAVE, without_folder]] {
-        let folder = tempdir().unwrap();
-        let folder = folder.path();
-        save_41_orders(folder);
+    let without_dir = "--restore=exec:printf '41 orders' > memory";
+    for flags in [&[DIR, SAVE, RESTORE][..], &[SAVE, without_dir]] {
+        let dir = tempdir().unwrap();
+        let dir = dir.path();
+        save_41_orders(dir);
         let program = Program::start();
-        let mut first = program.ready_sidecar(folder, flags);
-        assert_eq!(read(folder, "memory"), "41 orders");
-        fs::write(folder.join("memory"), "42 orders").unwrap();
+        let mut first = program.ready_sidecar(dir, flags);
+        assert_eq!(read(dir, "memory"), "41 orders");
+        fs::write(dir.join("memory"), "42 orders").unwrap();
         first.child.kill();
 
-        let _second = program.ready_sidecar(folder, flags);
-        assert_eq!(read(folder, "memory"), "42 orders", "{flags:?}");
+        let _second = program.ready_sidecar(dir, flags);
+        assert_eq!(read(dir, "memory"), "42 orders", "{flags:?}");
     }
 }
 
 #[test]
 fn a_restarted_sidecar_makes_up_for_a_restore_that_is_still_due() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
-    save_41_orders(folder);
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    save_41_orders(dir);
     let program = Program::start();
-    let flags = [FOLDER, SAVE, RESTORE, "--startup=file:started"];
-    let mut first = program.sidecar(folder, &flags);
+    let flags = [DIR, SAVE, RESTORE, "--startup=file:started"];
+    let mut first = program.sidecar(dir, &flags);
     first.until_failure("/readyz", "--startup has not passed");
     first.child.kill();
 
@@ -100,68 +100,68 @@ fn a_restarted_sidecar_makes_up_for_a_restore_that_is_still_due() {
     wait::until("the program is older than --hook-timeout", || {
         killed.elapsed().as_secs() > 4
     });
-    fs::write(folder.join("started"), "").unwrap();
-    let _second = program.ready_sidecar(folder, &[&flags[..], &["--hook-timeout=4s"]].concat());
-    assert_eq!(read(folder, "memory"), "41 orders");
+    fs::write(dir.join("started"), "").unwrap();
+    let _second = program.ready_sidecar(dir, &[&flags[..], &["--hook-timeout=4s"]].concat());
+    assert_eq!(read(dir, "memory"), "41 orders");
 }
 
 #[test]
 fn a_sidecar_that_comes_late_keeps_both_states() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let program = Program::start();
     let started = Instant::now();
-    save_41_orders(folder);
-    fs::write(folder.join("memory"), "1 order").unwrap();
+    save_41_orders(dir);
+    fs::write(dir.join("memory"), "1 order").unwrap();
     wait::until("the program is older than --hook-timeout", || {
         started.elapsed().as_secs() > 4
     });
 
-    let mut sidecar = program.ready_sidecar(folder, &[FOLDER, SAVE, RESTORE, "--hook-timeout=4s"]);
+    let mut sidecar = program.ready_sidecar(dir, &[DIR, SAVE, RESTORE, "--hook-timeout=4s"]);
     assert!(sidecar.ctl("status").contains("not restored"));
     assert_eq!(sidecar.stop(), Some(0));
 
-    assert!(read(folder, STATE).contains("1 order\n"));
-    assert!(read(folder, &format!("{STATE}.kept")).contains("41 orders"));
+    assert!(read(dir, STATE).contains("1 order\n"));
+    assert!(read(dir, &format!("{STATE}.kept")).contains("41 orders"));
 }
 
 #[test]
 fn a_restarted_sidecar_undoes_the_drain_of_its_stop() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let program = Program::start();
     let flags = [
         "--drain=exec:echo drain >> events",
         "--undrain=exec:echo undrain >> events",
     ];
-    assert_eq!(program.ready_sidecar(folder, &flags).stop(), Some(0));
+    assert_eq!(program.ready_sidecar(dir, &flags).stop(), Some(0));
 
-    let second = program.ready_sidecar(folder, &flags);
-    second.child.logged("the hook --undrain has succeeded");
-    assert_eq!(read(folder, "events"), "drain\nundrain\n");
+    let second = program.ready_sidecar(dir, &flags);
+    second.child.logged("the --undrain hook succeeded");
+    assert_eq!(read(dir, "events"), "drain\nundrain\n");
 }
 
 #[test]
 fn a_sidecar_repeats_a_command_until_the_program_has_started() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
-    save_41_orders(folder);
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    save_41_orders(dir);
     let program = Program::start();
     let restore = "--restore=exec:test -e started && cat > memory";
-    let sidecar = program.sidecar(folder, &[FOLDER, SAVE, restore]);
+    let sidecar = program.sidecar(dir, &[DIR, SAVE, restore]);
 
     sidecar.until_failure("/readyz", "--restore has not succeeded yet");
-    fs::write(folder.join("started"), "").unwrap();
+    fs::write(dir.join("started"), "").unwrap();
     sidecar.until_status("/readyz", 200);
-    assert_eq!(read(folder, "memory"), "41 orders");
+    assert_eq!(read(dir, "memory"), "41 orders");
 }
 
 #[test]
 fn a_program_that_starts_more_slowly_than_the_hook_timeout_gets_its_state() {
     for holds_request in [false, true] {
-        let folder = tempdir().unwrap();
-        let folder = folder.path();
-        save_41_orders(folder);
+        let dir = tempdir().unwrap();
+        let dir = dir.path();
+        save_41_orders(dir);
         let has_started = Arc::new(AtomicBool::new(false));
         let restores = Arc::new(Mutex::new(Vec::new()));
         let server = Server::start({
@@ -182,8 +182,8 @@ fn a_program_that_starts_more_slowly_than_the_hook_timeout_gets_its_state() {
         });
 
         let restore = format!("--restore=http://{}/", server.address);
-        let flags = [FOLDER, SAVE, &restore, "--hook-timeout=50ms"];
-        let wrapped = Wrapped::start(folder, &with_program(&flags));
+        let flags = [DIR, SAVE, &restore, "--hook-timeout=50ms"];
+        let wrapped = Wrapped::start(dir, &with_program(&flags));
         wrapped.child.logged(SLOW_RESTORE);
         assert_eq!(wrapped.status("/readyz"), 503);
 
@@ -213,61 +213,61 @@ fn a_stop_during_a_slow_start_keeps_the_state() {
             "state/container-init.state.kept",
         ),
     ] {
-        let folder = tempdir().unwrap();
-        let folder = folder.path();
-        save_41_orders(folder);
-        let flags = [&[FOLDER, "--save=exec:echo 0 orders"], flags].concat();
-        let mut wrapped = Wrapped::start(folder, &with_program(&flags));
+        let dir = tempdir().unwrap();
+        let dir = dir.path();
+        save_41_orders(dir);
+        let flags = [&[DIR, "--save=exec:echo 0 orders"], flags].concat();
+        let mut wrapped = Wrapped::start(dir, &with_program(&flags));
         wrapped.until_failure("/readyz", reason);
 
         assert_eq!(wrapped.stop(), Some(0), "{flags:?}");
-        assert!(read(folder, kept_in).contains("41 orders"), "{flags:?}");
-        assert!(!folder.join(FAILURE).exists(), "{flags:?}");
+        assert!(read(dir, kept_in).contains("41 orders"), "{flags:?}");
+        assert!(!dir.join(FAILURE).exists(), "{flags:?}");
     }
 }
 
 #[test]
 fn a_failed_save_is_reported_after_the_next_start_until_a_save_succeeds() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
-    let args = with_program(&[FOLDER, SAVE, RESTORE]);
-    assert_eq!(Wrapped::ready(folder, &args).stop(), Some(0));
-    assert!(read(folder, FAILURE).contains("memory"));
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    let args = with_program(&[DIR, SAVE, RESTORE]);
+    assert_eq!(Wrapped::ready(dir, &args).stop(), Some(0));
+    assert!(read(dir, FAILURE).contains("memory"));
 
-    let next = Wrapped::ready(folder, &args);
+    let next = Wrapped::ready(dir, &args);
     assert_eq!(next.metric(FAILURE_METRIC), Some(1.0));
     assert!(next.ctl("status").contains("WARNING: failed at"));
 
-    fs::write(folder.join("memory"), "42 orders").unwrap();
+    fs::write(dir.join("memory"), "42 orders").unwrap();
     next.ctl("state save");
     assert_eq!(next.metric(FAILURE_METRIC), Some(0.0));
-    assert!(!folder.join(FAILURE).exists());
+    assert!(!dir.join(FAILURE).exists());
 }
 
 #[test]
 fn a_kill_during_a_save_leaves_a_sign() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     let save = "--save=exec:kill -KILL $PPID";
     assert_eq!(
-        Wrapped::ready(folder, &with_program(&[FOLDER, save, RESTORE])).stop(),
+        Wrapped::ready(dir, &with_program(&[DIR, save, RESTORE])).stop(),
         None
     );
-    assert!(read(folder, FAILURE).contains("did not finish"));
+    assert!(read(dir, FAILURE).contains("did not finish"));
 }
 
 #[test]
 fn the_exit_code_tells_of_a_failed_save_if_no_file_can() {
-    let folder = tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
     assert_eq!(
-        Wrapped::ready(folder, &with_program(&[SAVE])).stop(),
+        Wrapped::ready(dir, &with_program(&[SAVE])).stop(),
         Some(125)
     );
 
-    let mut wrapped = Wrapped::ready(folder, &with_program(&[FOLDER, SAVE, RESTORE]));
-    fs::write(folder.join("memory"), "42 orders").unwrap();
-    fs::remove_dir_all(folder.join("state")).unwrap();
-    fs::write(folder.join("state"), "not a folder").unwrap();
+    let mut wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, RESTORE]));
+    fs::write(dir.join("memory"), "42 orders").unwrap();
+    fs::remove_dir_all(dir.join("state")).unwrap();
+    fs::write(dir.join("state"), "not a directory").unwrap();
     assert_eq!(wrapped.stop(), Some(125));
 }

@@ -1,4 +1,4 @@
-//! The signals of a stop, and the end of the grace.
+//! The signals of a stop, and the end of the grace period.
 
 use crate::inits::{OWN, same};
 

@@ -14,7 +14,7 @@ const CTRL_C: &str = "type:\x03";
 const CTRL_Z: &str = "type:\x1a";
 const RESIZE: [&str; 3] = ["wait:ready", "resize", "type:\n"];
 
-/// Runs a command as process 1 with a controlling terminal. `terminal.py` explains the steps.
+/// Runs a command as PID 1 with a controlling terminal. `terminal.py` explains the steps.
 fn on_terminal(steps: &[&str], command: &Command) -> Outcome {
     let wrapper = [
         &["python3", "-I", DRIVER],

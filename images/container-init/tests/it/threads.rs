@@ -10,9 +10,9 @@ fn threads_of_python_have_a_state_and_a_cpu_time() {
     if !is_installed("python3") {
         return;
     }
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let script = "import sys, threading, time\nthreading.Thread(target=time.sleep, args=[600]).start()\nsys.stdin.read()";
-    let wrapped = Wrapped::ready(folder.path(), &["--", "python3", "-c", script]);
+    let wrapped = Wrapped::ready(dir.path(), &["--", "python3", "-c", script]);
 
     let threads = wait::until_some("the second thread sleeps", || {
         let threads = wrapped.program_threads("");
@@ -32,11 +32,11 @@ fn native_stacks_of_redis_name_its_functions() {
     if !is_installed("redis-server") {
         return;
     }
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let port = free_port().to_string();
     let ready = format!("--ready=tcp://127.0.0.1:{port}");
     let wrapped = Wrapped::ready(
-        folder.path(),
+        dir.path(),
         &[
             &ready,
             "--",
@@ -64,10 +64,10 @@ fn native_stacks_of_redis_name_its_functions() {
 
 /// Asks a program twice for its dump, which must name `function`. The program must live on.
 fn assert_dumps(signal: &str, port: u16, program: &[&str], function: &str) {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let ready = format!("--ready=tcp://127.0.0.1:{port}");
     let wrapped = Wrapped::ready(
-        folder.path(),
+        dir.path(),
         &[&[&ready, "--dump-signal", signal, "--"], program].concat(),
     );
     for _ in 0..2 {
@@ -104,17 +104,17 @@ fn a_dump_reaches_the_program_behind_a_shell_and_never_ends_it() {
     if !is_installed("python3") {
         return;
     }
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let inner = "import os, signal, time\n\
                  signal.signal(signal.SIGUSR1, lambda *_: print('stacks', flush=True))\n\
                  open('pid', 'w').write(str(os.getpid()))\n\
                  time.sleep(600)";
     for (signal, has_handler) in [("USR1", true), ("USR2", false)] {
-        let _ = std::fs::remove_file(folder.path().join("pid"));
+        let _ = std::fs::remove_file(dir.path().join("pid"));
         let program = ["bash", "-c", r#"trap : EXIT; python3 -c "$0"; true"#, inner];
         let flags = ["--dump-signal", signal, "--"];
-        let wrapped = Wrapped::ready(folder.path(), &[&flags[..], &program].concat());
-        wrapped::pid_in(folder.path(), "pid");
+        let wrapped = Wrapped::ready(dir.path(), &[&flags[..], &program].concat());
+        wrapped::pid_in(dir.path(), "pid");
 
         if has_handler {
             assert!(wrapped.ctl("threads --dump").contains("stacks"));
@@ -132,14 +132,14 @@ fn metrics_and_dump_of_a_go_program() {
     if !is_installed("prometheus") {
         return;
     }
-    let folder = tempdir().unwrap();
-    std::fs::write(folder.path().join("empty.yml"), "").unwrap();
+    let dir = tempdir().unwrap();
+    std::fs::write(dir.path().join("empty.yml"), "").unwrap();
     let address = free_address();
     let line = format!(
         "--ready=http://{address}/-/ready --metrics-from=http://{address}/metrics --dump-signal=QUIT -- \
          prometheus --config.file=empty.yml --storage.tsdb.path=data --web.listen-address={address}"
     );
-    let mut wrapped = Wrapped::ready(folder.path(), &line.split(' ').collect::<Vec<_>>());
+    let mut wrapped = Wrapped::ready(dir.path(), &line.split(' ').collect::<Vec<_>>());
 
     assert!(wrapped.metric("go_goroutines").is_some());
     assert!(wrapped.program_threads("").len() > 1);
@@ -154,8 +154,8 @@ fn a_profile_shows_a_busy_program() {
     if !is_installed("python3") {
         return;
     }
-    let folder = tempdir().unwrap();
-    let wrapped = Wrapped::ready(folder.path(), &["--", "python3", "-c", "while True: pass"]);
+    let dir = tempdir().unwrap();
+    let wrapped = Wrapped::ready(dir.path(), &["--", "python3", "-c", "while True: pass"]);
 
     let mut profile = String::new();
     let shows_interpreter = wait::came(|| {
@@ -167,7 +167,7 @@ fn a_profile_shows_a_busy_program() {
 
 #[test]
 fn secrets_in_arguments_and_hooks_are_hidden() {
-    let folder = tempdir().unwrap();
+    let dir = tempdir().unwrap();
     let flags = [
         "--ready=exec:false --password 'hush1 hush6'",
         "--drain=exec:DB_PASSWORD=hush2 false",
@@ -186,10 +186,10 @@ fn secrets_in_arguments_and_hooks_are_hidden() {
         "db://u:hush5@h",
         "--port=7",
     ];
-    let wrapped = Wrapped::start(folder.path(), &[&flags[..], &program].concat());
+    let wrapped = Wrapped::start(dir.path(), &[&flags[..], &program].concat());
     wrapped.until_failure("/readyz", "exit code 1");
     wrapped.ctl_refused("drain");
-    wrapped.child.logged("the hook --drain has failed");
+    wrapped.child.logged("the --drain hook failed");
 
     assert!(wrapped.ctl("config").contains("--port=7"));
     for words in [

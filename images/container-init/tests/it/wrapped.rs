@@ -25,21 +25,21 @@ pub(crate) struct Wrapped {
 }
 
 impl Wrapped {
-    /// Starts container-init with `folder` as its working folder, and waits until its interface answers.
-    pub(crate) fn start(folder: &Path, args: &[&str]) -> Self {
-        Self::start_by(folder, args, |command| Some(Child::start(command))).unwrap()
+    /// Starts container-init with `dir` as its working directory, and waits until its interface answers.
+    pub(crate) fn start(dir: &Path, args: &[&str]) -> Self {
+        Self::start_by(dir, args, |command| Some(Child::start(command))).unwrap()
     }
 
     /// Starts container-init, and waits until it is ready.
-    pub(crate) fn ready(folder: &Path, args: &[&str]) -> Self {
-        let wrapped = Self::start(folder, args);
+    pub(crate) fn ready(dir: &Path, args: &[&str]) -> Self {
+        let wrapped = Self::start(dir, args);
         wrapped.until_status("/readyz", 200);
         wrapped
     }
 
     /// Does the same as [`Wrapped::start`], but `start` runs the command. Returns `None` if `start` does.
     pub(crate) fn start_by(
-        folder: &Path,
+        dir: &Path,
         args: &[&str],
         start: impl FnOnce(Command) -> Option<Child>,
     ) -> Option<Self> {
@@ -49,7 +49,7 @@ impl Wrapped {
             format!("--probe-addr={probe}"),
             format!("--admin-addr={admin}"),
         ]);
-        command.args(args).current_dir(folder);
+        command.args(args).current_dir(dir);
 
         let child = start(command)?;
         wait::until("the interface answers", || {
@@ -128,7 +128,7 @@ impl Wrapped {
         threads
     }
 
-    /// Asks for a forced shutdown, and returns whether the interface has answered.
+    /// Asks for a forced shutdown, and returns whether the interface has responded.
     pub(crate) fn force_shutdown(&self) -> bool {
         http::post(
             self.admin,
@@ -167,7 +167,7 @@ pub(crate) fn is_installed(program: &str) -> bool {
 /// The command line of a JVM that accepts connections on a port. The class is compiled once for all tests.
 pub(crate) fn java_service(port: u16) -> Vec<String> {
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let folder = java::classes(Command::new("javac"), &[JAVA_SOURCE.into()], cache);
+    let dir = java::classes(Command::new("javac"), &[JAVA_SOURCE.into()], cache);
 
     let mut words = [
         "java",
@@ -180,7 +180,7 @@ pub(crate) fn java_service(port: u16) -> Vec<String> {
     .map(String::from)
     .to_vec();
     words.extend([
-        folder.display().to_string(),
+        dir.display().to_string(),
         "Service".to_owned(),
         port.to_string(),
     ]);
@@ -188,14 +188,14 @@ pub(crate) fn java_service(port: u16) -> Vec<String> {
 }
 
 /// The content of a file; empty if the file does not exist.
-pub(crate) fn read(folder: &Path, name: &str) -> String {
-    fs::read_to_string(folder.join(name)).unwrap_or_default()
+pub(crate) fn read(dir: &Path, name: &str) -> String {
+    fs::read_to_string(dir.join(name)).unwrap_or_default()
 }
 
 /// Waits until a script has written a process id into a file, and returns the id.
-pub(crate) fn pid_in(folder: &Path, name: &str) -> i32 {
+pub(crate) fn pid_in(dir: &Path, name: &str) -> i32 {
     wait::until_some(&format!("{name} has a process id"), || {
-        read(folder, name).lines().next()?.parse().ok()
+        read(dir, name).lines().next()?.parse().ok()
     })
 }
 

@@ -30,9 +30,9 @@ struct Status {
 }
 
 impl SaveFailure {
-    pub(super) fn new(folder: Option<&Path>) -> Self {
+    pub(super) fn new(dir: Option<&Path>) -> Self {
         Self {
-            path: folder.map(|folder| folder.join(FILE_NAME)),
+            path: dir.map(|dir| dir.join(FILE_NAME)),
             status: Mutex::default(),
         }
     }
@@ -49,7 +49,7 @@ impl SaveFailure {
         };
         tracing::warn!(
             failure = text,
-            "the last save before this start has failed, so the saved state lacks the latest changes"
+            "the last save before this start failed, so the saved state lacks the latest changes"
         );
         lock(&self.status).text = Some(text);
     }
@@ -67,7 +67,7 @@ impl SaveFailure {
     /// Forgets the failure after a save that has succeeded.
     pub(super) fn clear(&self) {
         if let Some(path) = &self.path {
-            // The save has just written to this folder, so only a missing file can make this fail.
+            // The save has just written to this directory, so only a missing file can make this fail.
             let _ = fs::remove_file(path);
         }
         *lock(&self.status) = Status::default();

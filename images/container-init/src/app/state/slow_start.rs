@@ -8,11 +8,11 @@ use crate::hook::{Failure, Hook, RETRY_PAUSE};
 
 /// Time between two runs of a command that has failed.
 const COMMAND_PAUSE: Duration = Duration::from_millis(500);
-const WAITING: &str = "the program has not taken its saved state within --hook-timeout; the hook --restore goes on, and \
-                       nothing is saved until it succeeds";
+const WAITING: &str = "the program did not accept its saved state within --hook-timeout; still waiting for the \
+                       --restore hook, and nothing is saved until it succeeds";
 
 impl State {
-    /// Runs `--restore` until the program has taken or refused the state, the program has ended, or a stop has begun.
+    /// Runs `--restore` until the program has taken or refused the state, the program has exited, or a stop has begun.
     pub(super) async fn restore_when_started(
         &self,
         hook: &Hook,
@@ -28,11 +28,15 @@ impl State {
         // A program may listen long before it reads a request. A second request could overwrite newer data.
         let (timeout, pause) = match hook {
             Hook::Http(_) => (Duration::MAX, RETRY_PAUSE),
-            Hook::Command(_) => (self.timeout, COMMAND_PAUSE),
+            Hook::Command(_) => (self.args.hook_timeout, COMMAND_PAUSE),
         };
         let start = Instant::now();
         loop {
-            let Err(failure) = self.caller.call(hook, Some(input), None, timeout).await else {
+            let Err(failure) = self
+                .program
+                .run_hook(hook, Some(input), None, timeout)
+                .await
+            else {
                 return Ok(());
             };
             let is_too_early = match hook {
@@ -48,34 +52,38 @@ impl State {
         }
     }
 
-    /// Whether a command may have failed only because the program of a sidecar does not answer yet.
+    /// Whether a command may have failed only because the program of a sidecar does not respond yet.
     async fn may_be_starting(&self, first_try: Instant) -> bool {
-        if self.startup.is_some() {
+        if self.args.startup.is_some() {
             return false;
         }
-        if first_try.elapsed() < self.timeout {
+        if first_try.elapsed() < self.args.hook_timeout {
             return true;
         }
-        match &self.ready {
-            Some(probe) => self.caller.check(probe, self.check_timeout).await.is_err(),
+        match &self.args.ready {
+            Some(probe) => self
+                .program
+                .check(probe, self.args.check_timeout)
+                .await
+                .is_err(),
             None => false,
         }
     }
 
-    /// Returns when the program has ended or a stop has begun, and reports a long wait meanwhile.
+    /// Returns when the program has exited or a stop has begun, and reports a long wait meanwhile.
     async fn until_interrupted(&self) -> Failure {
-        let program = &self.caller.program;
+        let program = &self.program;
         let pid = program.pid();
         let start = Instant::now();
         let mut is_reported = false;
         while pid.is_some() && program.pid() == pid && !self.handle.is_shutting_down() {
-            if !is_reported && start.elapsed() > self.timeout {
+            if !is_reported && start.elapsed() > self.args.hook_timeout {
                 is_reported = true;
                 tracing::warn!("{WAITING}");
                 self.handle.explain_not_ready(WAITING.to_owned());
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        Failure::from("the program has ended, or a stop has begun".to_owned())
+        Failure::from("the program exited or shutdown began".to_owned())
     }
 }

@@ -1,6 +1,6 @@
 //! The command lines and variables of tini, dumb-init and catatonit, for links with their names.
 //!
-//! Under these names there is no management interface, and no program is ever killed after a grace.
+//! Under these names there is no management interface, and no program is ever killed after a grace period.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -20,10 +20,10 @@ Usage: tini [OPTIONS] [--] PROGRAM [ARGUMENTS]
 
 This is container-init with the command line of tini.
 
-  -s         Adopt orphans even if this is not process 1 [variable: TINI_SUBREAPER]
+  -s         Adopt orphans even if this is not PID 1 [variable: TINI_SUBREAPER]
   -g         Send signals to the whole process group [variable: TINI_KILL_PROCESS_GROUP]
-  -p SIGNAL  Receive this signal when the parent of this process ends
-  -e CODE    Exit with 0 if the program ends with this code
+  -p SIGNAL  Receive this signal when the parent process exits
+  -e CODE    Exit with 0 if the program exits with this code
   -w         Report each orphan that is reaped
   -v         Report all events [variable: TINI_VERBOSITY=2]
   -l         Show the licence
@@ -36,7 +36,7 @@ Usage: dumb-init [OPTIONS] [--] PROGRAM [ARGUMENTS]
 This is container-init with the command line of dumb-init.
 
   -c, --single-child  Send signals only to the program's first process [variable: DUMB_INIT_SETSID=0]
-  -r, --rewrite A:B   Pass on signal A as signal B; with B = 0, drop it
+  -r, --rewrite A:B   Forward signal A as signal B; with B = 0, drop it
   -v, --verbose       Report all events [variable: DUMB_INIT_DEBUG=1]
   -h, --help          Show this text
   -V, --version       Show the version of dumb-init that is imitated";
@@ -86,7 +86,7 @@ pub(crate) fn load() -> Option<Result<Config, Message>> {
         rest: String::new(),
         has_dashes: false,
     };
-    // Engines mount their init program under a name of their own, and downloads have the processor in their names.
+    // Engines mount their init program under a name of their own, and downloads have the CPU in their names.
     match Path::new(&path).file_name()?.to_str()? {
         name if name == "docker-init" || name == "tini" || name.starts_with("tini-") => {
             Some(tini(options))
@@ -100,13 +100,13 @@ pub(crate) fn load() -> Option<Result<Config, Message>> {
 }
 
 fn tini(mut options: Options) -> Result<Config, Message> {
-    let wrong = |problem: String| Message::wrong(&problem, TINI_HELP);
+    let usage_error = |problem: String| Message::usage_error(&problem, TINI_HELP);
     let mut config = Config::plain(Target::Nothing);
     config.tool = Some(Tool::Tini);
     config.adopts_orphans = variable("TINI_SUBREAPER").is_some();
     config.signals_group = variable("TINI_KILL_PROCESS_GROUP").is_some();
     if options.words == ["--version"] {
-        return Err(Message::answer("tini version 0.19.0"));
+        return Err(Message::on_stdout("tini version 0.19.0"));
     }
 
     while let Some(option) = options.next() {
@@ -117,7 +117,7 @@ fn tini(mut options: Options) -> Result<Config, Message> {
             "-v" => config.verbosity = Verbosity::Everything,
             "-p" => {
                 config.parent_death_signal =
-                    Some(options.value(&option, signal::parse).map_err(wrong)?)
+                    Some(options.value(&option, signal::parse).map_err(usage_error)?)
             }
             "-e" => {
                 let code = |text: &str| {
@@ -126,12 +126,16 @@ fn tini(mut options: Options) -> Result<Config, Message> {
                 };
                 config
                     .exit_map
-                    .push((options.value(&option, code).map_err(wrong)?, 0));
+                    .push((options.value(&option, code).map_err(usage_error)?, 0));
             }
-            "-l" => return Err(Message::answer(LICENCE)),
-            "-h" => return Err(Message::answer(TINI_HELP)),
-            "--version" => return Err(wrong("--version must be the only argument".to_owned())),
-            _ => return Err(wrong(format!("unknown option {option}"))),
+            "-l" => return Err(Message::on_stdout(LICENCE)),
+            "-h" => return Err(Message::on_stdout(TINI_HELP)),
+            "--version" => {
+                return Err(usage_error(
+                    "--version must be the only argument".to_owned(),
+                ));
+            }
+            _ => return Err(usage_error(format!("unknown option {option}"))),
         }
     }
     // The variable outranks -v, and a text that is not a number counts as 0.
@@ -143,16 +147,11 @@ fn tini(mut options: Options) -> Result<Config, Message> {
         };
     }
     options.remove_late_dashes();
-    options.finish(config).map_err(wrong)
+    options.finish(config).map_err(usage_error)
 }
 
 fn dumb_init(mut options: Options) -> Result<Config, Message> {
-    let wrong = |problem: String| Message::wrong(&problem, DUMB_INIT_HELP);
-    // dumb-init writes everything to standard error.
-    let answer = |text| Message {
-        is_on_stderr: true,
-        ..Message::answer(text)
-    };
+    let usage_error = |problem: String| Message::usage_error(&problem, DUMB_INIT_HELP);
     let mut config = Config::plain(Target::Nothing);
     config.tool = Some(Tool::DumbInit);
     config.not_started_code = Some(2);
@@ -166,17 +165,19 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
     while let Some(option) = options.next() {
         let option = unabbreviated(&option);
         if option.starts_with("--") && option != "--rewrite" && !options.rest.is_empty() {
-            return Err(wrong(format!("{option} takes no value")));
+            return Err(usage_error(format!("{option} takes no value")));
         }
         match option {
             "-c" | "--single-child" => has_session = false,
-            "-r" | "--rewrite" => config
-                .rewrites
-                .push(options.value(option, values::signal_pair).map_err(wrong)?),
+            "-r" | "--rewrite" => config.rewrites.push(
+                options
+                    .value(option, values::signal_pair)
+                    .map_err(usage_error)?,
+            ),
             "-v" | "--verbose" => config.verbosity = Verbosity::Everything,
-            "-h" | "--help" => return Err(answer(DUMB_INIT_HELP)),
-            "-V" | "--version" => return Err(answer("dumb-init v1.2.5")),
-            _ => return Err(wrong(format!("unknown option {option}"))),
+            "-h" | "--help" => return Err(Message::on_stderr(DUMB_INIT_HELP)),
+            "-V" | "--version" => return Err(Message::on_stderr("dumb-init v1.2.5")),
+            _ => return Err(usage_error(format!("unknown option {option}"))),
         }
     }
     config.signals_group = has_session;
@@ -193,7 +194,7 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
             .rewrites
             .splice(0..0, job_control.map(|signal| (signal, Some(Signal::STOP))));
     }
-    options.finish(config).map_err(wrong)
+    options.finish(config).map_err(usage_error)
 }
 
 /// The long option of dumb-init that begins with this text, if there is exactly one. Otherwise the text itself.
@@ -213,7 +214,7 @@ fn unabbreviated(option: &str) -> &str {
 }
 
 fn catatonit(mut options: Options) -> Result<Config, Message> {
-    let wrong = |problem: String| Message::wrong(&problem, CATATONIT_HELP);
+    let usage_error = |problem: String| Message::usage_error(&problem, CATATONIT_HELP);
     let mut config = Config::plain(Target::Nothing);
     config.tool = Some(Tool::Catatonit);
     config.not_started_code = Some(1);
@@ -222,7 +223,7 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
     }
 
     if variable("CATATONIT_LOG").is_some() {
-        return Err(wrong(
+        return Err(usage_error(
             "catatonit reserves the variable CATATONIT_LOG; remove it".to_owned(),
         ));
     }
@@ -232,24 +233,19 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
         match option.as_str() {
             "-g" => config.signals_group = true,
             "-P" => has_program = false,
-            "-L" => return Err(Message::answer(LICENCE)),
-            "-h" => {
-                return Err(Message {
-                    is_on_stderr: true,
-                    ..Message::answer(CATATONIT_HELP)
-                });
-            }
+            "-L" => return Err(Message::on_stdout(LICENCE)),
+            "-h" => return Err(Message::on_stderr(CATATONIT_HELP)),
             name if name == "-V" || "--version".starts_with(name) => {
-                return Err(Message::answer("tini version 0.1.7_catatonit"));
+                return Err(Message::on_stdout("tini version 0.1.7_catatonit"));
             }
-            _ => return Err(wrong(format!("unknown option {option}"))),
+            _ => return Err(usage_error(format!("unknown option {option}"))),
         }
     }
     if !has_program {
         return Ok(config);
     }
     options.remove_late_dashes();
-    options.finish(config).map_err(wrong)
+    options.finish(config).map_err(usage_error)
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -259,7 +255,7 @@ fn variable(name: &str) -> Option<String> {
 // === impl Message ===
 
 impl Message {
-    fn answer(text: &str) -> Self {
+    fn on_stdout(text: &str) -> Self {
         Self {
             text: text.to_owned(),
             is_on_stderr: false,
@@ -267,8 +263,15 @@ impl Message {
         }
     }
 
+    fn on_stderr(text: &str) -> Self {
+        Self {
+            is_on_stderr: true,
+            ..Self::on_stdout(text)
+        }
+    }
+
     /// All three tools exit with 1 after a wrong command line.
-    fn wrong(problem: &str, help: &str) -> Self {
+    fn usage_error(problem: &str, help: &str) -> Self {
         Self {
             text: format!("{problem}\n\n{help}"),
             is_on_stderr: true,

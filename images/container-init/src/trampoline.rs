@@ -1,9 +1,9 @@
-//! A step between this process and the program: the binary is started once more, and replaces itself by the program.
+//! Starts the program through a trampoline: this binary runs once more, prepares the process, and execs the program.
 //!
-//! The step is needed in three cases. On a terminal, the program's process group must be in the foreground before its
-//! first instruction, or its first read would stop it. With socket activation, `LISTEN_PID` must hold the program's
-//! process ID, which is not known earlier. And a binary for another processor must get a clear error, while the usual
-//! way to start a program would give it to the shell as a script.
+//! The trampoline is needed in three cases. On a terminal, the program's process group must be in the foreground before
+//! its first instruction, or its first read would stop it. With socket activation, `LISTEN_PID` must hold the program's
+//! process ID, which is not known earlier. And a binary for another CPU must get a clear error, while the usual way to
+//! start a program would give it to the shell as a script.
 
 use std::ffi::{CString, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd;
 
-use crate::config;
+use crate::environment;
 use crate::spawn::{self, NotStarted};
 use crate::terminal::Terminal;
 
@@ -22,11 +22,11 @@ use crate::terminal::Terminal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TerminalAction {
     None,
-    /// The step puts its process group into the foreground.
+    /// The trampoline puts its process group into the foreground.
     Foreground,
-    /// The step also blocks the signals with which a terminal suspends a program, as catatonit does.
+    /// The trampoline also blocks the signals with which a terminal suspends a program, as catatonit does.
     ForegroundWithoutSuspension,
-    /// The step makes its standard input the controlling terminal of its new session.
+    /// The trampoline makes its standard input the controlling terminal of its new session.
     Control,
 }
 
@@ -38,7 +38,8 @@ impl TerminalAction {
         Self::Control,
     ];
 
-    /// The first argument of the step. The exit code for a failure, the path of the program and all its arguments follow.
+    /// The first argument of the trampoline. The exit code for a failure, the path of the program and all its arguments
+    /// follow.
     fn argument(self) -> &'static str {
         match self {
             Self::None => "--start-directly",
@@ -48,7 +49,7 @@ impl TerminalAction {
         }
     }
 
-    fn carry_out(self) {
+    fn apply(self) {
         // Blocking and unblocking cannot fail with valid signals.
         match self {
             Self::None => {}
@@ -81,7 +82,7 @@ pub(crate) fn own_binary() -> Option<&'static Path> {
     Some(Path::new("/proc/self/exe")).filter(|path| path.exists())
 }
 
-/// The file and the arguments that start a program through the step; `None` if this binary cannot be found.
+/// The file and the arguments that start a program through the trampoline; `None` if this binary cannot be found.
 /// `not_started_code` replaces the exit codes 126 and 127.
 pub(crate) fn command(
     path: &Path,
@@ -91,16 +92,17 @@ pub(crate) fn command(
 ) -> Option<(PathBuf, Vec<OsString>)> {
     let own_binary = own_binary()?.to_owned();
     let code = not_started_code.map(|code| code.to_string());
-    let step = [
+    let own_arguments = [
         crate::IMAGE.name.into(),
         action.argument().into(),
         code.unwrap_or_default().into(),
         path.into(),
     ];
-    Some((own_binary, [&step[..], arguments].concat()))
+    Some((own_binary, [&own_arguments[..], arguments].concat()))
 }
 
-/// Becomes the program if this process is the step. Returns `None` if it is not, and otherwise only after a failure.
+/// Becomes the program if this process is the trampoline. Returns `None` if it is not, and otherwise only after a
+/// failure.
 pub(crate) fn main() -> Option<NotStarted> {
     let mut words = std::env::args_os().skip(1);
     let first = words.next()?;
@@ -113,14 +115,14 @@ pub(crate) fn main() -> Option<NotStarted> {
         .filter_map(|word| CString::new(word.as_bytes()).ok())
         .collect();
 
-    action.carry_out();
+    action.apply();
     // Rust ignores SIGPIPE, and the program would inherit that. A handler is not inherited.
     let _ = signal_hook::flag::register(Signal::SIGPIPE as i32, Arc::default());
 
     let Ok(file) = CString::new(path.as_os_str().as_bytes()) else {
         return Some(NotStarted::new(&path, Errno::EINVAL));
     };
-    let environment: Vec<CString> = config::environment_of_program()
+    let environment: Vec<CString> = environment::of_program()
         .iter()
         .filter_map(|entry| CString::new(entry.as_bytes()).ok())
         .collect();

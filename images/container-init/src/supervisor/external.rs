@@ -10,8 +10,8 @@ use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open, test_kill_process};
 use crate::process_tree::Process;
 
 /// A process that is not a child of this one.
-pub(super) enum Foreign {
-    /// The descriptor becomes readable when the process ends.
+pub(super) enum External {
+    /// The descriptor becomes readable when the process exits.
     Descriptor(OwnedFd),
     /// The kernel refuses `pidfd_open`, so the process is looked up again and again.
     LookedUp {
@@ -21,7 +21,7 @@ pub(super) enum Foreign {
     },
 }
 
-impl Foreign {
+impl External {
     pub(super) fn watch(pid: Pid) -> io::Result<Self> {
         let open = |pid| pidfd_open(pid, PidfdFlags::empty());
         let error = match open(pid) {

@@ -7,7 +7,7 @@ use rustix::fs::{Access, Mode, OFlags};
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process_group};
 
 use super::Supervisor;
-use crate::config::replaced::Tool;
+use crate::config::emulation::Tool;
 use crate::terminal::Terminal;
 
 /// The first descriptor after standard input, output and error.
@@ -23,16 +23,16 @@ pub(super) fn terminal_of(tool: Tool) -> Option<Terminal> {
     }
 }
 
-/// The working folder that this process has left.
-pub(super) struct LeftFolder {
-    /// A path that leads a child back to the folder, even if the folder has been removed.
+/// The working directory that this process has left.
+pub(super) struct FormerWorkingDir {
+    /// A path that leads a child back to the directory, even if the directory has been removed.
     pub(super) link: PathBuf,
     _descriptor: OwnedFd,
 }
 
-/// Changes to `/` before the program starts, because a program of dumb-init finds its parent there from its first moment.
-/// If a child could not get back, returns `None` and leaves the change to [`Supervisor::release_inherited`].
-pub(super) fn leave_working_folder(tool: Option<Tool>) -> Option<LeftFolder> {
+/// Changes to `/` before the program starts, because a program of dumb-init finds its parent there from its first
+/// moment. If a child could not get back, returns `None` and leaves the change to [`Supervisor::release_inherited`].
+pub(super) fn leave_working_dir(tool: Option<Tool>) -> Option<FormerWorkingDir> {
     if tool != Some(Tool::DumbInit) {
         return None;
     }
@@ -40,7 +40,7 @@ pub(super) fn leave_working_folder(tool: Option<Tool>) -> Option<LeftFolder> {
     let link = PathBuf::from(format!("/proc/self/fd/{}", descriptor.as_raw_fd()));
     rustix::fs::access(&link, Access::EXEC_OK).ok()?;
     std::env::set_current_dir("/").ok()?;
-    Some(LeftFolder {
+    Some(FormerWorkingDir {
         link,
         _descriptor: descriptor,
     })
@@ -50,7 +50,7 @@ impl Supervisor {
     /// Gives up what this process has inherited for the program, so that it keeps no volume busy and no pipe open.
     pub(crate) fn release_inherited(&self) {
         if matches!(self.config.tool, Some(Tool::DumbInit | Tool::Catatonit)) {
-            // The working folder is not used any further, so a failure does no harm.
+            // The working directory is not used any further, so a failure does no harm.
             let _ = std::env::set_current_dir("/");
         }
         if self.config.tool == Some(Tool::Catatonit) {
