@@ -1,9 +1,8 @@
 //! Starts and stops the process: opens the journal and the store, starts the threads, and adds health checks.
 
-mod pauses;
 mod recover;
 mod status;
-pub(crate) mod tailer;
+mod tailer;
 mod uploads;
 mod watch;
 mod work;
@@ -26,13 +25,14 @@ use tracing::{info, warn};
 use crate::commands;
 use crate::config::{self, Args, Config};
 use crate::disk::local::{self, Local};
-use crate::journal::{Folder, NamedLock};
+use crate::journal::{NamedLock, StateDir};
+use crate::stats::Snapshot;
 use crate::store::remote::Remote;
 use crate::{IMAGE, metrics, spare};
-pub(crate) use tailer::{Snapshot, Tailer};
+use tailer::Tailer;
 use work::Work;
 
-/// Exit code if the process ends with unsaved lines.
+/// Exit code if the process exits with unsaved lines.
 const UNSAVED: u8 = 3;
 
 /// The answer to `ctl state`.
@@ -47,17 +47,7 @@ pub fn main() -> ExitCode {
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     let (name, matches) = match &loaded.subcommand {
         Subcommand::Other(name, matches) if name == "docs" => {
-            let update_readme = |text: &str| {
-                let declared_metrics = metrics::declared();
-                docs::reference_page(
-                    text,
-                    &IMAGE,
-                    &config::command(),
-                    &[management::RELOAD],
-                    &declared_metrics,
-                )
-            };
-            return docs::run(matches, update_readme);
+            return docs::run(matches, reference_page);
         }
         Subcommand::Other(name, matches) => (name.as_str(), Some(matches)),
         Subcommand::Check(_) => ("check", None),
@@ -71,6 +61,12 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
         (name, Some(matches)) => commands::run(name, matches, &config),
         (name, None) => anyhow::bail!("unknown command {name}; --help lists the commands"),
     }
+}
+
+fn reference_page(text: &str) -> Result<String, docs::MarkerError> {
+    let endpoints = [management::RELOAD];
+    let metrics = metrics::declared();
+    docs::reference_page(text, &IMAGE, &config::command(), &endpoints, &metrics)
 }
 
 /// Saves logs until the process is asked to stop or, for the command `drain`, until everything is saved.
@@ -91,8 +87,8 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     handle.without_saved_state(NO_SAVED_STATE);
     let runtime = handle.start_runtime("io", None)?;
     info!(
-        result = spare::standing(),
-        "checked whether the application gets the processor first"
+        result = spare::describe_cpu_weight(),
+        "checked whether the application has CPU priority"
     );
     let work = Arc::new(Work::default());
     let logs = config.logs.clone();
@@ -124,22 +120,17 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     }
 
     let reason = handle.run(Arc::<Work>::clone(&work));
-    let unsaved_bytes = match work.tailer() {
-        Some(tailer) => tailer.unsaved(),
-        // The process was stopped before it had opened the journal, so no file is known to be saved.
-        None => {
-            let (found, unread) = Local::new(logs).find();
-            let unread_sizes = unread.iter().map(|(path, _)| tailer::unread_size(path));
-            found
-                .iter()
-                .map(|it| it.stat.size)
-                .chain(unread_sizes)
-                .sum()
-        }
-    };
-    if let Some(tailer) = work.tailer() {
+    let unsaved_bytes = if let Some(tailer) = work.tailer() {
+        let unsaved_bytes = tailer.unsaved();
         handle.report_loss(tailer.describe_loss(unsaved_bytes).as_deref());
-    }
+        unsaved_bytes
+    } else {
+        // The process was stopped before it had opened the journal, so no file is known to be saved.
+        let (found, unread) = Local::new(logs).find();
+        let sizes = found.iter().map(|file| file.stat.size);
+        let unread_sizes = unread.iter().map(|(path, _)| tailer::unread_size(path));
+        sizes.chain(unread_sizes).sum()
+    };
     let code = if reason.code() == 0 && unsaved_bytes > 0 {
         UNSAVED
     } else {
@@ -157,18 +148,18 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, Know
     local::ensure_descriptors()?;
     let store = Remote::new(&config.store, runtime)?;
     let (medium, mut recorded): (Box<dyn Medium>, _) = match opened(&config) {
-        Ok((folder, recorded)) => (Box::new(folder), recorded),
+        Ok((dir, recorded)) => (Box::new(dir), recorded),
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error.into()),
         Err(error) => {
             let state = config.state.display();
-            warn!(%state, %error, "the journal cannot be written; after each start, the store is asked what was saved");
+            warn!(%state, %error, "the journal cannot be written; offsets will be recovered from the store on every start");
             (Box::new(NullMedium), JournalState::default())
         }
     };
     if recorded.damaged_lines > 0 {
         warn!(
             lines = recorded.damaged_lines,
-            "ignoring damaged lines of the journal; the store is asked for what they said"
+            "ignoring damaged lines of the journal; recovering them from the store"
         );
     }
 
@@ -198,16 +189,16 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, Know
     ))
 }
 
-/// Opens the state folder. Waits while another process has locked it, as when a sidecar is replaced.
-fn opened(config: &Config) -> io::Result<(Folder, JournalState)> {
+/// Opens the state directory. Waits while another process has locked it, as when a sidecar is replaced.
+fn opened(config: &Config) -> io::Result<(StateDir, JournalState)> {
     let mut has_warned = false;
     loop {
-        if let Some(opened) = Folder::open(&config.state)? {
+        if let Some(opened) = StateDir::open(&config.state)? {
             return Ok(opened);
         }
         if !has_warned {
             has_warned = true;
-            warn!(state = %config.state.display(), "another log-sidecar uses this state folder; waiting until it ends");
+            warn!(state = %config.state.display(), "another log-sidecar uses this state directory; waiting for it to exit");
         }
         thread::park_timeout(Duration::from_millis(200));
     }
@@ -238,11 +229,8 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     // `saving` tolerates a store that fails for `max-lag`. This check shows the failure at once.
     let store_tailer = Arc::clone(tailer);
     handle.check("store", Critical::No, second, second, move || {
-        let error = store_tailer
-            .snapshot
-            .lock()
-            .store_failure()
-            .map(str::to_owned);
+        let snapshot = store_tailer.snapshot.lock();
+        let error = snapshot.store_failure().map(str::to_owned);
         std::future::ready(error.map_or(Ok(()), Err))
     });
     let journal = Arc::clone(&tailer.journal);
@@ -257,7 +245,7 @@ fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let more = snapshot.unread.len() - 1;
         return Err(format!(
-            "cannot read {}: {reason} ({more} more files or folders cannot be read)",
+            "cannot read {}: {reason} ({more} more files or directories cannot be read)",
             path.display()
         ));
     }

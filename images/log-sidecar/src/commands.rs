@@ -29,20 +29,20 @@ use tailing::store::Failure;
 
 use crate::clock::wall_ms;
 use crate::config::Config;
-use crate::journal::Folder;
+use crate::journal::StateDir;
 use crate::store::remote::Remote;
 pub(crate) use status::check;
 
 /// Exit code if something is missing, damaged or cannot be read.
 const FINDING: u8 = 1;
-/// Exit code if the store does not answer or refuses: `EX_UNAVAILABLE` of sysexits.h.
-const STORE_AWAY: u8 = 69;
+/// Exit code if the store does not respond or refuses: `EX_UNAVAILABLE` of sysexits.h.
+const STORE_UNAVAILABLE: u8 = 69;
 
-/// How often a command checks whether the store has stopped answering.
-const LOOK_FOR_SILENCE_EVERY: Duration = Duration::from_millis(200);
+/// How often a command checks whether the store has stopped responding.
+const SILENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A command that reads or changes the store, with its flags.
-struct Asked<'a> {
+struct StoreCommand<'a> {
     matches: &'a ArgMatches,
     config: &'a Config,
     store: Remote,
@@ -57,62 +57,62 @@ struct Asked<'a> {
 pub(crate) fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode> {
     let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
     if name == "status" {
-        return ended(runtime.block_on(status::status(matches, config)));
+        return exit_code(runtime.block_on(status::status(matches, config)));
     }
 
-    // A client of a store that is a folder creates the folder. Reading must not do so, as its name may be
+    // A client of a store that is a directory creates the directory. Reading must not do so, as its name may be
     // misspelt.
     if name != "probe"
-        && let Some(folder) = missing_folder(config)
+        && let Some(dir) = missing_store_dir(config)
     {
-        let reason = format!("the folder {folder} does not exist, so nothing is saved there");
-        return Ok(away(Failure::away(reason).into()));
+        let reason = format!("the directory {dir} does not exist, so nothing is saved there");
+        return Ok(report_store_error(Failure::away(reason).into()));
     }
 
     let store = Remote::new(&config.store, runtime.handle().clone())?;
-    let context = Asked {
+    let command = StoreCommand {
         matches,
         config,
         store,
         json: matches.get_flag("json"),
     };
-    let command = async {
+    let work = async {
         match name {
-            "ls" => context.ls().await,
-            "probe" => context.probe().await,
-            "cat" => context.cat().await,
-            "restore" => context.restore().await,
-            "export" => context.export().await,
-            "verify" => context.verify().await,
-            _ => context.prune().await,
+            "ls" => command.ls().await,
+            "probe" => command.probe().await,
+            "cat" => command.cat().await,
+            "restore" => command.restore().await,
+            "export" => command.export().await,
+            "verify" => command.verify().await,
+            _ => command.prune().await,
         }
     };
-    let counters = context.store.counters();
+    let counters = command.store.counters();
     let result = runtime.block_on(async {
         tokio::select! {
-            result = command => result,
-            never = tell_silence(&counters) => match never {},
+            result = work => result,
+            never = report_silence(&counters) => match never {},
         }
     });
-    ended(result)
+    exit_code(result)
 }
 
 /// Converts the result of a command to its exit code. `Ok(true)` means that something is missing, damaged or
 /// unreadable.
-fn ended(result: Result<bool>) -> Result<ExitCode> {
+fn exit_code(result: Result<bool>) -> Result<ExitCode> {
     match result {
         Ok(finding) => Ok(ExitCode::from(if finding { FINDING } else { 0 })),
         // The reader of the output has ended, as `head` does.
         Err(error) if is_closed(&error) => Ok(ExitCode::SUCCESS),
-        Err(error) if error.downcast_ref::<Failure>().is_some() => Ok(away(error)),
+        Err(error) if error.downcast_ref::<Failure>().is_some() => Ok(report_store_error(error)),
         Err(error) => Err(error),
     }
 }
 
-fn away(error: anyhow::Error) -> ExitCode {
-    let error = error.context("a request to the store of the logs failed");
+fn report_store_error(error: anyhow::Error) -> ExitCode {
+    let error = error.context("a request to the log store failed");
     management::logging::last_words(crate::IMAGE.name, &error);
-    ExitCode::from(STORE_AWAY)
+    ExitCode::from(STORE_UNAVAILABLE)
 }
 
 fn is_closed(error: &anyhow::Error) -> bool {
@@ -120,8 +120,8 @@ fn is_closed(error: &anyhow::Error) -> bool {
     cause.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
-impl Asked<'_> {
-    /// Returns the saved logs of the stream that `--stream` names, or of all streams, and the folders whose
+impl StoreCommand<'_> {
+    /// Returns the saved logs of the stream that `--stream` names, or of all streams, and the prefixes whose
     /// logs cannot be read.
     async fn saved(&self) -> Result<(Vec<Saved>, Vec<String>)> {
         Ok(archive::open_all(&self.store, self.listed().await?).await?)
@@ -135,11 +135,6 @@ impl Asked<'_> {
             self.require_stream().await?;
         }
         Ok(listed)
-    }
-
-    /// Reads the journal, limited to the stream that `--stream` names.
-    fn known(&self) -> io::Result<JournalState> {
-        known(self.config, self.stream())
     }
 
     /// The stream that `--stream` names.
@@ -196,18 +191,16 @@ impl Asked<'_> {
             progress.step(1);
         }
 
-        self.answer(
-            "prune",
-            &[
-                ("generations", expired.len() as u64),
-                ("objects", objects as u64),
-            ],
-        )?;
+        let counts = [
+            ("generations", expired.len() as u64),
+            ("objects", objects as u64),
+        ];
+        self.print_totals("prune", &counts)?;
         Ok(false)
     }
 
     /// Prints numbers as the last line of a command: `name: a=1 b=2`, or JSON.
-    fn answer(&self, name: &str, counts: &[(&str, u64)]) -> io::Result<()> {
+    fn print_totals(&self, name: &str, counts: &[(&str, u64)]) -> io::Result<()> {
         let line = if self.json {
             let counts = counts
                 .iter()
@@ -228,8 +221,8 @@ impl Asked<'_> {
 }
 
 /// Reads the journal, limited to a stream if one is given.
-fn known(config: &Config, stream: Option<&str>) -> io::Result<JournalState> {
-    let mut recorded = Folder::read(&config.state)?;
+fn read_journal(config: &Config, stream: Option<&str>) -> io::Result<JournalState> {
+    let mut recorded = StateDir::read(&config.state)?;
     let is_asked_for = |name: &str| stream.is_none_or(|stream| stream == name);
     recorded
         .generations
@@ -237,27 +230,27 @@ fn known(config: &Config, stream: Option<&str>) -> io::Result<JournalState> {
     Ok(recorded)
 }
 
-/// The folder that is the store, if it does not exist.
-fn missing_folder(config: &Config) -> Option<&str> {
+/// The directory that is the store, if it does not exist.
+fn missing_store_dir(config: &Config) -> Option<&str> {
     let store = &config.store;
     let is_missing = store.scheme == "file" && !Path::new(&store.place).is_dir();
     is_missing.then_some(&store.place)
 }
 
-/// Prints one notice when the store stops answering. Never returns.
-async fn tell_silence(counters: &Counters) -> Infallible {
+/// Prints one notice when the store stops responding. Never returns.
+async fn report_silence(counters: &Counters) -> Infallible {
     while counters.silent_for().is_zero() {
-        tokio::time::sleep(LOOK_FOR_SILENCE_EVERY).await;
+        tokio::time::sleep(SILENCE_POLL_INTERVAL).await;
     }
-    say(&format!(
-        "waiting for the store {}, which does not answer",
+    print_note(&format!(
+        "waiting for the store {}, which is not responding",
         counters.address()
     ));
     std::future::pending().await
 }
 
 /// Prints a line to standard error. Standard output has only results.
-fn say(line: &str) {
+fn print_note(line: &str) {
     // A closed standard error must not make the command fail.
     let _ = writeln!(io::stderr(), "{line}");
 }

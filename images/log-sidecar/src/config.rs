@@ -28,7 +28,7 @@ pub(crate) use object_storage::StoreConfig;
 pub(crate) struct Config {
     /// Patterns of the files that are saved.
     pub(crate) logs: Vec<Logs>,
-    /// Folder of the journal.
+    /// Directory of the journal.
     pub(crate) state: PathBuf,
     /// The store to which objects are uploaded.
     pub(crate) store: StoreConfig,
@@ -38,7 +38,7 @@ pub(crate) struct Config {
     pub(crate) compression: Compression,
     /// How seals are written.
     pub(crate) layout: Layout,
-    /// Which time the date in a folder's name is.
+    /// The source of the date and the hour in a key prefix.
     pub(crate) date_from: DateFrom,
     /// Rules that replace secrets before the upload.
     pub(crate) redaction: Arc<Redaction>,
@@ -48,7 +48,7 @@ pub(crate) struct Config {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The source of the date and the hour in the name of a folder.
+/// The source of the date and the hour in a key prefix.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) enum DateFrom {
     #[default]
@@ -56,7 +56,7 @@ pub(crate) enum DateFrom {
     Lines,
 }
 
-/// Limits for the use of the machine, so that log-sidecar does not slow the application down.
+/// Resource limits that protect the application.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Spare {
     /// Maximum number of bytes that are read in a second. `None` stands for no limit.
@@ -72,10 +72,9 @@ pub(crate) struct Spare {
 pub(crate) struct Logs {
     /// Pattern of the files' paths.
     pub(crate) path: Pattern,
-    /// Whether links may lead out of the pattern's folder.
+    /// Whether links may lead out of the pattern's directory.
     pub(crate) follow_links: bool,
-    /// The folder of the store in which each pod has a folder, if the place of these logs depends on the pod that
-    /// saves them.
+    /// The common parent of all pods' key prefixes, if the prefix of these logs depends on the pod that saves them.
     pub(crate) pod_parent: Option<Arc<str>>,
     /// Name of the stream, with names in braces such as `{app}`.
     stream: Arc<str>,
@@ -108,7 +107,7 @@ impl Logs {
         self.stream.to_string()
     }
 
-    /// Folder of the stream in the store, with names in braces such as `{date}`.
+    /// Prefix of the stream in the store, with names in braces such as `{date}`.
     #[must_use]
     pub(crate) fn place(&self, captures: &Captures) -> Arc<str> {
         filled(&self.place, captures)
@@ -167,7 +166,7 @@ pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
 }
 
 /// Reads the value of a placeholder such as `{pod}` from the environment.
-fn place_of_process(name: &str, env: &dyn Environment) -> Option<String> {
+fn placeholder_value(name: &str, env: &dyn Environment) -> Option<String> {
     let variables: &[&str] = match name {
         "namespace" => &["POD_NAMESPACE"],
         "pod" => &["POD_NAME", "HOSTNAME"],

@@ -2,10 +2,12 @@
 
 mod archive_format;
 mod compare;
+mod compressed;
 mod hole;
 pub(crate) mod local;
+mod metadata;
 pub(crate) mod mounts;
-mod packed;
+mod offset_reader;
 mod text_end;
 mod writers;
 

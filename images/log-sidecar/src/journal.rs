@@ -1,4 +1,4 @@
-//! Keeps the journal in a file of the state folder. [`tailing::journal`] defines its lines.
+//! Keeps the journal in a file of the state directory. [`tailing::journal`] defines its lines.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -9,30 +9,30 @@ use management::{LoggedReasons, NamedMutex, lock};
 use rustix::fs::{FallocateFlags, fallocate};
 use tailing::journal::{FORMAT, JournalState, Medium, RESERVED_BYTES, UploadLines, WriteLock};
 
-/// Name of the journal file in the state folder.
+/// Name of the journal file in the state directory.
 const JOURNAL: &str = "journal";
 
-/// The state folder on the disk, which holds the journal file and its lock.
-pub(crate) struct Folder {
+/// The state directory on the disk, which holds the journal file and its lock.
+pub(crate) struct StateDir {
     path: PathBuf,
     file: Mutex<Arc<File>>,
     /// Why writes have failed since the last successful one.
     failures: Mutex<LoggedReasons>,
-    /// Keeps other processes out of the folder until this value is dropped.
+    /// Keeps other processes out of the directory until this value is dropped.
     _lock: File,
 }
 
 /// The lock of the journal, as it appears in `ctl locks` and in the metrics.
 pub(crate) struct NamedLock(NamedMutex<UploadLines>);
 
-// === impl Folder ===
+// === impl Directory ===
 
-impl Folder {
-    /// Creates the folder if it is missing, and locks it for this process; `None` while another
+impl StateDir {
+    /// Creates the directory if it is missing, and locks it for this process; `None` while another
     /// process has it.
     ///
     /// # Errors
-    /// The folder cannot be written to, or a newer version has written the journal.
+    /// The directory cannot be written to, or a newer version has written the journal.
     pub(crate) fn open(path: &Path) -> io::Result<Option<(Self, JournalState)>> {
         fs::create_dir_all(path)?;
         let lock = File::options()
@@ -51,16 +51,13 @@ impl Folder {
             .create(true)
             .append(true)
             .open(path.join(JOURNAL))?;
-        let file = Mutex::new(Arc::new(file));
-        Ok(Some((
-            Self {
-                path: path.to_owned(),
-                file,
-                failures: Mutex::default(),
-                _lock: lock,
-            },
-            recorded,
-        )))
+        let state_dir = Self {
+            path: path.to_owned(),
+            file: Mutex::new(Arc::new(file)),
+            failures: Mutex::default(),
+            _lock: lock,
+        };
+        Ok(Some((state_dir, recorded)))
     }
 
     /// Reads a journal, also while another process writes it.
@@ -79,7 +76,7 @@ impl Folder {
         if recorded.format > FORMAT {
             let reason = format!(
                 "a newer log-sidecar has written the journal in {} (format {}; this version reads up to {FORMAT}). \
-                 Start that version again, or set another folder with `state`",
+                 Start that version again, or set another directory with `state`",
                 path.display(),
                 recorded.format
             );
@@ -89,7 +86,7 @@ impl Folder {
     }
 }
 
-impl Medium for Folder {
+impl Medium for StateDir {
     fn append(&self, lines: &[u8]) -> io::Result<()> {
         lock(&self.file).as_ref().write_all(lines)
     }
@@ -112,7 +109,7 @@ impl Medium for Folder {
         let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, length, RESERVED_BYTES);
         file.sync_all()?;
         fs::rename(&new_path, self.path.join(JOURNAL))?;
-        // Without syncing the folder, the old journal could be back after a power failure.
+        // Without syncing the directory, the old journal could be back after a power failure.
         File::open(&self.path)?.sync_all()?;
         *lock(&self.file) = Arc::new(File::options().append(true).open(self.path.join(JOURNAL))?);
         Ok(())
@@ -124,7 +121,7 @@ impl Medium for Folder {
             None => failures.clear(),
             Some(error) if failures.is_new(error) => tracing::error!(
                 error,
-                "writing the journal failed; after the next start, the store is asked what was saved"
+                "writing the journal failed; offsets will be recovered from the store on the next start"
             ),
             Some(_) => {}
         }

@@ -23,6 +23,7 @@ mod times;
 
 mod metrics;
 mod spare;
+mod stats;
 
 use management::Image;
 

@@ -1,16 +1,18 @@
 //! The image's own metrics.
 
+use std::time::Duration;
+
 use management::{Chart, Families, Metric};
 use redaction::Redaction;
 use tailing::tail::Incident;
 
-use crate::app::tailer::{Counters, Snapshot};
+use crate::stats::{Counters, Snapshot};
 
-/// The charts on the page for people.
+/// The charts in the web UI.
 pub(crate) const CHARTS: [Chart; 4] = [
     Chart::new("Bytes saved", "log_sidecar_saved_bytes_total"),
-    Chart::new("Not saved yet", "log_sidecar_unsaved_bytes"),
-    Chart::new("Seconds overdue", "log_sidecar_overdue_seconds"),
+    Chart::new("Backlog", "log_sidecar_unsaved_bytes"),
+    Chart::new("Upload delay", "log_sidecar_overdue_seconds"),
     Chart::new("Watched files", "log_sidecar_files"),
 ];
 
@@ -25,86 +27,70 @@ pub(crate) fn read(
     redaction: &Redaction,
     families: &mut Families,
 ) {
-    let help = "Bytes of log lines saved to the store, before compression";
+    let help = "Log bytes uploaded, before compression";
     families.counter("log_sidecar_saved_bytes_total", help, &counters.bytes);
-    families.counter(
-        "log_sidecar_objects_total",
-        "Objects written to the store",
-        &counters.objects,
-    );
+    let help = "Objects written to the store";
+    families.counter("log_sidecar_objects_total", help, &counters.objects);
     let help = "Bytes written to the store, after compression";
     families.counter("log_sidecar_stored_bytes_total", help, &counters.stored);
-    let help = "Time to read, compress and upload an object, including retries and the pauses of `spare.rate`";
-    families.histogram(
-        "log_sidecar_upload_duration_seconds",
-        help,
-        &counters.upload_latency,
-    );
+    let help = "Time to read, compress and upload an object, including retries and throttling";
+    let latency = &counters.upload_latency;
+    families.histogram("log_sidecar_upload_duration_seconds", help, latency);
+
     let lag = snapshot.lag;
-    families.gauge(
-        "log_sidecar_files",
-        "Log files that are watched for new lines",
-        lag.files,
-    );
-    let help = "Bytes of logs that are not saved yet";
+    families.gauge("log_sidecar_files", "Log files being tailed", lag.files);
+    let help = "Log bytes waiting to be uploaded";
     families.gauge("log_sidecar_unsaved_bytes", help, lag.unsaved_bytes);
     let help = "How much longer than `cut.age` the oldest unsaved line has waited";
-    families.gauge(
-        "log_sidecar_overdue_seconds",
-        help,
-        std::time::Duration::from_millis(lag.overdue_ms).as_secs_f64(),
-    );
-    let help = "Bytes of deleted log files that still take space on the disk until they are saved";
+    let overdue = Duration::from_millis(lag.overdue_ms);
+    families.gauge("log_sidecar_overdue_seconds", help, overdue.as_secs_f64());
+    let help = "Disk space of deleted log files that stay open until they are uploaded";
     families.gauge("log_sidecar_pinned_bytes", help, lag.pinned_bytes);
-    let help = "Bytes of deleted log files that are saved, and stay open because a program may still write to them";
+    let help = "Disk space of deleted, fully uploaded log files that stay open because they may still have a writer";
     families.gauge("log_sidecar_held_bytes", help, lag.held_bytes);
-    let help =
-        "Log files and folders that cannot be read; /readyz names one of them and the reason";
+    let help = "Unreadable log files and directories; /readyz names one, with the reason";
     families.gauge("log_sidecar_unread_files", help, snapshot.unread.len());
-    let help = "Bytes of log lines that were lost before they could be saved";
+    let help = "Log files waiting for a free file descriptor";
+    families.gauge("log_sidecar_waiting_files", help, lag.waiting_files);
+
+    let help = "Log bytes lost before they could be uploaded";
     let lost = snapshot
         .lost
         .iter()
         .map(|(cause, bytes)| ([*cause], *bytes));
     families.counters("log_sidecar_lost_bytes_total", &["cause"], help, lost);
-    let help = "Log files that were deleted while they were closed for lack of file descriptors; their last lines may be lost unseen";
-    families.counter(
-        "log_sidecar_deleted_while_closed_total",
-        help,
-        snapshot.count(Incident::DeletedWhileClosed),
-    );
-    let help =
-        "Log files that were created and removed before they could be opened; their lines are lost";
-    families.counter(
-        "log_sidecar_missed_files_total",
-        help,
-        snapshot.count(Incident::Missed),
-    );
-    let help = "Deleted log files that were closed to free their space, although a program may still have had them open";
-    families.counter(
-        "log_sidecar_closed_with_unknown_writers_total",
-        help,
-        snapshot.count(Incident::ClosedWithUnknownWriters),
-    );
-    let help = "Log files that cannot be read yet, because no file descriptor is free";
-    families.gauge("log_sidecar_waiting_files", help, lag.waiting_files);
-    let help = "Uploads that found an object of the same name from another process; two sidecars save to the same place in the store";
-    families.counter(
-        "log_sidecar_conflicts_total",
-        help,
-        snapshot.count(Incident::Conflict),
-    );
-    let help = "Log files that were saved from their first line although they begin like a known log, so that the store may have lines twice";
-    families.counter(
-        "log_sidecar_saved_again_total",
-        help,
-        snapshot.count(Incident::SavedAgain),
-    );
-    let help = "0 while uploads to the store fail, otherwise 1, also before the first upload";
+    read_incidents(snapshot, families);
+
+    let help = "0 while uploads fail; otherwise 1, even before the first upload";
     families.gauge("log_sidecar_store_up", help, snapshot.store_error.is_none());
-    let help = "Secrets that `redact` replaced before upload";
+    let help = "Secrets redacted before upload";
     let replaced = redaction.counts().map(|(rule, count)| ([rule], count));
     families.counters("log_sidecar_redacted_total", &["rule"], help, replaced);
+}
+
+fn read_incidents(snapshot: &Snapshot, families: &mut Families) {
+    let mut add = |name, help, incident| families.counter(name, help, snapshot.count(incident));
+
+    let help =
+        "Log files deleted while closed for lack of file descriptors; their last lines may be lost";
+    add(
+        "log_sidecar_deleted_while_closed_total",
+        help,
+        Incident::DeletedWhileClosed,
+    );
+    let help = "Log files created and removed before they could be opened; their lines are lost";
+    add("log_sidecar_missed_files_total", help, Incident::Missed);
+    let help =
+        "Deleted log files closed to free disk space, although they may still have had a writer";
+    add(
+        "log_sidecar_closed_with_unknown_writers_total",
+        help,
+        Incident::ClosedWithUnknownWriters,
+    );
+    let help = "Uploads that collided with another process's object; two sidecars share a prefix";
+    add("log_sidecar_conflicts_total", help, Incident::Conflict);
+    let help = "Log files uploaded in full although they start like a known log, which may duplicate lines";
+    add("log_sidecar_saved_again_total", help, Incident::SavedAgain);
 }
 
 /// The metrics of log-sidecar with their help texts, for the reference page.

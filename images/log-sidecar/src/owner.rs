@@ -1,13 +1,11 @@
-//! Tells from the folder of a saved log to which namespace, pod and container the log belongs.
+//! Tells from the prefix of a saved log to which namespace, pod and container the log belongs.
 //!
-//! Labels of objects do not have these names. The folder has them if `store.url` or the stream has `{namespace}`,
-//! `{pod}` or `{container}`, so the folder is compared with the templates from which it was made.
+//! Labels of objects do not have these names. The prefix has them if `store.url` or the stream has `{namespace}`,
+//! `{pod}` or `{container}`, so the prefix is compared with the templates from which it was made.
 
 use std::collections::BTreeMap;
 
 use tailing::generation::unescaped;
-
-use crate::config::Config;
 
 /// The kinds of names, from the widest to the narrowest. Each kind is a placeholder, a flag and a member in JSON.
 pub(crate) const KINDS: [&str; 3] = ["namespace", "pod", "container"];
@@ -15,41 +13,37 @@ pub(crate) const KINDS: [&str; 3] = ["namespace", "pod", "container"];
 /// The namespace, pod and container of a log, by their kind. Names that are not known are missing.
 pub(crate) type Owner = BTreeMap<&'static str, String>;
 
-/// The placeholders of a template, each with the text that stands for it in a folder.
+/// The placeholders of a template, each with the text that stands for it in a prefix.
 type Values<'a> = Vec<(&'a str, &'a str)>;
 
-/// The templates of all folders in which a configuration saves streams, such as `nodes/{pod}/{container}`.
+/// The templates of all prefixes in which a configuration saves streams, such as `nodes/{pod}/{container}`.
 pub(crate) struct Templates(Vec<String>);
 
 // === impl Templates ===
 
 impl Templates {
-    pub(crate) fn of(config: &Config) -> Self {
-        let streams = config.logs.iter().map(|logs| logs.stream_template());
-        Self::new(&config.store.prefix, streams)
-    }
-
-    fn new(prefix: &str, streams: impl Iterator<Item = String>) -> Self {
+    /// `prefix` is that of `store.url`, and `streams` are the templates of the stream names.
+    pub(crate) fn new(prefix: &str, streams: impl Iterator<Item = String>) -> Self {
         // The store may also have streams that this configuration does not save.
         let any_stream = "{}".to_owned();
         let template = |stream| format!("{prefix}/{stream}").trim_matches('/').to_owned();
         Self(streams.chain([any_stream]).map(template).collect())
     }
 
-    /// Whether any folder can have a name of this kind.
+    /// Whether any prefix can have a name of this kind.
     pub(crate) fn has(&self, kind: &str) -> bool {
         let placeholder = format!("{{{kind}}}");
         self.0.iter().any(|text| text.contains(&placeholder))
     }
 
-    /// Returns all owners for which the folder of a generation could have been made. There are several if the
-    /// folder is ambiguous, as `kube-system-dns` is for `{namespace}-{pod}`, and none if it fits no template.
-    pub(crate) fn owners(&self, folder: &str) -> Vec<Owner> {
-        let (stream_folder, _generation) = folder.rsplit_once('/').unwrap_or_default();
+    /// Returns all owners for which the prefix of a generation could have been made. There are several if the
+    /// prefix is ambiguous, as `kube-system-dns` is for `{namespace}-{pod}`, and none if it fits no template.
+    pub(crate) fn owners(&self, prefix: &str) -> Vec<Owner> {
+        let (stream_prefix, _generation) = prefix.rsplit_once('/').unwrap_or_default();
         let mut owners = Vec::new();
         for template in &self.0 {
             let mut matches = Vec::new();
-            find_matches(template, stream_folder, &mut Values::new(), &mut matches);
+            find_matches(template, stream_prefix, &mut Values::new(), &mut matches);
             if matches.iter().any(is_valid_in_kubernetes) {
                 matches.retain(is_valid_in_kubernetes);
             }
@@ -73,28 +67,28 @@ pub(crate) fn certain_names(owners: &[Owner]) -> Owner {
     certain
 }
 
-/// Adds an owner to `matches` for each way in which `template` can be filled in to give `folder`.
+/// Adds an owner to `matches` for each way in which `template` can be filled in to give `prefix`.
 fn find_matches<'a>(
     template: &'a str,
-    folder: &'a str,
+    prefix: &'a str,
     values: &mut Values<'a>,
     matches: &mut Vec<Owner>,
 ) {
     let Some((literal, name, template_rest)) = split_at_placeholder(template) else {
-        if template == folder {
+        if template == prefix {
             matches.push(owner(values));
         }
         return;
     };
-    let Some(folder) = folder.strip_prefix(literal) else {
+    let Some(prefix) = prefix.strip_prefix(literal) else {
         return;
     };
 
-    let longest = folder.find('/').unwrap_or(folder.len());
-    for (value, folder_rest) in (1..=longest).filter_map(|end| folder.split_at_checked(end)) {
+    let longest = prefix.find('/').unwrap_or(prefix.len());
+    for (value, prefix_rest) in (1..=longest).filter_map(|end| prefix.split_at_checked(end)) {
         if can_stand_for(name, value, values) {
             values.push((name, value));
-            find_matches(template_rest, folder_rest, values, matches);
+            find_matches(template_rest, prefix_rest, values, matches);
             values.pop();
         }
     }
@@ -128,7 +122,7 @@ fn owner(values: &Values<'_>) -> Owner {
     KINDS.into_iter().filter_map(name_of).collect()
 }
 
-/// Kubernetes allows no `_` in names, and `.` only in those of pods. This settles folders such as
+/// Kubernetes allows no `_` in names, and `.` only in those of pods. This settles prefixes such as
 /// `{namespace}.{pod}.{container}`.
 fn is_valid_in_kubernetes(owner: &Owner) -> bool {
     owner

@@ -1,6 +1,6 @@
 //! Finds log files by patterns such as `/logs/*.log`, `/logs/**/*.log` and `/var/log/pods/{namespace}_{pod}_{uid}/…`.
 //!
-//! `*`, `?`, `[a-z]` and `{log,txt}` are as in a shell, and match no hidden file; `**` is any number of folders.
+//! `*`, `?`, `[a-z]` and `{log,txt}` are as in a shell, and match no hidden file; `**` is any number of directories.
 //! `{name}` matches the same text as `*`, and the text can be used in the name of the stream and in its place in the
 //! store. A character behind a backslash stands for itself, as in `x\[1\].log`.
 
@@ -28,7 +28,7 @@ const SIGNS: [char; 8] = ['*', '?', '[', ']', '{', '}', ',', '\\'];
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     text: String,
-    /// The folder that contains all matching files.
+    /// The directory that contains all matching files.
     base: PathBuf,
     parts: Vec<Part>,
     /// Patterns of files that are left out although they match.
@@ -37,24 +37,24 @@ pub(crate) struct Pattern {
 
 #[derive(Clone, Debug)]
 enum Part {
-    /// Any number of folders.
+    /// Any number of directories.
     Deep,
-    /// The name of one file or folder. It may be hidden if the pattern begins with a dot.
+    /// The name of one file or directory. It may be hidden if the pattern begins with a dot.
     Name(Regex, bool),
 }
 
 /// The texts that the names in braces have matched, as parts of a key.
 pub(crate) type Captures = BTreeMap<String, String>;
 
-/// A file or folder that a search has found.
+/// A file or directory that a search has found.
 pub(crate) enum Entry<'a> {
     /// A file that matches.
     File(PathBuf, &'a Captures),
-    /// A folder in which matching files may appear.
-    Folder(PathBuf),
-    /// A folder that cannot be read.
+    /// A directory in which matching files may appear.
+    Dir(PathBuf),
+    /// A directory that cannot be read.
     Failed(PathBuf, io::Error),
-    /// A file, or a folder with all files in it, that the configuration excludes.
+    /// A file, or a directory with all files in it, that the configuration excludes.
     Excluded(PathBuf),
 }
 
@@ -114,13 +114,13 @@ impl Pattern {
         Self { exclude, ..self }
     }
 
-    /// The folder that contains all matching files.
+    /// The directory that contains all matching files.
     #[must_use]
     pub(crate) fn base(&self) -> &Path {
         &self.base
     }
 
-    /// Whether the pattern includes all folders below its base.
+    /// Whether the pattern includes all directories below its base.
     #[must_use]
     pub(crate) fn is_deep(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Deep))
@@ -141,7 +141,7 @@ impl Pattern {
         captures_in(&self.parts, &names)
     }
 
-    /// Whether [`Pattern::walk`] would find a file at this path, if it is in a folder that the walk visits.
+    /// Whether [`Pattern::walk`] would find a file at this path, if it is in a directory that the walk visits.
     pub(crate) fn matches(&self, path: &Path) -> bool {
         let skips_hidden = !matches!(self.parts.last(), Some(Part::Name(_, true)));
         let is_skipped = skips_hidden && path.file_name().is_some_and(hidden);
@@ -149,14 +149,14 @@ impl Pattern {
         captures.is_some_and(|captures| !self.exclude.has(&self.base, path, &captures))
     }
 
-    /// Searches for files and folders that match.
+    /// Searches for files and directories that match.
     pub(crate) fn walk(&self, found: &mut dyn FnMut(Entry<'_>)) {
-        self.walk_folder(&self.base, &self.parts, &mut Captures::new(), found);
+        self.walk_dir(&self.base, &self.parts, &mut Captures::new(), found);
     }
 
-    fn walk_folder(
+    fn walk_dir(
         &self,
-        folder: &Path,
+        dir: &Path,
         parts: &[Part],
         captures: &mut Captures,
         found: &mut dyn FnMut(Entry<'_>),
@@ -164,13 +164,13 @@ impl Pattern {
         let Some((first, rest)) = parts.split_first() else {
             return;
         };
-        let entries = match fs::read_dir(folder) {
+        let entries = match fs::read_dir(dir) {
             Ok(entries) => entries,
-            Err(error) => return found(Entry::Failed(folder.to_owned(), error)),
+            Err(error) => return found(Entry::Failed(dir.to_owned(), error)),
         };
-        found(Entry::Folder(folder.to_owned()));
+        found(Entry::Dir(dir.to_owned()));
         if matches!(first, Part::Deep) {
-            self.walk_folder(folder, rest, captures, found);
+            self.walk_dir(dir, rest, captures, found);
         }
 
         for entry in entries.flatten() {
@@ -184,7 +184,7 @@ impl Pattern {
                     if self.exclude.has(&self.base, &path, captures) {
                         found(Entry::Excluded(path));
                     } else {
-                        self.walk_folder(&path, parts, captures, found);
+                        self.walk_dir(&path, parts, captures, found);
                     }
                 }
                 Part::Deep => {}
@@ -197,16 +197,16 @@ impl Pattern {
                     captures.extend(
                         capture_names.map(|name| (name.to_owned(), escaped(&matched[name]))),
                     );
-                    // A link may lead to a file or to a folder.
-                    let is_folder = kind.is_dir() || (kind.is_symlink() && path.is_dir());
-                    // The last part of a pattern matches files, and the others match folders.
-                    if rest.is_empty() == is_folder {
+                    // A link may lead to a file or to a directory.
+                    let is_dir = kind.is_dir() || (kind.is_symlink() && path.is_dir());
+                    // The last part of a pattern matches files, and the others match directories.
+                    if rest.is_empty() == is_dir {
                         continue;
                     }
                     if self.exclude.has(&self.base, &path, captures) {
                         found(Entry::Excluded(path));
-                    } else if is_folder {
-                        self.walk_folder(&path, rest, captures, found);
+                    } else if is_dir {
+                        self.walk_dir(&path, rest, captures, found);
                     } else {
                         found(Entry::File(path, captures));
                     }

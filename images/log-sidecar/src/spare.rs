@@ -1,7 +1,7 @@
 //! Keeps log-sidecar from slowing down the application beside it.
 //!
 //! Threads that read and compress logs use the policy `SCHED_IDLE`, so they and their disk accesses wait while other
-//! threads of the same control group are busy. Between containers, the weights of their control groups decide, and only
+//! threads of the same cgroup are busy. Between containers, the weights of their cgroups decide, and only
 //! the user can set these. So the log says at the start which weight this container has.
 
 use std::sync::Mutex;
@@ -15,15 +15,15 @@ use thread_priority::{
     set_thread_priority_and_policy, thread_native_id,
 };
 
-/// Files with the CPU weight of this container, and half the default weight, for control groups v2 and v1.
+/// Files with the CPU weight of this container, and half the default weight, for cgroups v2 and v1.
 const LOW_WEIGHTS: [(&str, u64); 2] = [("cpu.weight", 50), ("cpu.shares", 512)];
 
 /// How often a throttled reader checks whether the rate limit still applies.
-const ASKED_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Limits how many bytes are read in a second.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     rate: Option<u64>,
     /// Time at which the next bytes can be read.
     free: Mutex<Option<Instant>>,
@@ -31,8 +31,8 @@ pub(crate) struct Pace {
 
 /// Gives the calling thread idle priority. This cannot be undone without privileges, so such threads are replaced when
 /// uploads are urgent.
-pub(crate) fn be_idle() {
-    // Tests share their control group with each other, so such a thread would hardly run at all.
+pub(crate) fn set_idle_priority() {
+    // Tests share their cgroup with each other, so such a thread would hardly run at all.
     if management::for_tests::is_set("NORMAL_PRIORITY") {
         return;
     }
@@ -48,7 +48,7 @@ pub(crate) fn be_idle() {
 
 /// A sentence that says whether the application has priority over this process.
 #[must_use]
-pub(crate) fn standing() -> String {
+pub(crate) fn describe_cpu_weight() -> String {
     let cgroup = Cgroup::own("cpu");
     let weight = |(name, low): (&str, u64)| {
         let path = cgroup.file(&[name])?.display().to_string();
@@ -68,7 +68,7 @@ pub(crate) fn standing() -> String {
 
 // === impl Pace ===
 
-impl Pace {
+impl RateLimiter {
     /// Allows `rate` bytes per second; `None` means no limit.
     #[must_use]
     pub(crate) fn new(rate: Option<u64>) -> Self {
@@ -96,7 +96,7 @@ impl Pace {
                 *lock(&self.free) = None;
                 return;
             }
-            thread::park_timeout(remaining.min(ASKED_EVERY));
+            thread::park_timeout(remaining.min(POLL_INTERVAL));
         }
     }
 }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn bytes_that_were_read_without_the_limit_delay_no_later_ones() {
-        let pace = Pace::new(Some(1));
+        let pace = RateLimiter::new(Some(1));
         for _ in 0..2 {
             pace.wait(1_000_000, || true);
         }

@@ -1,5 +1,5 @@
 //! Real object stores: [`remote`] implements the traits of [`tailing::store`].
 
-mod hurry;
+mod hedging;
 mod probe;
 pub(crate) mod remote;

@@ -1,8 +1,8 @@
 //! Tells when each line of a log was written, from the timestamps in the lines.
 
-mod folders;
 mod json;
 mod moment;
+mod partitions;
 mod position;
 mod stamp;
 
@@ -14,9 +14,9 @@ use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
 
 use crate::container;
-pub(crate) use folders::FolderTimes;
 use json::JsonTime;
-pub(crate) use moment::Moment;
+pub(crate) use moment::TimeArg;
+pub(crate) use partitions::PartitionTimes;
 use position::Position;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
 
@@ -35,11 +35,11 @@ pub(crate) enum TimeFormat {
     /// Timestamps in the lines, in any usual format
     #[default]
     Auto,
-    /// Timestamps such as 2026-01-31T12:00:00Z, also with a blank or a fraction. UTC if they name no zone
+    /// Timestamps such as 2026-01-31T12:00:00Z, optionally with a space or fraction. UTC unless they have a zone
     Rfc3339,
     /// Timestamps such as 31/Jan/2026:12:00:00 +0000, as web servers write them
     Common,
-    /// Time of the upload, to the nearest object
+    /// Upload time of each object
     Upload,
 }
 

@@ -6,7 +6,7 @@ use tracing::warn;
 
 use super::tailer::Tailer;
 use crate::disk::local::Local;
-use crate::disk::mounts::ends_with_pod;
+use crate::disk::mounts::is_ephemeral;
 
 impl Tailer {
     /// Recovers the logs that the journal does not know, tests the store, and then allows uploads. An earlier upload
@@ -14,7 +14,7 @@ impl Tailer {
     pub(super) fn recover(&self, known: &KnownFiles) {
         let mut result = self.try_to_recover(known);
         if let Err(error) = &result {
-            warn!(%error, "the store does not say what was saved before; nothing is uploaded until it does");
+            warn!(%error, "failed to list existing objects; uploads are paused until the store responds");
         }
         // After a timeout the test is postponed, because a second timeout would delay the logs as long again.
         let test_error = match result {
@@ -32,7 +32,7 @@ impl Tailer {
             attempt += 1;
             result = self.try_to_recover(known);
         }
-        self.store_has_answered();
+        self.store_has_responded();
         self.snapshot.lock().store_test_error = write_error.map(|error| error.to_string());
         self.allow_uploads();
     }
@@ -47,7 +47,7 @@ impl Tailer {
             .config
             .logs
             .iter()
-            .filter(|logs| !ends_with_pod(logs.path.base()));
+            .filter(|logs| !is_ephemeral(logs.path.base()));
         let pod_parents = lasting_logs
             .filter_map(|logs| logs.pod_parent.clone())
             .collect();

@@ -1,4 +1,4 @@
-//! Describes the store and the lag of the uploads, for `ctl status` and the page.
+//! Describes the store and the lag of the uploads, for `ctl status` and the web UI.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use management::facts::{Facts, Level, Table, rough_duration, rough_size};
 use tailing::tail::Incident;
 
-use super::{Snapshot, Tailer};
+use super::Tailer;
+use crate::stats::Snapshot;
 
 /// An upload takes time, so a smaller lag is no reason for a warning.
 const LAG_USUAL_MAX: Duration = Duration::from_secs(10);
@@ -95,8 +96,10 @@ mod tests {
             (20_000, Level::Warning),
             (61_000, Level::Trouble),
         ] {
-            let mut snapshot = Snapshot::default();
-            snapshot.overdue_without_pauses_ms = overdue_ms;
+            let snapshot = Snapshot {
+                overdue_without_pauses_ms: overdue_ms,
+                ..Snapshot::default()
+            };
             let mut facts = Facts::default();
             add_lag(&snapshot, Duration::from_mins(1), &mut facts);
             assert_eq!(facts.level, level, "{overdue_ms}");

@@ -2,30 +2,29 @@
 //!
 //! One thread looks at files (`watch`), and others upload (`uploads`).
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
 use management::duration::millis;
-use management::{Drain, Handle, Latency, Loaded, LoggedReasons, NamedMutex, Reloaded};
+use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
 use tailing::generation::Cause;
 use tailing::journal::Journal;
-use tailing::tail::{Incident, Lag, Now, Policy, Tail};
+use tailing::tail::{Now, Policy, Tail};
 
-use super::pauses::Pauses;
 use crate::clock::wall_ms;
 use crate::config::{Args, Config};
 use crate::disk::local::Local;
-use crate::spare::Pace;
+use crate::spare::RateLimiter;
+use crate::stats::{Counters, Snapshot};
 use crate::store::remote::Remote;
 
-/// After a request to stop, the process ends when no log has grown for this long.
+/// After a request to stop, the process exits when no log has grown for this long.
 const QUIET_MS: u64 = 1000;
 
 pub(crate) struct Tailer {
@@ -33,7 +32,7 @@ pub(crate) struct Tailer {
     pub(crate) store: Remote,
     pub(crate) journal: Arc<Journal>,
     tail: NamedMutex<Tail<Local>>,
-    /// Wakes upload threads: there may be something to save, or the process ends.
+    /// Wakes upload threads: there may be something to save, or the process exits.
     pub(super) changed: Condvar,
     /// A copy of the state for metrics and health checks, which cannot wait for `tail`.
     pub(crate) snapshot: NamedMutex<Snapshot>,
@@ -42,7 +41,7 @@ pub(crate) struct Tailer {
     pub(crate) counters: Counters,
     /// Whether the logs that the journal does not know have been recovered from the store.
     is_recovered: AtomicBool,
-    pub(super) pace: Pace,
+    pub(super) rate_limiter: RateLimiter,
     started: Instant,
     /// Wakes the thread that looks at files.
     pub(super) wake: OwnedFd,
@@ -51,54 +50,6 @@ pub(crate) struct Tailer {
     is_ending: AtomicBool,
     /// Number of the current group of upload threads. See [`Tailer::adjust_priority`].
     pub(super) upload_group: AtomicU64,
-}
-
-/// Totals of the uploads of this process.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) objects: AtomicU64,
-    /// Bytes of log lines.
-    pub(crate) bytes: AtomicU64,
-    /// Bytes of objects.
-    pub(crate) stored: AtomicU64,
-    pub(crate) upload_latency: Latency,
-}
-
-/// The state after the last look at files.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Snapshot {
-    pub(crate) lag: Lag,
-    /// [`Lag::overdue_ms`] without the time in which uploads were paused.
-    pub(crate) overdue_without_pauses_ms: u64,
-    pauses: Pauses,
-    /// Files and folders that cannot be read, with the reason.
-    pub(crate) unread: BTreeMap<PathBuf, String>,
-    /// Lost bytes by cause.
-    pub(crate) lost: Vec<(&'static str, u64)>,
-    pub(crate) incidents: BTreeMap<Incident, u64>,
-    /// Whether a drain has put off the next search until its uploads are done. The drain cannot end before that search.
-    pub(super) is_search_postponed: bool,
-    /// Why uploads fail.
-    pub(crate) store_error: Option<String>,
-    /// Why the test of the store failed at the start, until an upload has succeeded.
-    pub(crate) store_test_error: Option<String>,
-    /// Whether the first scan has run. Before that, the other fields are meaningless.
-    pub(crate) has_searched: bool,
-}
-
-// === impl Snapshot ===
-
-impl Snapshot {
-    pub(crate) fn count(&self, incident: Incident) -> u64 {
-        self.incidents.get(&incident).copied().unwrap_or_default()
-    }
-
-    /// Why the last upload has failed or, before the first one, the test of the store.
-    pub(crate) fn store_failure(&self) -> Option<&str> {
-        self.store_error
-            .as_deref()
-            .or(self.store_test_error.as_deref())
-    }
 }
 
 // === impl Tailer ===
@@ -113,7 +64,7 @@ impl Tailer {
         let started = Instant::now();
         let tail = tail(Arc::clone(&journal), now(started));
         Ok(Self {
-            pace: Pace::new(config.spare.rate),
+            rate_limiter: RateLimiter::new(config.spare.rate),
             config,
             store,
             journal,
@@ -263,7 +214,7 @@ impl Tailer {
         if unsaved_bytes > 0 {
             let store = self.config.store.url();
             let cause = snapshot.store_error.as_deref();
-            let cause = cause.unwrap_or("the process ended before the store confirmed them");
+            let cause = cause.unwrap_or("the process exited before the store confirmed them");
             losses.push(format!(
                 "{unsaved_bytes} bytes of logs are not saved in {store}: {cause}"
             ));

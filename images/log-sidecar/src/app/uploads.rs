@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::tailer::Tailer;
 use crate::config::DateFrom;
 use crate::spare;
-use crate::times::FolderTimes;
+use crate::times::PartitionTimes;
 
 impl Tailer {
     /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
@@ -38,7 +38,7 @@ impl Tailer {
         self.upload_group.fetch_add(1, Ordering::Relaxed);
         info!(
             late = needs_priority,
-            "starting new upload threads, with the priority that the backlog needs"
+            "restarting the upload threads to adjust their priority to the backlog"
         );
         self.changed.notify_all();
         for _ in 0..self.config.spare.uploads {
@@ -54,22 +54,22 @@ impl Tailer {
         let thread = thread::Builder::new().name("save".to_owned());
         thread.spawn(move || {
             if !has_priority(group) {
-                spare::be_idle();
+                spare::set_idle_priority();
             }
             tailer.upload(group);
         })?;
         Ok(())
     }
 
-    /// Uploads the parts that are due, until the process ends or another group of threads takes over.
+    /// Uploads the parts that are due, until the process exits or another group of threads takes over.
     fn upload(&self, group: u64) {
         let is_current = || group == self.upload_group.load(Ordering::Relaxed);
         let pace = |bytes| {
             let has_priority = || has_priority(self.upload_group.load(Ordering::Relaxed));
-            self.pace.wait(bytes, has_priority);
+            self.rate_limiter.wait(bytes, has_priority);
         };
         let wait = |attempt, failure: &Failure| self.wait_for_store(attempt, failure);
-        let folder_times = FolderTimes {
+        let partition_times = PartitionTimes {
             zone: TimeZone::system(),
         };
         let has_line_dates = self.config.date_from == DateFrom::Lines;
@@ -78,7 +78,7 @@ impl Tailer {
             journal: &self.journal,
             compression: self.config.compression,
             layout: self.config.layout,
-            timestamps: has_line_dates.then_some(&folder_times as &dyn Timestamps),
+            timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
             packer: Packer::new(&self.config.redaction, self.config.policy.raw, &pace),
             wait: &wait,
         };
@@ -100,16 +100,12 @@ impl Tailer {
             let outcome = saver.save(&job.part, self.now().wall_ms);
             if let Outcome::Saved(new) = &outcome {
                 let old = &job.part.generation;
-                let counters = &self.counters;
-                counters.upload_latency.observe(started.elapsed());
-                counters.objects.fetch_add(1, Ordering::Relaxed);
-                counters
-                    .bytes
-                    .fetch_add(new.saved - old.saved, Ordering::Relaxed);
-                counters
-                    .stored
-                    .fetch_add(new.stored - old.stored, Ordering::Relaxed);
-                self.store_has_answered();
+                self.counters.add_upload(
+                    new.saved - old.saved,
+                    new.stored - old.stored,
+                    started.elapsed(),
+                );
+                self.store_has_responded();
             }
             tail = self.lock();
             // A store that did not answer at the start is tested before the first upload.
@@ -125,7 +121,7 @@ impl Tailer {
     }
 
     /// Logs the end of an outage.
-    pub(super) fn store_has_answered(&self) {
+    pub(super) fn store_has_responded(&self) {
         lock(&self.upload_failures).clear();
         let mut snapshot = self.snapshot.lock();
         snapshot.store_test_error = None;
@@ -134,7 +130,7 @@ impl Tailer {
         }
     }
 
-    /// Waits before a retry. Returns `false` when the process ends.
+    /// Waits before a retry. Returns `false` when the process exits.
     pub(super) fn wait_for_store(&self, attempt: u32, failure: &Failure) -> bool {
         let reason = failure.to_string();
         self.snapshot.lock().store_error = Some(reason.clone());

@@ -16,11 +16,11 @@ use super::tailer::Tailer;
 use crate::disk::local::Local;
 
 /// Time between two looks at files that change.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two looks at files after a request to stop.
-const LAST_LOOKS_EVERY: Duration = Duration::from_millis(200);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest time between two searches for files. Some file systems report no new files.
-const SEARCH_EVERY: Duration = Duration::from_secs(10);
+const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a search is this multiple of the search's duration, so that searching takes at most a tenth
 /// of a CPU.
 const PAUSE_AFTER_SEARCH: u32 = 10;
@@ -29,7 +29,7 @@ const PAUSE_AFTER_SEARCH: u32 = 10;
 const DRAIN_SEARCH_PER_FILE: Duration = Duration::from_millis(1);
 
 impl Tailer {
-    /// Looks at files until the process ends.
+    /// Looks at files until the process exits.
     pub(super) fn watch(self: &Arc<Self>, heartbeat: &Heartbeat) {
         let events = open_inotify();
         let mut watches = BTreeSet::new();
@@ -42,9 +42,9 @@ impl Tailer {
             heartbeat.beat();
             self.lock().disk().read_events();
             let is_search_due = postponed_ms.is_none()
-                && last_search.is_none_or(|searched_at| searched_at.elapsed() >= SEARCH_EVERY);
+                && last_search.is_none_or(|searched_at| searched_at.elapsed() >= SCAN_INTERVAL);
             if !has_event && !is_search_due && self.now().ms < next_look_ms {
-                has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, LOOK_EVERY);
+                has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, POLL_INTERVAL);
                 continue;
             }
 
@@ -73,7 +73,7 @@ impl Tailer {
                     tail.disk().warn_of_mounted_files();
                 }
                 if let Some(events) = &events {
-                    let earlier = std::mem::replace(&mut watches, watch_folders(events, &tail));
+                    let earlier = std::mem::replace(&mut watches, watch_dirs(events, &tail));
                     if !watches.is_subset(&earlier) {
                         // A file that was created between the search and the start of a watch causes no event.
                         self.wake();
@@ -99,24 +99,24 @@ impl Tailer {
 
             self.adjust_priority();
             let interval = if is_draining {
-                LAST_LOOKS_EVERY
+                DRAIN_POLL_INTERVAL
             } else {
-                LOOK_EVERY
+                POLL_INTERVAL
             };
             has_event = self.wait_for_events(events.as_ref(), pause.min(interval), interval);
         }
     }
 
-    /// The time until which a drain of many files leaves the processor to its uploads. The last upload ends that time.
+    /// The time until which a drain of many files leaves the CPU to its uploads. The last upload ends that time.
     fn postponed_search(&self, tail: &mut Tail<Local>) -> Option<u64> {
         let now = self.now();
         let lag = tail.lag(now);
         let delay = DRAIN_SEARCH_PER_FILE * u32::try_from(lag.files).unwrap_or(u32::MAX);
-        let is_postponed = lag.draining && delay > LAST_LOOKS_EVERY && tail.is_due(now);
+        let is_postponed = lag.draining && delay > DRAIN_POLL_INTERVAL && tail.is_due(now);
         is_postponed.then(|| now.ms + millis(delay))
     }
 
-    /// Waits up to `interval` for a change in a folder. During the initial `pause`, only [`Tailer::wake`] ends
+    /// Waits up to `interval` for a change in a directory. During the initial `pause`, only [`Tailer::wake`] ends
     /// the wait. Returns whether an event has arrived.
     fn wait_for_events(
         &self,
@@ -143,28 +143,24 @@ fn open_inotify() -> Option<OwnedFd> {
     match inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC) {
         Ok(events) => Some(events),
         Err(error) => {
-            warn!(%error, "inotify is not available; new files are noticed only at the regular search");
+            warn!(%error, "inotify is not available; new files are found only by periodic scans");
             None
         }
     }
 }
 
-/// Watches the folders in which files may appear. Returns the watches, of which a folder always gets the same.
-fn watch_folders(events: &OwnedFd, tail: &Tail<Local>) -> BTreeSet<i32> {
+/// Watches the directories in which files may appear. Returns the watches, of which a directory always gets the same.
+fn watch_dirs(events: &OwnedFd, tail: &Tail<Local>) -> BTreeSet<i32> {
     let changes = WatchFlags::CREATE | WatchFlags::MOVE | WatchFlags::DELETE;
-    let folders = tail.disk().folders().into_iter();
+    let dirs = tail.disk().dirs().into_iter();
     // File systems without inotify are searched regularly.
-    folders
-        .filter_map(|folder| inotify::add_watch(events, folder, changes).ok())
+    dirs.filter_map(|dir| inotify::add_watch(events, dir, changes).ok())
         .collect()
 }
 
 /// Whether one of the sources becomes readable within this time.
 fn wait(sources: &mut [PollFd<'_>], timeout: Duration) -> bool {
-    let timeout = Timespec {
-        tv_sec: timeout.as_secs().cast_signed(),
-        tv_nsec: timeout.subsec_nanos().into(),
-    };
+    let timeout = Timespec::try_from(timeout).unwrap_or_default();
     poll(sources, Some(&timeout)).is_ok_and(|count| count > 0)
 }
 

@@ -8,7 +8,7 @@ use super::Tailer;
 
 /// The termination message of a process that has no [`Tailer`].
 const NOT_OPENED: &str =
-    "no logs were saved: the process ended before it had opened its journal and its store";
+    "no logs were saved: the process exited before it had opened its journal and its store";
 
 /// Holds the [`Tailer`] once it exists, and remembers a stop request that arrives before then.
 #[derive(Default)]

@@ -13,18 +13,18 @@ use management::settings::Location;
 use regex::bytes::Regex;
 use tailing::archive::{Object, by_file};
 
-use super::read::{Part, names, tell_missing};
+use super::read::{Part, names, objects, report_missing};
 use super::select::Selection;
-use super::{Asked, say};
+use super::{StoreCommand, print_note};
 use crate::container::Output;
-use crate::times::{LineTimes, Moment, TimeFormat};
+use crate::times::{LineTimes, TimeArg, TimeFormat};
 use printer::Printer;
 
 /// Tolerated skew between the clocks of an application and a store. Stores also truncate times to whole
 /// seconds.
-const CLOCKS_DIFFER: SignedDuration = SignedDuration::from_mins(5);
+const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// How much two time zones differ at most.
-const ZONES_DIFFER: SignedDuration = SignedDuration::from_hours(26);
+const ZONE_DIFFERENCE_MAX: SignedDuration = SignedDuration::from_hours(26);
 /// How many files a note names.
 const NAMES_MAX: usize = 5;
 
@@ -55,40 +55,37 @@ struct Notes {
     with_late_lines: Vec<String>,
 }
 
-impl Asked<'_> {
+impl StoreCommand<'_> {
     pub(super) async fn cat(&self) -> Result<bool> {
         let request = self.request()?;
         let Selection {
             saved,
-            unreadable_folders,
+            unreadable_prefixes,
             owners,
         } = self.selection().await?;
-        let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
+        let mut is_incomplete = report_missing(&saved, &unreadable_prefixes);
 
         let files = by_file(&saved);
         let out = io::BufWriter::with_capacity(128 * 1024, io::stdout().lock());
         let mut printer = Printer::new(out, &request);
         let mut notes = Notes::default();
         for (generations, name) in files.iter().zip(names(&files)) {
-            let objects: Vec<&Object> = generations
-                .iter()
-                .flat_map(|generation| &generation.objects)
-                .collect();
+            let objects = objects(generations).collect();
             let objects = self.objects_in_time(&request, objects).await?;
             if let Some(first) = generations.first() {
                 printer.begin_file(&first.seal.origin)?;
             }
             let print = |part: &Part<'_>| {
-                printer.begin_part(part, &owners[part.folder()])?;
+                printer.begin_part(part, &owners[part.prefix()])?;
                 io::copy(&mut part.content()?, &mut printer)?;
                 Ok(())
             };
-            is_incomplete |= self.each(objects.into_iter(), print).await?;
+            is_incomplete |= self.for_each_object(objects.into_iter(), print).await?;
             printer.end_file()?;
             notes.add(&name.display().to_string(), &printer);
         }
         printer.finish()?;
-        notes.tell(&request);
+        notes.print(&request);
         Ok(is_incomplete)
     }
 
@@ -104,8 +101,8 @@ impl Asked<'_> {
         };
         let now = Timestamp::now().to_zoned(zone.clone());
 
-        let since = matches.get_one::<Moment>("since");
-        let until = matches.get_one::<Moment>("until");
+        let since = matches.get_one::<TimeArg>("since");
+        let until = matches.get_one::<TimeArg>("until");
         let mut limits = since.iter().chain(&until);
         let is_zone_guessed = named_zone.is_none() && limits.any(|limit| limit.has_zone());
         let request = Request {
@@ -145,8 +142,8 @@ impl Asked<'_> {
 
         // A line is uploaded after it was written, perhaps long after. So `--until` leaves out no object.
         let earliest = request.since.min(Timestamp::now());
-        let first_recent = first_since(&objects, earliest, CLOCKS_DIFFER);
-        let first_possible = first_since(&objects, earliest, ZONES_DIFFER);
+        let first_recent = first_since(&objects, earliest, CLOCK_SKEW_MAX);
+        let first_possible = first_since(&objects, earliest, ZONE_DIFFERENCE_MAX);
         if first_recent == first_possible {
             return Ok(objects.split_off(first_recent));
         }
@@ -159,7 +156,8 @@ impl Asked<'_> {
             has_zones = times.all_have_zones(part.content()?)?;
             Ok(())
         };
-        self.each(sample.into_iter(), inspect_sample).await?;
+        self.for_each_object(sample.into_iter(), inspect_sample)
+            .await?;
 
         let first = if has_zones {
             first_recent
@@ -213,10 +211,10 @@ impl Notes {
         }
     }
 
-    fn tell(&self, request: &Request<'_>) {
+    fn print(&self, request: &Request<'_>) {
         if !self.without_times.is_empty() {
             let files = listed(&self.without_times);
-            say(&match request.times {
+            print_note(&match request.times {
                 Some(TimeFormat::Auto) => format!(
                     "{files}: lines without a timestamp of a known format were chosen by the time of their upload"
                 ),
@@ -227,22 +225,22 @@ impl Notes {
             });
         }
         if !self.without_zone.is_empty() && request.is_zone_guessed {
-            say(&format!(
+            print_note(&format!(
                 "{}: timestamps without a time zone were read as {}; --zone names another one",
                 listed(&self.without_zone),
                 zone_name(&request.zone)
             ));
         }
         if !self.with_late_lines.is_empty() {
-            say(&format!(
+            print_note(&format!(
                 "{}: lines that were uploaded within the time range were left out, because their timestamps are \
                  outside of it; `--times upload` chooses lines by the time of their upload",
                 listed(&self.with_late_lines)
             ));
         }
         if !self.without_output.is_empty() {
-            say(&format!(
-                "{}: lines that do not say to which output a container wrote them were left out",
+            print_note(&format!(
+                "{}: skipped lines that are not marked as stdout or stderr",
                 listed(&self.without_output)
             ));
         }

@@ -4,24 +4,25 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
+use management::ctl::{row, table};
 use management::rfc3339;
 use serde_json::json;
 use tailing::archive::{Object, Saved, by_file};
 use tailing::generation::unescaped;
 
-use super::Asked;
+use super::StoreCommand;
 use super::read::names;
 use super::select::Selection;
 
 /// First line of the table.
 const TITLES: [&str; 6] = ["UPLOADED", "STREAM", "FILE", "FROM", "TO", "KEY"];
 
-impl Asked<'_> {
+impl StoreCommand<'_> {
     pub(super) async fn ls(&self) -> Result<bool> {
         let Selection { saved, owners, .. } = self.selection().await?;
         let mut out = io::BufWriter::new(io::stdout().lock());
         if !self.json && (self.matches.get_flag("long") || io::stdout().is_terminal()) {
-            write_table(&mut out, &rows(&saved))?;
+            writeln!(out, "{}", table(&rows(&saved)))?;
             out.flush()?;
             return Ok(false);
         }
@@ -59,14 +60,14 @@ impl Asked<'_> {
 }
 
 /// The rows of the table: the titles, then one row for each object.
-fn rows(saved: &[Saved]) -> Vec<[String; 6]> {
+fn rows(saved: &[Saved]) -> Vec<Vec<String>> {
     let files = by_file(saved);
-    let mut rows = vec![TITLES.map(str::to_owned)];
+    let mut rows = vec![row(TITLES)];
     for (generations, path) in files.iter().zip(names(&files)) {
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         for saved in generations {
             for (object, end) in saved.parts() {
-                rows.push([
+                rows.push(vec![
                     uploaded(object),
                     saved.seal.origin.stream.clone(),
                     file.clone().into_owned(),
@@ -78,21 +79,6 @@ fn rows(saved: &[Saved]) -> Vec<[String; 6]> {
         }
     }
     rows
-}
-
-fn write_table(out: &mut impl Write, rows: &[[String; 6]]) -> io::Result<()> {
-    let width = |column: usize| {
-        let lengths = rows.iter().map(|row| row[column].chars().count());
-        lengths.max().unwrap_or_default()
-    };
-    let widths: [usize; 6] = std::array::from_fn(width);
-    for row in rows {
-        for (text, width) in row[..5].iter().zip(widths) {
-            write!(out, "{text:width$}  ")?;
-        }
-        writeln!(out, "{}", row[5])?;
-    }
-    Ok(())
 }
 
 fn uploaded(object: &Object) -> String {

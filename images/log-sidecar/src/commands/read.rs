@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 
-use super::{Asked, say};
+use super::{StoreCommand, print_note};
 use management::Progress;
 use tailing::archive::{Object, Saved, by_file};
 use tailing::generation::{Compression, Origin, escaped, unescaped};
@@ -37,7 +37,7 @@ const EXTENSIONS_BYTES_MAX: usize = 32;
 pub(super) struct Part<'p> {
     pub(super) object: &'p Object,
     label: Label,
-    packed: &'p Bytes,
+    compressed: &'p Bytes,
     /// Why the content cannot be decompressed, if a read has failed.
     damage: RefCell<Option<String>>,
 }
@@ -48,9 +48,9 @@ struct Readable<'p> {
     damage: &'p RefCell<Option<String>>,
 }
 
-impl Asked<'_> {
+impl StoreCommand<'_> {
     /// Downloads objects in order. An object that is gone yields `None`.
-    pub(super) fn fetched<'s>(
+    pub(super) fn download<'s>(
         &'s self,
         objects: impl Iterator<Item = &'s Object> + 's,
     ) -> impl Stream<Item = Result<(&'s Object, Option<Bytes>), Failure>> + Unpin + 's {
@@ -58,7 +58,7 @@ impl Asked<'_> {
             self.store
                 .read(&object.listed.key)
                 .await
-                .map(|packed| (object, packed))
+                .map(|compressed| (object, compressed))
         };
         stream::iter(objects)
             .map(fetch)
@@ -68,19 +68,19 @@ impl Asked<'_> {
 
     /// Passes objects to `take`, in order. Missing and damaged objects are reported and skipped; returns
     /// whether there were any.
-    pub(super) async fn each<'s>(
+    pub(super) async fn for_each_object<'s>(
         &'s self,
         objects: impl Iterator<Item = &'s Object> + 's,
         mut take: impl FnMut(&Part<'_>) -> Result<()>,
     ) -> Result<bool> {
-        let mut downloads = self.fetched(objects);
+        let mut downloads = self.download(objects);
         let mut is_incomplete = false;
-        while let Some((object, packed)) = downloads.try_next().await? {
+        while let Some((object, compressed)) = downloads.try_next().await? {
             let key = &object.listed.key;
-            let packed = packed.unwrap_or_default();
-            let Some(label) = Label::parse(&packed).filter(|label| label.is_at(key)) else {
-                say(&format!(
-                    "{key}: leaving out this object: it is missing or damaged"
+            let compressed = compressed.unwrap_or_default();
+            let Some(label) = Label::parse(&compressed).filter(|label| label.is_at(key)) else {
+                print_note(&format!(
+                    "{key}: skipping this object: it is missing or damaged"
                 ));
                 is_incomplete = true;
                 continue;
@@ -88,13 +88,13 @@ impl Asked<'_> {
             let part = Part {
                 object,
                 label,
-                packed: &packed,
+                compressed: &compressed,
                 damage: RefCell::default(),
             };
             let result = take(&part);
             if let Some(damage) = part.damage.take() {
-                say(&format!(
-                    "{key}: leaving out the rest of this object: it is damaged: {damage}"
+                print_note(&format!(
+                    "{key}: skipping the rest of this object: it is damaged: {damage}"
                 ));
                 is_incomplete = true;
             } else {
@@ -107,23 +107,20 @@ impl Asked<'_> {
     }
 
     pub(super) async fn restore(&self) -> Result<bool> {
-        let (saved, unreadable_folders) = self.saved().await?;
-        let folder = self.folder()?;
-        let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
+        let (saved, unreadable_prefixes) = self.saved().await?;
+        let dir = self.dir()?;
+        let mut is_incomplete = report_missing(&saved, &unreadable_prefixes);
         let files = by_file(&saved);
-        let paths = paths(folder, &files)?;
+        let paths = paths(dir, &files)?;
         let mut progress = Progress::new("files restored", files.len());
         for (generations, path) in files.iter().zip(&paths) {
-            fs::create_dir_all(path.parent().unwrap_or(folder))?;
+            fs::create_dir_all(path.parent().unwrap_or(dir))?;
             let mut file = begin(path)?;
             let copy = |part: &Part<'_>| {
                 io::copy(&mut part.content()?, &mut file)?;
                 Ok(())
             };
-            let objects = generations
-                .iter()
-                .flat_map(|generation| &generation.objects);
-            let is_damaged = self.each(objects, copy).await?;
+            let is_damaged = self.for_each_object(objects(generations), copy).await?;
 
             let modified_ns = generations
                 .last()
@@ -132,7 +129,7 @@ impl Asked<'_> {
             // An incomplete file keeps its hidden name, so that no program reads it as a complete one.
             if is_damaged {
                 let unfinished = unfinished(path);
-                say(&format!(
+                print_note(&format!(
                     "this file is incomplete: {}",
                     unfinished.display()
                 ));
@@ -142,15 +139,15 @@ impl Asked<'_> {
             is_incomplete |= is_damaged;
             progress.step(1);
         }
-        self.answer("restore", &[("files", files.len() as u64)])?;
+        self.print_totals("restore", &[("files", files.len() as u64)])?;
         Ok(is_incomplete)
     }
 
     pub(super) async fn export(&self) -> Result<bool> {
-        let (saved, unreadable_folders) = self.saved().await?;
-        let folder = self.folder()?;
+        let (saved, unreadable_prefixes) = self.saved().await?;
+        let dir = self.dir()?;
         let gzip = self.matches.get_flag("gzip");
-        let mut is_incomplete = tell_missing(&saved, &unreadable_folders);
+        let mut is_incomplete = report_missing(&saved, &unreadable_prefixes);
         let count = saved
             .iter()
             .map(|generation| generation.objects.len())
@@ -159,8 +156,8 @@ impl Asked<'_> {
         let files = by_file(&saved);
         let extension = if gzip { ".gz" } else { "" };
         for (generations, name) in files.iter().zip(names(&files)) {
-            let log = folder.join(name);
-            fs::create_dir_all(log.parent().unwrap_or(folder))?;
+            let log = dir.join(name);
+            fs::create_dir_all(log.parent().unwrap_or(dir))?;
             let copy = |part: &Part<'_>| {
                 let mut path = log.clone().into_os_string();
                 path.push(format!(".{:020}{extension}", part.object.start));
@@ -177,29 +174,31 @@ impl Asked<'_> {
                 progress.step(1);
                 Ok(())
             };
-            let objects = generations
-                .iter()
-                .flat_map(|generation| &generation.objects);
-            is_incomplete |= self.each(objects, copy).await?;
+            is_incomplete |= self.for_each_object(objects(generations), copy).await?;
         }
-        self.answer("export", &[("objects", count as u64)])?;
+        self.print_totals("export", &[("objects", count as u64)])?;
         Ok(is_incomplete)
     }
 
-    fn folder(&self) -> Result<&Path> {
-        let folder = self
+    fn dir(&self) -> Result<&Path> {
+        let dir = self
             .matches
             .get_one::<PathBuf>("folder")
-            .context("missing argument DIR: the folder to write to")?;
+            .context("missing argument DIR: the directory to write to")?;
         ensure!(
-            folder.is_dir() || !folder.exists(),
-            "{} is a file; name a folder to write to",
-            folder.display()
+            dir.is_dir() || !dir.exists(),
+            "{} is a file; name a directory to write to",
+            dir.display()
         );
-        fs::create_dir_all(folder)
-            .with_context(|| format!("cannot create the output folder {}", folder.display()))?;
-        Ok(folder)
+        fs::create_dir_all(dir)
+            .with_context(|| format!("cannot create the output directory {}", dir.display()))?;
+        Ok(dir)
     }
+}
+
+/// The objects of a file's generations, in order.
+pub(super) fn objects<'s>(generations: &[&'s Saved]) -> impl Iterator<Item = &'s Object> {
+    generations.iter().flat_map(|saved| &saved.objects)
 }
 
 /// Creates a file under a hidden name, replacing any leftover of an interrupted command.
@@ -219,15 +218,15 @@ fn unfinished(path: &Path) -> PathBuf {
 }
 
 /// The paths of restored files. None of them may exist, so that no file is overwritten.
-fn paths(folder: &Path, files: &[Vec<&Saved>]) -> Result<Vec<PathBuf>> {
+fn paths(dir: &Path, files: &[Vec<&Saved>]) -> Result<Vec<PathBuf>> {
     let paths: Vec<_> = names(files)
         .into_iter()
-        .map(|name| folder.join(name))
+        .map(|name| dir.join(name))
         .collect();
     for path in &paths {
         ensure!(
             !path.exists(),
-            "{} exists already; choose an empty folder",
+            "{} exists already; choose an empty directory",
             path.display()
         );
     }
@@ -241,7 +240,7 @@ pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
     let mut used_names = HashSet::new();
     let name = |origin: &Origin| {
         let log_name = unescaped(&origin.name);
-        // The name comes from the store. A slash in it would lead to another folder of this machine.
+        // The name comes from the store. A slash in it would lead to another directory of this machine.
         let log_name = if log_name.contains(&b'/') {
             escaped(origin.name.as_bytes()).into_bytes()
         } else {
@@ -258,11 +257,11 @@ pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
             .concat();
             OsString::from_vec(name)
         };
-        let mut name_in_folder = name("");
-        if !used_names.insert((origin.stream.clone(), name_in_folder.clone())) {
-            name_in_folder = name(&format!(".{}", origin.generation));
+        let mut name_in_dir = name("");
+        if !used_names.insert((origin.stream.clone(), name_in_dir.clone())) {
+            name_in_dir = name(&format!(".{}", origin.generation));
         }
-        Path::new(&origin.stream).join(name_in_folder)
+        Path::new(&origin.stream).join(name_in_dir)
     };
     files
         .iter()
@@ -290,24 +289,24 @@ fn shortened(name: &[u8], bytes_max: usize) -> Vec<u8> {
 }
 
 /// Reports missing and damaged objects. Returns whether there are any.
-pub(super) fn tell_missing(all: &[Saved], unreadable_folders: &[String]) -> bool {
-    for folder in unreadable_folders {
-        say(&format!(
-            "{folder}: leaving out these logs: their last object is damaged"
+pub(super) fn report_missing(all: &[Saved], unreadable_prefixes: &[String]) -> bool {
+    for prefix in unreadable_prefixes {
+        print_note(&format!(
+            "{prefix}: skipping these logs: their last object is damaged"
         ));
     }
 
-    let mut is_incomplete = !unreadable_folders.is_empty();
+    let mut is_incomplete = !unreadable_prefixes.is_empty();
     for saved in all {
         let missing = saved.missing();
         if missing > 0 {
-            say(&format!(
+            print_note(&format!(
                 "{}: the store lacks {missing} objects of these logs",
                 saved.folder
             ));
         }
         for key in &saved.damaged {
-            say(&format!("{key}: damaged"));
+            print_note(&format!("{key}: damaged"));
         }
         is_incomplete |= missing > 0 || !saved.damaged.is_empty();
     }
@@ -315,12 +314,12 @@ pub(super) fn tell_missing(all: &[Saved], unreadable_folders: &[String]) -> bool
 }
 
 /// The log lines of an object.
-pub(super) fn content<'p>(object: &Object, packed: &'p Bytes) -> Result<Box<dyn Read + 'p>> {
+pub(super) fn content<'p>(object: &Object, compressed: &'p Bytes) -> Result<Box<dyn Read + 'p>> {
     let key = &object.listed.key;
     match Compression::of_key(key) {
-        Some(compression) => Ok(compression.unpack(&packed[..])?),
+        Some(compression) => Ok(compression.unpack(&compressed[..])?),
         None => bail!(
-            "cannot unpack the object {key}: its name must end with .zst or .gz; was it renamed?"
+            "cannot decompress the object {key}: its name must end with .zst or .gz; was it renamed?"
         ),
     }
 }
@@ -331,15 +330,15 @@ impl Part<'_> {
     /// The log lines of the object, from the first one.
     pub(super) fn content(&self) -> Result<impl Read> {
         Ok(Readable {
-            content: content(self.object, self.packed)?,
+            content: content(self.object, self.compressed)?,
             damage: &self.damage,
         })
     }
 
-    /// The folder of the object's generation in the store.
-    pub(super) fn folder(&self) -> &str {
-        let (folder, _) = self.object.listed.key.rsplit_once('/').unwrap_or_default();
-        folder
+    /// The prefix of the object's generation in the store.
+    pub(super) fn prefix(&self) -> &str {
+        let (prefix, _) = self.object.listed.key.rsplit_once('/').unwrap_or_default();
+        prefix
     }
 
     /// Time of the last write to the file before the object was made. No line in the object is newer.

@@ -1,4 +1,4 @@
-//! `--namespace`, `--pod` and `--container` of `cat` and `ls`: select saved logs by the names in their folders.
+//! `--namespace`, `--pod` and `--container` of `cat` and `ls`: select saved logs by the names in their prefixes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -8,19 +8,19 @@ use management::settings::Location;
 use tailing::archive::{self, Saved};
 
 use super::streams::one_of_nearest;
-use super::{Asked, say};
+use super::{StoreCommand, print_note};
 use crate::owner::{KINDS, Owner, Templates, certain_names};
 use crate::pattern::NamePattern;
 
-/// The possible owners of each generation, by its folder.
+/// The possible owners of each generation, by its prefix.
 type Candidates = BTreeMap<String, Vec<Owner>>;
 
 /// The saved logs that the flags of a command select.
 pub(super) struct Selection {
     pub(super) saved: Vec<Saved>,
-    /// Folders of selected generations without a readable object.
-    pub(super) unreadable_folders: Vec<String>,
-    /// The owner of each selected generation, by its folder.
+    /// Prefixes of selected generations without a readable object.
+    pub(super) unreadable_prefixes: Vec<String>,
+    /// The owner of each selected generation, by its prefix.
     pub(super) owners: HashMap<String, Owner>,
 }
 
@@ -30,19 +30,20 @@ struct Filter<'a> {
     pattern: &'a NamePattern,
 }
 
-impl Asked<'_> {
+impl StoreCommand<'_> {
     /// Finds the selected logs by the list of the store, so no object of other logs is downloaded.
     pub(super) async fn selection(&self) -> Result<Selection> {
-        let templates = Templates::of(self.config);
+        let streams = self.config.logs.iter().map(|logs| logs.stream_template());
+        let templates = Templates::new(&self.config.store.prefix, streams);
         let filters = self.filters(&templates)?;
         let mut listed = self.listed().await?;
 
         let mut candidates = Candidates::new();
-        for (_, _, folder) in listed.keys() {
-            candidates.insert(folder.clone(), templates.owners(folder));
+        for (_, _, prefix) in listed.keys() {
+            candidates.insert(prefix.clone(), templates.owners(prefix));
         }
         if !filters.is_empty() {
-            tell_foreign_folders(&candidates);
+            report_foreign_prefixes(&candidates);
         }
         let mut earlier_flags: Vec<String> = Vec::new();
         earlier_flags.extend(self.stream().map(|stream| format!("--stream {stream}")));
@@ -51,19 +52,19 @@ impl Asked<'_> {
             earlier_flags.push(format!("--{} {}", filter.kind, filter.pattern));
         }
 
-        listed.retain(|(_, _, folder), _| candidates.contains_key(folder));
-        let (saved, unreadable_folders) = archive::open_all(&self.store, listed).await?;
+        listed.retain(|(_, _, prefix), _| candidates.contains_key(prefix));
+        let (saved, unreadable_prefixes) = archive::open_all(&self.store, listed).await?;
         let owners = candidates
             .into_iter()
-            .map(|(folder, owners)| (folder, certain_names(&owners)));
+            .map(|(prefix, owners)| (prefix, certain_names(&owners)));
         Ok(Selection {
             saved,
-            unreadable_folders,
+            unreadable_prefixes,
             owners: owners.collect(),
         })
     }
 
-    /// Reads the flags, and refuses those for which the folders in the store have no name.
+    /// Reads the flags, and refuses those for which the prefixes in the store have no name.
     fn filters(&self, templates: &Templates) -> Result<Vec<Filter<'_>>, ConfigError> {
         let mut filters = Vec::new();
         for kind in KINDS {
@@ -85,12 +86,12 @@ impl Asked<'_> {
 }
 
 /// Prints a note about logs that another `store.url` has saved. They may belong to the wanted pod.
-fn tell_foreign_folders(candidates: &Candidates) {
+fn report_foreign_prefixes(candidates: &Candidates) {
     let mut foreign = candidates.iter().filter(|(_, owners)| owners.is_empty());
     if let Some((first, _)) = foreign.next() {
         let count = 1 + foreign.count();
-        say(&format!(
-            "leaving out logs whose folders do not fit store.url, such as {first} ({count} in all); to select \
+        print_note(&format!(
+            "skipping logs whose keys do not match store.url, such as {first} ({count} in all); to select \
              them, use the configuration with which they were saved"
         ));
     }

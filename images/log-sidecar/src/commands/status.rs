@@ -15,15 +15,15 @@ use tailing::journal::{Journal, NullMedium};
 use tailing::tail::{Now, Tail};
 
 use super::streams::{local_streams, require_one_of};
-use super::{known, missing_folder, say};
+use super::{missing_store_dir, print_note, read_journal};
 use crate::clock::wall_ms;
 use crate::config::Config;
 use crate::disk::local::Local;
 
-/// Pause between two looks at compressed files, which are unpacked meanwhile.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Pause between two looks at compressed files, which are decompressed meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of looks that `status` waits for. The limit is needed because some files can never be read.
-const LOOKS: u32 = 1500;
+const POLLS_MAX: u32 = 1500;
 
 /// Prints how much is not saved yet. The store is not asked, because the journal records its content.
 pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool> {
@@ -31,14 +31,14 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
     if let Some(stream) = stream {
         require_one_of(stream, &local_streams(config))?;
     }
-    if let Some(folder) = missing_folder(config) {
-        say(&format!(
-            "the store {folder} does not exist, so nothing is saved there yet"
+    if let Some(dir) = missing_store_dir(config) {
+        print_note(&format!(
+            "the store {dir} does not exist, so nothing is saved there yet"
         ));
     }
 
-    let recorded = known(config, stream)
-        .with_context(|| format!("cannot read the state folder {}", config.state.display()))?;
+    let recorded = read_journal(config, stream)
+        .with_context(|| format!("cannot read the state directory {}", config.state.display()))?;
     // The result comes from the process that saves logs, because testing the store needs write permission.
     let fencing = recorded
         .stores
@@ -54,18 +54,18 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
     tail.scan(now());
     // Only the second look notices new lines in a file whose log was sealed.
     tail.look(now());
-    for _ in 0..LOOKS {
+    for _ in 0..POLLS_MAX {
         if !tail.is_unclear() {
             break;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         tail.look(now());
     }
 
     let now = now();
     let lag = tail.lag(now);
     if lag.waiting_files > 0 {
-        say(&format!(
+        print_note(&format!(
             "{} files were not read for lack of file descriptors, so the sizes are estimates; raise the limit (`ulimit -n`)",
             lag.waiting_files
         ));
@@ -116,7 +116,7 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
 #[must_use]
 pub(crate) fn check(config: &Config) -> ExitCode {
     for warning in &config.warnings {
-        say(&format!("{}: warning: {warning}", crate::IMAGE.name));
+        print_note(&format!("{}: warning: {warning}", crate::IMAGE.name));
     }
 
     let disk = Local::new(config.logs.clone());
@@ -127,34 +127,27 @@ pub(crate) fn check(config: &Config) -> ExitCode {
         }
     }
 
-    let mut out = io::stdout().lock();
-    // The exit code counts, also if the reader of the output has ended.
-    for found in &found {
-        let _ = writeln!(out, "{}: stream {}", found.path.display(), found.stream);
-    }
-
-    let _ = writeln!(
-        out,
-        "{} files match; their lines are saved to {}",
-        found.len(),
-        config.store.url()
-    );
     let store = &config.store;
+    let url = store.url();
+    let mut report = String::new();
+    for file in &found {
+        report += &format!("{}: stream {}\n", file.path.display(), file.stream);
+    }
+    let count = found.len();
+    report += &format!("{count} files match; their lines are saved to {url}\n");
     if store.scheme == "file"
         && let Err(error) = management::ensure_writable(&Path::new(&store.place).join(store.root()))
     {
-        let _ = writeln!(
-            out,
-            "not writable: {}: {error}; nothing can be saved",
-            store.url()
-        );
+        report += &format!("not writable: {url}: {error}; nothing can be saved\n");
     }
     for path in disk.excluded() {
-        let _ = writeln!(out, "excluded: {}", path.display());
+        report += &format!("excluded: {}\n", path.display());
+    }
+    for (path, reason) in unread {
+        report += &format!("not read: {}: {reason}\n", path.display());
     }
 
-    for (path, reason) in unread {
-        let _ = writeln!(out, "not read: {}: {reason}", path.display());
-    }
+    // The exit code is valid even if the reader of the output has exited.
+    let _ = io::stdout().write_all(report.as_bytes());
     ExitCode::SUCCESS
 }

@@ -9,15 +9,15 @@ use management::settings::{Location, one_of};
 use tailing::archive;
 use tailing::disk::Disk;
 
-use super::Asked;
+use super::StoreCommand;
 use crate::config::Config;
 use crate::disk::local::Local;
-use crate::journal::Folder;
+use crate::journal::StateDir;
 
 /// How many known names an error lists.
 const NAMED_MAX: usize = 20;
 
-impl Asked<'_> {
+impl StoreCommand<'_> {
     /// Refuses the stream that was asked for, unless the store has logs of it or this machine saves it.
     pub(super) async fn require_stream(&self) -> Result<()> {
         let Some(stream) = self.stream() else {
@@ -35,7 +35,7 @@ pub(super) fn local_streams(config: &Config) -> BTreeSet<String> {
     let (files, _) = Local::new(config.logs.clone()).find();
     let file_streams = files.iter().map(|file| &*file.stream);
     // Only the machine that saves the logs has a journal.
-    let journal = Folder::read(&config.state).unwrap_or_default();
+    let journal = StateDir::read(&config.state).unwrap_or_default();
     let journal_streams = journal
         .generations
         .values()

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::read::content;
-use super::{Asked, say};
+use super::read::{content, objects};
+use super::{StoreCommand, print_note, read_journal};
 use management::Progress;
 use tailing::archive::{Object, REQUESTS, Saved, by_file};
 use tailing::digest::{Digest, Sha256};
@@ -34,85 +34,78 @@ struct Findings {
     bad: usize,
 }
 
-impl Asked<'_> {
+impl StoreCommand<'_> {
     pub(super) async fn verify(&self) -> Result<bool> {
-        let folder = self.matches.get_one::<PathBuf>("against");
-        if let Some(folder) = folder {
-            // Reading the store may take long, so a misspelt folder is reported first.
-            std::fs::read_dir(folder).with_context(|| {
-                format!("cannot read the folder of --against {}", folder.display())
+        let dir = self.matches.get_one::<PathBuf>("against");
+        if let Some(dir) = dir {
+            // Reading the store may take long, so a misspelt directory is reported first.
+            std::fs::read_dir(dir).with_context(|| {
+                format!("cannot read the directory of --against {}", dir.display())
             })?;
         }
 
         // The journal is read before the store, which may get more objects meanwhile. Only the machine that
         // saves the logs has one.
-        let journal = self.known().unwrap_or_default();
-        let (saved, unreadable_folders) = self.saved().await?;
+        let journal = read_journal(self.config, self.stream()).unwrap_or_default();
+        let (saved, unreadable_prefixes) = self.saved().await?;
         let mut findings = Findings {
-            bad: unreadable_folders.len(),
+            bad: unreadable_prefixes.len(),
             ..Findings::default()
         };
-        for folder in &unreadable_folders {
-            say(&format!(
-                "{folder}: these logs cannot be checked: their last object is damaged"
+        for prefix in &unreadable_prefixes {
+            print_note(&format!(
+                "{prefix}: these logs cannot be checked: their last object is damaged"
             ));
         }
 
         let total = saved.iter().map(|saved| saved.objects.len()).sum();
         let mut progress = Progress::new("objects checked", total);
         if !journal.is_of_another(&self.config.store.id()) {
-            findings.forgotten(&journal, &saved);
+            findings.check_against_journal(&journal, &saved);
         }
 
         for saved in &saved {
-            findings.sums(saved);
+            findings.check_totals(saved);
             if self.matches.get_flag("deep") {
                 self.deep(saved, &mut findings).await?;
             }
             progress.step(saved.objects.len());
         }
-        if let Some(folder) = folder {
-            self.against(folder, &saved, &mut findings).await?;
+        if let Some(dir) = dir {
+            self.against(dir, &saved, &mut findings).await?;
         }
 
-        let Findings {
-            objects,
-            bytes,
-            holes,
-            gaps,
-            bad,
-        } = findings;
         let counts = [
-            ("objects", objects as u64),
-            ("bytes", bytes),
-            ("holes", holes),
-            ("gaps", gaps as u64),
-            ("bad", bad as u64),
+            ("objects", findings.objects as u64),
+            ("bytes", findings.bytes),
+            ("holes", findings.holes),
+            ("gaps", findings.gaps as u64),
+            ("bad", findings.bad as u64),
         ];
-        self.answer("verify", &counts)?;
-        Ok(holes > 0 || bad > 0)
+        self.print_totals("verify", &counts)?;
+        Ok(findings.holes > 0 || findings.bad > 0)
     }
 
     /// Reads all objects of a generation, and compares them with the chain of digests in its last object.
     async fn deep(&self, saved: &Saved, findings: &mut Findings) -> Result<()> {
-        let mut downloads = self.fetched(saved.objects.iter());
+        let mut downloads = self.download(saved.objects.iter());
         let mut chain = Digest::default();
         let mut end = saved.seal.start;
-        while let Some((object, packed)) = downloads.try_next().await? {
+        while let Some((object, compressed)) = downloads.try_next().await? {
             let key = &object.listed.key;
-            let packed = packed.unwrap_or_default();
-            let label = Label::parse(&packed);
-            let sha256 = content(object, &packed).and_then(digest).ok();
+            let compressed = compressed.unwrap_or_default();
+            let label = Label::parse(&compressed);
+            let sha256 = content(object, &compressed).and_then(digest).ok();
             let is_intact = |(label, sha256): &(Label, Digest)| {
                 label.sha256 == *sha256 && label.origin == saved.seal.origin && label.is_at(key)
             };
             let Some((label, sha256)) = label.zip(sha256).filter(is_intact) else {
-                say(&format!("{key}: damaged"));
+                print_note(&format!("{key}: damaged"));
                 findings.bad += 1;
                 return Ok(());
             };
             if label.start != end {
-                say(&format!(
+                print_note(&format!(
                     "{key}: bytes {end} to {} of the log are missing before this object",
                     label.start
                 ));
@@ -124,8 +117,8 @@ impl Asked<'_> {
         // Missing objects are counted elsewhere, and would change the chain.
         let has_all_objects = saved.objects.len() as u64 == u64::from(saved.seal.objects);
         if has_all_objects && (chain, end) != (saved.seal.chain, saved.seal.end) {
-            say(&format!(
-                "{}: some objects have other content than log-sidecar saved",
+            print_note(&format!(
+                "{}: some objects differ from what log-sidecar uploaded",
                 saved.folder
             ));
             findings.bad += 1;
@@ -133,30 +126,22 @@ impl Asked<'_> {
         Ok(())
     }
 
-    /// Checks that the content of each file in a folder is saved, under any name.
-    async fn against(&self, folder: &Path, saved: &[Saved], findings: &mut Findings) -> Result<()> {
+    /// Checks that the content of each file in a directory is saved, under any name.
+    async fn against(&self, dir: &Path, saved: &[Saved], findings: &mut Findings) -> Result<()> {
         let label = |object: Object| async move {
             self.store
                 .label(&object.listed.key, object.listed.bytes)
                 .await
         };
-        let archived = by_file(saved).into_iter().map(|generations| {
-            let objects: Vec<_> = generations
-                .iter()
-                .flat_map(|generation| generation.objects.clone())
-                .collect();
-            (
-                objects,
-                generations
-                    .last()
-                    .map_or(0, |generation| generation.seal.end),
-            )
-        });
-        let begins_at_zero =
-            |objects: &[Object]| objects.first().is_some_and(|first| first.start == 0);
-        let archived: Vec<_> = archived
-            .filter(|(objects, _)| begins_at_zero(objects))
-            .collect();
+        // Each file that is saved from its first byte, with its objects and its size.
+        let mut archived: Vec<(Vec<Object>, u64)> = Vec::new();
+        for generations in by_file(saved) {
+            let objects: Vec<Object> = objects(&generations).cloned().collect();
+            let end = generations.last().map_or(0, |saved| saved.seal.end);
+            if objects.first().is_some_and(|first| first.start == 0) {
+                archived.push((objects, end));
+            }
+        }
         let first_objects = archived
             .iter()
             .filter_map(|(objects, _)| objects.first().cloned());
@@ -167,11 +152,11 @@ impl Asked<'_> {
             .await?;
         let config = self.config;
         let mut packer = Packer::new(&config.redaction, config.policy.raw, &|_| ());
-        for path in files(folder)? {
+        for path in files(dir)? {
             let file = match LocalFile::open(&path) {
                 Ok(file) => Source::File(file.into()),
                 Err(error) => {
-                    say(&format!("{}: {error}", path.display()));
+                    print_note(&format!("{}: {error}", path.display()));
                     findings.bad += 1;
                     continue;
                 }
@@ -193,7 +178,7 @@ impl Asked<'_> {
                 is_saved = labels.iter().all(&mut file_matches) && file.stat()?.size <= *end;
             }
             if !is_saved && !self.has_lines(&mut packer, &file, &archived).await? {
-                say(&format!(
+                print_note(&format!(
                     "{}: this file is not in the store, or not all of it",
                     path.display()
                 ));
@@ -202,9 +187,7 @@ impl Asked<'_> {
         }
         Ok(())
     }
-}
 
-impl Asked<'_> {
     /// Whether all lines of a file are saved. Also works if other `redact` rules made the objects, so that
     /// their digests cannot be compared with the file.
     async fn has_lines(
@@ -238,7 +221,7 @@ impl Asked<'_> {
 impl Findings {
     /// Reports generations that have fewer objects in the store than the journal says. Sealed generations are
     /// skipped, because they may have been deleted on purpose.
-    fn forgotten(&mut self, journal: &JournalState, saved: &[Saved]) {
+    fn check_against_journal(&mut self, journal: &JournalState, saved: &[Saved]) {
         let is_open =
             |generation: &&Generation| generation.phase == Phase::Open && generation.objects > 0;
         let objects: BTreeMap<_, _> = saved
@@ -246,15 +229,15 @@ impl Findings {
             .map(|generation| (generation.folder.clone(), generation.seal.objects))
             .collect();
         for generation in journal.generations.values().filter(is_open) {
-            let folder = generation.folder();
+            let prefix = generation.folder();
             let saved_count = objects
                 .iter()
-                .find(|(saved_folder, _)| saved_folder.ends_with(&folder))
+                .find(|(saved_prefix, _)| saved_prefix.ends_with(&prefix))
                 .map_or(0, |(_, count)| *count);
             let missing = generation.objects.saturating_sub(saved_count);
             if missing > 0 {
-                say(&format!(
-                    "{folder}: the last {missing} objects are missing in the store"
+                print_note(&format!(
+                    "{prefix}: the last {missing} objects are missing in the store"
                 ));
                 self.holes += u64::from(missing);
             }
@@ -262,8 +245,9 @@ impl Findings {
     }
 
     /// Compares the number and size of the listed objects with the totals in the seal or the last object.
-    fn sums(&mut self, saved: &Saved) {
-        let Saved { seal, folder, .. } = saved;
+    fn check_totals(&mut self, saved: &Saved) {
+        let seal = &saved.seal;
+        let prefix = &saved.folder;
         let listed_count = saved.objects.len() as u64;
         let bytes: u64 = saved.objects.iter().map(|object| object.listed.bytes).sum();
         self.objects += saved.objects.len();
@@ -273,13 +257,12 @@ impl Findings {
             .sum::<u64>();
         self.gaps += seal.gaps.len();
         self.bad += saved.damaged.len();
-        saved
-            .damaged
-            .iter()
-            .for_each(|key| say(&format!("{key}: damaged")));
+        for key in &saved.damaged {
+            print_note(&format!("{key}: damaged"));
+        }
         for gap in &seal.gaps {
-            say(&format!(
-                "{folder}: {} bytes were lost before they could be saved: {}",
+            print_note(&format!(
+                "{prefix}: {} bytes were lost before they could be saved: {}",
                 gap.bytes,
                 gap.cause.as_str()
             ));
@@ -288,17 +271,17 @@ impl Findings {
         let missing = saved.missing();
         self.holes += missing;
         if saved.objects.is_empty() {
-            say(&format!(
-                "{folder}: all objects are missing; a lifecycle rule may have deleted them"
+            print_note(&format!(
+                "{prefix}: all objects are missing; a lifecycle rule may have deleted them"
             ));
         } else if missing > 0 {
-            say(&format!(
-                "{folder}: {missing} of {} objects are missing in the store",
+            print_note(&format!(
+                "{prefix}: {missing} of {} objects are missing in the store",
                 seal.objects
             ));
         } else if bytes != seal.stored || listed_count > u64::from(seal.objects) {
-            say(&format!(
-                "{folder}: the number or size of the objects is not what log-sidecar saved"
+            print_note(&format!(
+                "{prefix}: the number or size of the objects is not what log-sidecar saved"
             ));
             self.bad += 1;
         }
@@ -316,11 +299,11 @@ fn digest(mut content: impl Read) -> Result<Digest> {
     }
 }
 
-/// All files below a folder.
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+/// All files below a directory.
+fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let entries = std::fs::read_dir(folder)
-        .with_context(|| format!("cannot list the files in {}", folder.display()))?;
+    let entries = std::fs::read_dir(dir)
+        .with_context(|| format!("cannot list the files in {}", dir.display()))?;
     for entry in entries {
         let entry = entry?;
         match entry.file_type()? {

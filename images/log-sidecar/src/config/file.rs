@@ -14,10 +14,10 @@ use tailing::seal::Layout;
 use tailing::tail::{PartialLine, Policy};
 
 use super::keys::{FileKeys, LogKeys, NAME, Preset, RedactValue, SpareValue};
-use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, place_of_process};
+use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, placeholder_value};
 use crate::pattern::{Exclude, Pattern};
 
-/// Default folder of the journal, on the volume of the logs.
+/// Default directory of the journal, on the volume of the logs.
 const STATE: &str = ".log-sidecar";
 /// Dates and variables in the notations of Fluent Bit, Fluentd, Vector and shells. A percent sign with two digits
 /// is a character in a URL.
@@ -67,9 +67,9 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     warn_of_foreign_notations(&top, &["state"], &mut warnings);
     let state = match keys.state {
         Some(state) => {
-            let folder = state.field(&top);
-            let expected = "a folder, such as /logs/.log-sidecar";
-            folder.value(expected, |text| (!text.is_empty()).then_some(()))?;
+            let dir = state.field(&top);
+            let expected = "a directory, such as /logs/.log-sidecar";
+            dir.value(expected, |text| (!text.is_empty()).then_some(()))?;
             state.read(&top)?.0
         }
         None => first.path.base().join(STATE),
@@ -87,12 +87,12 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     {
         return Err(field.error("store.url has no date that the lines could fill; add one, as in s3://bucket/logs/dt={date}"));
     }
-    let has_daily_folders = has_date || keys.roll.0 || keys.cut.roll.0;
+    let has_daily_prefixes = has_date || keys.roll.0 || keys.cut.roll.0;
     let policy = Policy {
         raw: keys.cut.raw.0,
         age_ms: keys.cut.age.millis(),
         idle_ms: keys.cut.idle.millis(),
-        daily: has_daily_folders && date_from == DateFrom::Upload,
+        daily: has_daily_prefixes && date_from == DateFrom::Upload,
         delete_ms: keys.delete_after.map(Time::millis),
         pinned_max: keys.max_pinned.map(|bytes| bytes.0),
         // A user who sets the size or the age of objects gets no smaller ones.
@@ -196,8 +196,8 @@ fn logs(
                  {{date}}, {{namespace}}, {{pod}} and {{host}}"
             )));
         }
-        // Commands that only read the store may run on another machine, where this folder does not exist.
-        let value = place_of_process(&named, env).unwrap_or_else(|| format!("no-{named}"));
+        // Commands that only read the store may run on another machine, where this directory does not exist.
+        let value = placeholder_value(&named, env).unwrap_or_else(|| format!("no-{named}"));
         place = place.replace(&format!("{{{named}}}"), &value);
     }
     if names(&stream).any(|named| path.names().all(|known| known != named)) {
@@ -215,7 +215,7 @@ fn logs(
     })
 }
 
-/// Returns the folder of the store that has the folders of all pods. `None` if all pods save these files in one place.
+/// Returns the common parent of all pods' key prefixes. `None` if all pods save these files under one prefix.
 fn pod_parent(prefix: &str, path: &Pattern, env: &dyn Environment) -> Option<Arc<str>> {
     let is_of_process = |name: &str| path.names().all(|known| known != name);
     let depends_on_pod = |name: &str| ["pod", "host"].contains(&name) && is_of_process(name);
@@ -224,7 +224,7 @@ fn pod_parent(prefix: &str, path: &Pattern, env: &dyn Environment) -> Option<Arc
     }
 
     // A volume stays in its namespace.
-    let namespace = place_of_process("namespace", env).filter(|_| is_of_process("namespace"));
+    let namespace = placeholder_value("namespace", env).filter(|_| is_of_process("namespace"));
     let prefix = match namespace {
         Some(namespace) => prefix.replace("{namespace}", &namespace),
         None => prefix.to_owned(),

@@ -22,39 +22,37 @@ const BYTES_MAX: u64 = 1 << 40;
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct FileKeys {
-    /// Files to save, with the name of their stream.
+    /// Log files to tail, and their streams.
     #[schemars(length(min = 1))]
     pub(super) logs: Deferred<Vec<LogKeys>>,
-    /// Folder of the journal, which says what is saved. The default is `.log-sidecar` beside the first logs. The flag
-    /// `--state-dir` replaces this key.
+    /// Directory for the journal. Defaults to `.log-sidecar` in the first log directory.
     pub(super) state: Option<Deferred<FilePath>>,
-    /// Where logs are saved.
+    /// Destination of the logs.
     pub(super) store: Deferred<StoreKeys>,
-    /// When an object is written, and when a log is sealed.
+    /// Thresholds for uploading and sealing.
     #[serde(default)]
     pub(super) cut: CutKeys,
-    /// `1d` begins a new folder in the store each day. A date in the URL of the store has the same effect.
+    /// `1d` starts a new generation daily, as does a date in `store.url`.
     #[serde(default)]
     pub(super) roll: Daily,
     /// `zstd` or `gzip`.
     #[serde(default)]
     pub(super) compression: CompressionWord,
-    /// `lines` makes each object a compressed file with nothing but log lines, so that query engines can read whole
-    /// folders. With `classic`, a JSON object named `seal` lies among them.
+    /// `lines` stores only compressed log lines, so query engines can read whole prefixes. `classic` adds JSON objects
+    /// named `seal`.
     #[serde(default)]
     pub(super) layout: LayoutWord,
-    /// Which time fills `{date}` and `{hour}` in the URL of the store: that of the `upload`, or the timestamps in the
-    /// `lines`.
+    /// Source of `{date}` and `{hour}` in `store.url`: the `upload` time, or timestamps in the `lines`.
     #[serde(default)]
     pub(super) date_from: DateFromWord,
-    /// Secrets to replace before upload.
+    /// Rules that mask secrets before upload.
     pub(super) redact: Option<Deferred<Vec<RedactValue>>>,
-    /// Delete rotated files that are saved, this long after their last line. Without this key, no file is deleted.
+    /// Delete rotated, fully uploaded files this long after their last line. Off by default.
     pub(super) delete_after: Option<Time>,
-    /// Give up the oldest deleted files that wait for the store or for an unknown writer, if they take more space than
-    /// this. Without this key, there is no limit.
+    /// Maximum disk space for deleted files that are held open. Beyond it, the oldest are closed, even with unsaved
+    /// lines. Unlimited by default.
     pub(super) max_pinned: Option<Bytes<0, BYTES_MAX>>,
-    /// Limits for the use of the machine, so that log-sidecar does not slow the application down.
+    /// Resource limits that protect the application.
     #[schemars(with = "Option<SpareKeys>")]
     pub(super) spare: Option<SpareValue>,
 }
@@ -63,16 +61,16 @@ pub(super) struct FileKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct LogKeys {
-    /// Pattern of the files. `*`, `?`, `[a-z]` and `{log,txt}` work as in a shell; `**` stands for any number of
-    /// folders. Write `\[` for a bracket in a name.
+    /// Glob pattern with `*`, `**`, `?`, `[a-z]`, `{log,txt}` and placeholders such as `{app}`. Escape a literal
+    /// bracket as `\[`.
     pub(super) path: Option<Files>,
-    /// Name of the stream, or a name in braces from the path, such as `{app}`.
+    /// Stream name, which may use placeholders from `path`.
     pub(super) stream: Option<StreamName>,
-    /// `kubernetes` or `docker` sets `path` and `stream` for the logs of all containers on a machine.
+    /// `kubernetes` or `docker` sets `path` and `stream` for all container logs on a host.
     pub(super) preset: Option<Preset>,
-    /// Files to leave out: patterns, or a mapping with `files` and with names of owners, such as `namespaces`.
+    /// Patterns to exclude, or a mapping with keys such as `files` and `namespaces`.
     pub(super) exclude: Option<Deferred<ExcludeValue>>,
-    /// Follow links that lead out of the folder of the pattern. Such links are refused otherwise.
+    /// Follow symlinks that point outside the pattern's directory.
     #[serde(default)]
     pub(super) follow_links: bool,
 }
@@ -95,25 +93,25 @@ schema!(ExcludeValue, |generator| json_schema!({"anyOf": [
 #[derive(Deserialize, JsonSchema)]
 #[serde(default)]
 pub(super) struct CutKeys {
-    /// Write an object when this much is new.
+    /// Upload when this many uncompressed bytes are pending.
     pub(super) raw: Bytes<1024, BYTES_MAX>,
-    /// Write an object when the oldest new line is this old.
+    /// Upload when the oldest pending line is this old.
     pub(super) age: Time,
-    /// Seal a log when nothing was added for this long.
+    /// Seal a log after this long without new lines.
     pub(super) idle: Time,
-    /// The same as `roll` at the top of the file.
+    /// Alias of `roll`.
     pub(super) roll: Daily,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[schemars(untagged)]
 pub(super) enum RedactValue {
-    /// A kind of secret that log-sidecar knows, such as `token` or `email`.
+    /// A built-in rule, such as `token` or `email`.
     Text(SecretKind),
     Mapping(RedactKeys),
 }
 
-/// A rule for your own kind of secret.
+/// A custom redaction rule.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RedactKeys {
     /// Name of the rule. `[NAME]` replaces each match.
@@ -132,11 +130,11 @@ pub(super) enum SpareValue {
 #[derive(Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct SpareKeys {
-    /// Most bytes to read per second. Without this key, there is no limit.
+    /// Maximum bytes read per second. Unlimited by default.
     pub(super) rate: Option<Bytes<1024, BYTES_MAX>>,
-    /// When lines have waited this much longer than `cut.age`, upload at normal priority and ignore `rate`.
+    /// When uploads are overdue by this much, run at normal priority and ignore `rate`.
     pub(super) max_lag: Time,
-    /// Uploads at the same time.
+    /// Number of concurrent uploads.
     pub(super) uploads: Number<1, 64>,
 }
 
@@ -202,7 +200,7 @@ fn files(path: &str) -> Result<Pattern, String> {
     let pattern = Pattern::new(path)?;
     if Path::new(path).is_dir() {
         Err(format!(
-            "a pattern for the files in this folder, such as {path}/*.log*"
+            "a pattern for the files in this directory, such as {path}/*.log*"
         ))
     } else {
         Ok(pattern)

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use tailing::generation::Compression;
 
 use super::hole;
-use super::packed::At;
+use super::offset_reader::OffsetReader;
 
-/// How a file is packed.
+/// How a file is compressed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Format {
     Gzip,
@@ -30,7 +30,7 @@ const SIGNATURES: [(Format, &[u8]); 5] = [
 ];
 
 impl Format {
-    /// The format of a file with these first bytes. `None` if it is not packed.
+    /// The format of a file with these first bytes. `None` if it is not compressed.
     pub(super) fn of(magic: [u8; 4]) -> Option<Self> {
         let has_block_size = (b'1'..=b'9').contains(&magic[3]);
         Self::beginning_with(&magic).filter(|format| *format != Self::Bzip2 || has_block_size)
@@ -51,9 +51,9 @@ impl Format {
     pub(super) fn reader(self, file: &Arc<fs::File>) -> io::Result<Box<dyn Read + Send>> {
         let mut reader: Box<dyn Read + Send> = match self {
             Self::Zip => zip_reader(file)?,
-            _ => self.unpack(At(Arc::clone(file), 0))?,
+            _ => self.unpack(OffsetReader(Arc::clone(file), 0))?,
         };
-        for _ in 0..PACKED_MAX {
+        for _ in 0..NESTING_MAX {
             let mut first_bytes = Vec::new();
             reader.by_ref().take(4).read_to_end(&mut first_bytes)?;
             let format = first_bytes.first_chunk().and_then(|magic| Self::of(*magic));
@@ -66,12 +66,12 @@ impl Format {
         hole::skip(reader)
     }
 
-    fn unpack(self, packed: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    fn unpack(self, compressed: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
         Ok(match self {
-            Self::Gzip => Compression::Gzip.unpack(packed)?,
-            Self::Zstd => Compression::Zstd.unpack(packed)?,
-            Self::Xz => Box::new(liblzma::read::XzDecoder::new_multi_decoder(packed)),
-            Self::Bzip2 => Box::new(bzip2::read::MultiBzDecoder::new(packed)),
+            Self::Gzip => Compression::Gzip.unpack(compressed)?,
+            Self::Zstd => Compression::Zstd.unpack(compressed)?,
+            Self::Xz => Box::new(liblzma::read::XzDecoder::new_multi_decoder(compressed)),
+            Self::Bzip2 => Box::new(bzip2::read::MultiBzDecoder::new(compressed)),
             // A zip archive has its directory at the end, so it can only be read from a file.
             Self::Zip => return Err(io::ErrorKind::InvalidData.into()),
         })
@@ -87,7 +87,7 @@ impl Format {
 }
 
 /// Maximum number of nested compressions to undo. Misconfigured rotation compresses a log again each time.
-const PACKED_MAX: usize = 8;
+const NESTING_MAX: usize = 8;
 
 /// Length of the last record of a zip archive without a comment.
 const END_BYTES: u64 = 22;
@@ -109,16 +109,16 @@ fn zip_reader(file: &Arc<fs::File>) -> io::Result<Box<dyn Read + Send>> {
     let mut entry = [0; ENTRY_BYTES];
     file.read_exact_at(&mut entry, number(&end_record, 16, 4))?;
     let method = number(&entry, 10, 2);
-    let packed_bytes = number(&entry, 20, 4);
+    let compressed_bytes = number(&entry, 20, 4);
     let header_at = number(&entry, 42, 4);
     let mut header = [0; HEADER_BYTES];
     file.read_exact_at(&mut header, header_at)?;
     let names_bytes = number(&header, 26, 2) + number(&header, 28, 2);
     let data_start = header_at + HEADER_BYTES as u64 + names_bytes;
-    let packed = At(Arc::clone(file), data_start).take(packed_bytes);
+    let compressed = OffsetReader(Arc::clone(file), data_start).take(compressed_bytes);
     match method {
-        0 => Ok(Box::new(packed)),
-        8 => Ok(Box::new(flate2::read::DeflateDecoder::new(packed))),
+        0 => Ok(Box::new(compressed)),
+        8 => Ok(Box::new(flate2::read::DeflateDecoder::new(compressed))),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }
@@ -141,10 +141,10 @@ mod tests {
 
     const TEXT: &str = "one\ntwo\n";
 
-    fn unpacked(packed: &[u8]) -> io::Result<String> {
+    fn unpacked(compressed: &[u8]) -> io::Result<String> {
         let mut file = tempfile::tempfile()?;
-        file.write_all(packed)?;
-        let magic = packed[..4].try_into().unwrap();
+        file.write_all(compressed)?;
+        let magic = compressed[..4].try_into().unwrap();
         let mut text = String::new();
         let format = Format::of(magic).expect("a known format");
         format.reader(&Arc::new(file))?.read_to_string(&mut text)?;
@@ -170,8 +170,8 @@ mod tests {
                 .unwrap()
                 .write_all(TEXT.as_bytes())
                 .unwrap();
-            let packed = child.wait_with_output().unwrap().stdout;
-            assert_eq!(unpacked(&packed).unwrap(), TEXT, "{program}");
+            let compressed = child.wait_with_output().unwrap().stdout;
+            assert_eq!(unpacked(&compressed).unwrap(), TEXT, "{program}");
         }
     }
 

@@ -25,20 +25,20 @@ pub(super) struct Comparisons(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    answers: BTreeMap<Key, Answer>,
+    results: BTreeMap<Key, CachedResult>,
     /// Number of answers after old ones were last removed. They are removed again when that number has doubled.
     cleaned_count: usize,
     waiting: VecDeque<Task>,
     /// Whether the thread with idle priority is running.
     is_running: bool,
     /// Whether the helper thread with normal priority is running.
-    is_hurrying: bool,
+    has_urgent_thread: bool,
 }
 
 /// The file, and how much of it is read.
 type Key = (Inode, u64);
 
-struct Answer {
+struct CachedResult {
     /// `None` while the file is being read.
     beginning: Option<io::Result<Beginning>>,
     /// When the entry was created, completed, last returned or last found to be late.
@@ -52,7 +52,7 @@ pub(super) struct Task {
     pub(super) modified_ns: u64,
     /// Number of bytes to read from the beginning of the file.
     pub(super) end: u64,
-    /// All bytes of the file, unpacked if it is packed.
+    /// All bytes of the file, decompressed if it is compressed.
     pub(super) content: Box<dyn Read + Send>,
 }
 
@@ -61,7 +61,7 @@ pub(super) struct Task {
 impl Comparisons {
     /// Returns the result if it is ready, and otherwise starts reading in the background. `modified_ns` is the
     /// file's current modification time.
-    pub(super) fn ask(
+    pub(super) fn request(
         self: &Arc<Self>,
         inode: Inode,
         modified_ns: u64,
@@ -70,41 +70,42 @@ impl Comparisons {
     ) -> io::Result<Option<Beginning>> {
         let key = (inode, end);
         let mut state = lock(&self.0);
-        if let Some(answer) = state.answers.get_mut(&key) {
-            match &answer.beginning {
-                None if answer.at.elapsed() < LATE => return Ok(None),
+        if let Some(cached) = state.results.get_mut(&key) {
+            match &cached.beginning {
+                None if cached.at.elapsed() < LATE => return Ok(None),
                 None => {
-                    answer.at = Instant::now();
-                    if !state.is_hurrying {
+                    cached.at = Instant::now();
+                    if !state.has_urgent_thread {
                         state.waiting.push_front(task()?);
-                        state.is_hurrying = self.start(false);
+                        state.has_urgent_thread = self.start(false);
                     }
                     return Ok(None);
                 }
                 Some(Ok(beginning)) if beginning.modified_ns == modified_ns => {
-                    answer.at = Instant::now();
+                    cached.at = Instant::now();
                     return Ok(Some(beginning.clone()));
                 }
                 // The file was written to after the read began. The result is still returned once; otherwise a
                 // file that is written to all the time would never get one.
                 Some(_) => {
-                    let answer = state.answers.remove(&key);
-                    return answer.and_then(|answer| answer.beginning).transpose();
+                    let cached = state.results.remove(&key);
+                    return cached.and_then(|cached| cached.beginning).transpose();
                 }
             }
         }
 
         let task = task()?;
-        let is_wanted = |answer: &Answer| answer.beginning.is_none() || answer.at.elapsed() < KEPT;
-        if state.answers.len() > 2 * state.cleaned_count {
-            state.answers.retain(|_, answer| is_wanted(answer));
-            state.cleaned_count = state.answers.len();
+        let is_wanted =
+            |cached: &CachedResult| cached.beginning.is_none() || cached.at.elapsed() < KEPT;
+        if state.results.len() > 2 * state.cleaned_count {
+            state.results.retain(|_, cached| is_wanted(cached));
+            state.cleaned_count = state.results.len();
         }
-        let answer = Answer {
+        let cached = CachedResult {
             beginning: None,
             at: Instant::now(),
         };
-        state.answers.insert(key, answer);
+        state.results.insert(key, cached);
         state.waiting.push_back(task);
         if !state.is_running {
             state.is_running = self.start(true);
@@ -121,7 +122,7 @@ impl Comparisons {
 
     fn run(&self, yields: bool) {
         if yields {
-            spare::be_idle();
+            spare::set_idle_priority();
         }
         loop {
             let mut state = lock(&self.0);
@@ -129,7 +130,7 @@ impl Comparisons {
                 if yields {
                     state.is_running = false;
                 } else {
-                    state.is_hurrying = false;
+                    state.has_urgent_thread = false;
                 }
                 return;
             };
@@ -146,10 +147,10 @@ impl Comparisons {
             prefix,
             modified_ns: task.modified_ns,
         });
-        let answer = Answer {
+        let cached = CachedResult {
             beginning: Some(beginning),
             at: Instant::now(),
         };
-        lock(&self.0).answers.insert(key, answer);
+        lock(&self.0).results.insert(key, cached);
     }
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rustix::fs::{SeekFrom, seek};
 
-use super::packed::At;
+use super::offset_reader::OffsetReader;
 
 /// A hole has at least so many zeros, and as many bytes after it are text. Other zeros belong to binary content.
 const HOLE_BYTES_MIN: u64 = 16;
@@ -37,7 +37,7 @@ impl LeadingHole {
         } else if length == 0 || is_zero_at(length)? || !is_zero_at(length - 1)? {
             // Without support for sparse files, all zeros are read.
             let sparse_bytes = seek(file, SeekFrom::Data(0)).unwrap_or(0);
-            let mut reader = BufReader::new(At(Arc::clone(file), sparse_bytes));
+            let mut reader = BufReader::new(OffsetReader(Arc::clone(file), sparse_bytes));
             let zeros = sparse_bytes + skip_zeros(&mut reader)?;
             let is_hole = is_hole(zeros, &read_first_bytes(&mut reader)?);
             self.0.store(if is_hole { zeros } else { 0 }, Relaxed);
@@ -104,7 +104,7 @@ mod tests {
             assert_eq!(hole.length(), if is_hole { zeros } else { 0 });
 
             let mut content = Vec::new();
-            skip(At(file, 0))
+            skip(OffsetReader(file, 0))
                 .unwrap()
                 .read_to_end(&mut content)
                 .unwrap();

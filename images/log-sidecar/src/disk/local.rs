@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use management::listener::is_spare;
 use management::{LoggedReasons, lock};
-use rustix::fs::{AtFlags, CWD, OFlags, Statx, StatxFlags, StatxTimestamp, statx};
+use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
     Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
@@ -20,18 +20,17 @@ use tailing::disk::{
 
 use super::archive_format::Format;
 use super::compare::{Comparisons, Task};
+use super::compressed::{Compressed, Contents, may_be_incomplete};
 use super::hole::LeadingHole;
-use super::mounts;
-use super::packed::{At, Contents, Packed, may_be_incomplete};
+use super::offset_reader::OffsetReader;
 use super::text_end::TextEnd;
 use super::writers::{Departure, WatchedFile, WriterWatch};
+use super::{metadata, mounts};
 use crate::config::Logs;
 use crate::pattern::Entry;
 
 /// Longest prefix that is compared in the calling thread. Longer ones are read in the background.
 const READ_AT_ONCE_BYTES: u64 = 256 * 1024;
-/// The times of files advance in steps of this length.
-const TICK_NS: u64 = 4_000_000;
 /// Maximum number of files to search for a log that rotation has moved, if no file matches a pattern.
 const NEIGHBOURS_MAX: usize = 10_000;
 /// For each file that matches a pattern, so many more files are searched: the file itself and its rotations.
@@ -46,9 +45,9 @@ pub(crate) struct Local {
     logs: Vec<Logs>,
     /// If set, only the files of this stream are found.
     stream: Option<String>,
-    /// The folders that the last scan visited.
-    folders: Mutex<Vec<PathBuf>>,
-    /// Files and folders that match a pattern but are excluded.
+    /// The directories that the last scan visited.
+    dirs: Mutex<Vec<PathBuf>>,
+    /// Files and directories that match a pattern but are excluded.
     excluded: Mutex<BTreeSet<PathBuf>>,
     /// Number of files that the last scan found.
     found_count: AtomicUsize,
@@ -62,13 +61,13 @@ pub(crate) struct Local {
     removal_failures: Arc<Mutex<LoggedReasons>>,
 }
 
-/// An open file, packed or not.
+/// An open file, compressed or not.
 pub(crate) struct LocalFile {
     file: Arc<fs::File>,
     /// The decompressor if the file is compressed. Set once the file is long enough to show its format.
-    packed: OnceLock<Option<Box<Packed>>>,
+    compressed: OnceLock<Option<Box<Compressed>>>,
     /// Whether the file was opened by a name with an ending such as `.zip`.
-    has_packed_name: bool,
+    has_compressed_name: bool,
     text_end: Mutex<TextEnd>,
     /// Offsets in an uncompressed file count from the end of this hole.
     hole: LeadingHole,
@@ -86,7 +85,7 @@ impl Local {
         Self {
             logs,
             stream: None,
-            folders: Mutex::default(),
+            dirs: Mutex::default(),
             excluded: Mutex::default(),
             found_count: AtomicUsize::default(),
             open_max: open_max(),
@@ -158,19 +157,19 @@ impl Local {
         }
     }
 
-    /// The folders in which files may appear.
+    /// The directories in which files may appear.
     #[must_use]
-    pub(crate) fn folders(&self) -> Vec<PathBuf> {
-        lock(&self.folders).clone()
+    pub(crate) fn dirs(&self) -> Vec<PathBuf> {
+        lock(&self.dirs).clone()
     }
 
-    /// Files that are left out though a pattern matches them, and folders with such files.
+    /// Files that are left out though a pattern matches them, and directories with such files.
     #[must_use]
     pub(crate) fn excluded(&self) -> Vec<PathBuf> {
         lock(&self.excluded).iter().cloned().collect()
     }
 
-    /// Checks that an opened file is inside the folder of its pattern, unless `follow-links` is set. A link may
+    /// Checks that an opened file is inside the directory of its pattern, unless `follow-links` is set. A link may
     /// lead anywhere, including files that only this process may read.
     fn stays_within(&self, path: &Path, file: &fs::File) -> io::Result<()> {
         let real_path = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
@@ -195,7 +194,7 @@ impl Local {
         }
 
         Err(io::Error::other(format!(
-            "a link to {}, outside of the folder of the pattern; set `follow-links: true` to follow it",
+            "a link to {}, outside the pattern's directory; set `follow-links: true` to follow it",
             real_path.display()
         )))
     }
@@ -207,7 +206,7 @@ impl Disk for Local {
     fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>) {
         // The list of the last search had this length. A list that grows would take twice the memory.
         let mut found = Vec::with_capacity(self.found_count.load(Ordering::Relaxed));
-        let mut folders = Vec::new();
+        let mut dirs = Vec::new();
         let mut unread = Vec::new();
         let mut excluded = Vec::new();
         for logs in &self.logs {
@@ -220,7 +219,7 @@ impl Disk for Local {
                     stream: logs.stream(captures),
                     folder: logs.place(captures),
                 }),
-                Entry::Folder(path) => folders.push(path),
+                Entry::Dir(path) => dirs.push(path),
                 Entry::Failed(path, error) => unread.push((path, error.to_string())),
                 Entry::Excluded(path) => excluded.push(path),
             });
@@ -231,16 +230,16 @@ impl Disk for Local {
         // Another pattern may name a file that this one leaves out.
         excluded.retain(|path| !has_path(&found, path));
         if let Some(watch) = &self.writer_watch {
-            watch.watch_folders(&folders);
+            watch.watch_dirs(&dirs);
         }
-        *lock(&self.folders) = folders;
+        *lock(&self.dirs) = dirs;
         *lock(&self.excluded) = excluded.into_iter().collect();
         self.found_count.store(found.len(), Ordering::Relaxed);
 
         if let Some(stream) = &self.stream {
             found.retain(|file| *file.stream == **stream);
         }
-        found.retain_mut(|file| match stat(&file.path) {
+        found.retain_mut(|file| match metadata::of_path(&file.path) {
             Ok(stat) => {
                 file.stat = stat;
                 true
@@ -277,22 +276,22 @@ impl Disk for Local {
 
     fn neighbours(&self, path: &Path) -> Vec<Neighbour> {
         let target = fs::canonicalize(path).ok();
-        let folders = [Some(path), target.as_deref()].into_iter().flatten();
-        let folders = folders.map(|path| path.parent().unwrap_or(Path::new(".")).to_owned());
-        let mut folders: VecDeque<PathBuf> = folders.collect();
-        let mut visited_folders = BTreeSet::new();
+        let dirs = [Some(path), target.as_deref()].into_iter().flatten();
+        let dirs = dirs.map(|path| path.parent().unwrap_or(Path::new(".")).to_owned());
+        let mut dirs: VecDeque<PathBuf> = dirs.collect();
+        let mut visited_dirs = BTreeSet::new();
         let found_count = self.found_count.load(Ordering::Relaxed);
         let neighbours_max = NEIGHBOURS_MAX + NEIGHBOURS_PER_FILE * found_count;
         let mut neighbours = Vec::new();
-        while let Some(folder) = folders.pop_front() {
-            if !visited_folders.insert(folder.clone()) {
+        while let Some(dir) = dirs.pop_front() {
+            if !visited_dirs.insert(dir.clone()) {
                 continue;
             }
-            let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
             for entry in entries {
                 let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
                 match entry.file_type() {
-                    Ok(kind) if kind.is_dir() && !is_hidden => folders.push_back(entry.path()),
+                    Ok(kind) if kind.is_dir() && !is_hidden => dirs.push_back(entry.path()),
                     Ok(kind) if kind.is_file() => neighbours.push(Neighbour {
                         path: entry.path(),
                         number: entry.ino(),
@@ -308,7 +307,7 @@ impl Disk for Local {
     }
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
-        stat(path)
+        metadata::of_path(path)
     }
 
     fn open_max(&self) -> usize {
@@ -337,18 +336,12 @@ impl Disk for Local {
         }
 
         self.stays_within(path, &file)?;
-        let contents = Arc::clone(&self.contents);
         let watch = self.writer_watch.as_ref();
-        let watched = watch.map(|watch| watch.watch_file(path, &file));
         Ok(LocalFile {
-            file,
-            packed: OnceLock::new(),
-            has_packed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
-            text_end: Mutex::default(),
-            hole: LeadingHole::default(),
-            contents,
+            contents: Arc::clone(&self.contents),
             comparisons: Arc::clone(&self.comparisons),
-            watched,
+            watched: watch.map(|watch| watch.watch_file(path, &file)),
+            ..LocalFile::new(path, file)
         })
     }
 
@@ -397,12 +390,11 @@ fn open_max() -> usize {
 
 /// Deletes a file, unless another file has its path by now. Returns whether it was deleted.
 fn remove_file(path: &Path, inode: Inode) -> io::Result<bool> {
-    let is_same_file = stat(path)?.inode == inode;
+    let is_same_file = metadata::of_path(path)?.inode == inode;
     if is_same_file {
-        fs::remove_file(path).map(|()| true)
-    } else {
-        Ok(false)
+        fs::remove_file(path)?;
     }
+    Ok(is_same_file)
 }
 
 /// Adds the file's mode and owner, and this process's user and group, to a "permission denied" error.
@@ -424,61 +416,6 @@ fn explained(path: &Path, error: io::Error) -> io::Error {
     ))
 }
 
-fn stat(path: &Path) -> io::Result<Stat> {
-    Ok(stated(&statx(CWD, path, AtFlags::empty(), wanted())?))
-}
-
-fn wanted() -> StatxFlags {
-    StatxFlags::BASIC_STATS | StatxFlags::BTIME
-}
-
-pub(super) fn device(raw: &Statx) -> u64 {
-    u64::from(raw.stx_dev_major) << 32 | u64::from(raw.stx_dev_minor)
-}
-
-fn stated(raw: &Statx) -> Stat {
-    let nanoseconds = |time: &StatxTimestamp| {
-        u64::try_from(time.tv_sec).unwrap_or_default() * 1_000_000_000 + u64::from(time.tv_nsec)
-    };
-    let has_birth_time = StatxFlags::from_bits_retain(raw.stx_mask).contains(StatxFlags::BTIME);
-    let is_touched = is_touched(
-        nanoseconds(&raw.stx_atime),
-        nanoseconds(&raw.stx_mtime),
-        nanoseconds(&raw.stx_ctime),
-    );
-    let inode = Inode {
-        device: device(raw),
-        number: raw.stx_ino,
-        born_ns: if has_birth_time {
-            nanoseconds(&raw.stx_btime)
-        } else {
-            0
-        },
-    };
-    let modified_ns = nanoseconds(&raw.stx_mtime);
-    let size = raw.stx_size;
-    Stat {
-        inode,
-        size,
-        modified_ns,
-        changed_ns: nanoseconds(&raw.stx_ctime),
-        links: raw.stx_nlink,
-        unclear: false,
-        is_packed: false,
-        is_touched,
-        has_padding: false,
-    }
-}
-
-/// Whether a program has set the time of the last write without writing. A write sets the times of the last
-/// write and of the last change to the same value, and leaves the time of the last access alone.
-fn is_touched(accessed_ns: u64, modified_ns: u64, changed_ns: u64) -> bool {
-    let later_ns = changed_ns.saturating_sub(modified_ns);
-    // Renaming a file and changing its rights come later, and set the time of the last change alone.
-    let is_set_alone = changed_ns != modified_ns && later_ns < TICK_NS;
-    accessed_ns == modified_ns || is_set_alone
-}
-
 // === impl LocalFile ===
 
 impl LocalFile {
@@ -487,46 +424,39 @@ impl LocalFile {
     /// # Errors
     /// The file cannot be opened.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        let file = Arc::new(fs::File::open(path)?);
-        Ok(Self {
+        Ok(Self::new(path, Arc::new(fs::File::open(path)?)))
+    }
+
+    fn new(path: &Path, file: Arc<fs::File>) -> Self {
+        Self {
             file,
-            packed: OnceLock::new(),
-            has_packed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
+            compressed: OnceLock::new(),
+            has_compressed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
             hole: LeadingHole::default(),
             contents: Arc::default(),
             comparisons: Arc::default(),
             watched: None,
-        })
+        }
     }
 
-    /// Size and times of the file itself, which may be packed.
-    fn raw_stat(&self) -> io::Result<Stat> {
-        Ok(stated(&statx(
-            &self.file,
-            "",
-            AtFlags::EMPTY_PATH,
-            wanted(),
-        )?))
-    }
-
-    fn packed(&self) -> Option<&Packed> {
-        if let Some(packed) = self.packed.get() {
-            return packed.as_deref();
+    fn compressed(&self) -> Option<&Compressed> {
+        if let Some(compressed) = self.compressed.get() {
+            return compressed.as_deref();
         }
         let mut magic = [0; 4];
         if self.file.read_at(&mut magic, 0).ok()? < magic.len() {
             return None;
         }
-        self.packed
-            .get_or_init(|| Packed::new(magic, &self.file, &self.contents).map(Box::new))
+        self.compressed
+            .get_or_init(|| Compressed::new(magic, &self.file, &self.contents).map(Box::new))
             .as_deref()
     }
 
     /// The format of a file that has only the first bytes of a signature so far. Java writes the signature of a zip
     /// archive one byte at a time, and its `P` must not be saved as a log.
     fn unfinished_format(&self) -> Option<Format> {
-        if self.packed.get().is_some() {
+        if self.compressed.get().is_some() {
             return None;
         }
         let mut first_bytes = [0; 4];
@@ -537,9 +467,9 @@ impl LocalFile {
 
 impl File for LocalFile {
     fn stat(&self) -> io::Result<Stat> {
-        let raw_stat = self.raw_stat()?;
-        if let Some(packed) = self.packed() {
-            return packed.stat(raw_stat);
+        let raw_stat = metadata::of_file(&self.file)?;
+        if let Some(compressed) = self.compressed() {
+            return compressed.stat(raw_stat);
         }
         match self.unfinished_format() {
             Some(_) if may_be_incomplete(&raw_stat) => {
@@ -549,7 +479,7 @@ impl File for LocalFile {
                     ..raw_stat
                 });
             }
-            Some(format) if self.has_packed_name => {
+            Some(format) if self.has_compressed_name => {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, format.damage()));
             }
             // A log may consist of a single letter.
@@ -570,8 +500,8 @@ impl File for LocalFile {
     }
 
     fn window(&self, end: u64) -> io::Result<Option<Window>> {
-        let cached_window = match self.packed() {
-            Some(packed) => packed.window(&self.raw_stat()?, end),
+        let cached_window = match self.compressed() {
+            Some(compressed) => compressed.window(&metadata::of_file(&self.file)?, end),
             None => None,
         };
         match cached_window {
@@ -586,11 +516,11 @@ impl File for LocalFile {
         }
         let Stat {
             inode, modified_ns, ..
-        } = self.raw_stat()?;
-        self.comparisons.ask(inode, modified_ns, end, || {
-            let content = match self.packed() {
-                Some(packed) => packed.reader()?,
-                None => Box::new(At(Arc::clone(&self.file), self.hole.length())),
+        } = metadata::of_file(&self.file)?;
+        self.comparisons.request(inode, modified_ns, end, || {
+            let content = match self.compressed() {
+                Some(compressed) => compressed.reader()?,
+                None => Box::new(OffsetReader(Arc::clone(&self.file), self.hole.length())),
             };
             Ok(Task {
                 inode,
@@ -619,8 +549,8 @@ impl File for LocalFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        if let Some(packed) = self.packed() {
-            return packed.read_at(buffer, offset);
+        if let Some(compressed) = self.compressed() {
+            return compressed.read_at(buffer, offset);
         }
         let offset = offset + self.hole.length();
         let mut length = 0;

@@ -1,4 +1,4 @@
-//! Tests the core with the files of a real folder: their times, their inode numbers and their writers.
+//! Tests the core with the files of a real directory: their times, their inode numbers and their writers.
 
 mod copies;
 mod deleting;

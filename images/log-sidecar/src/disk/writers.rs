@@ -17,13 +17,13 @@ use management::lock;
 use tailing::disk::{Stat, Writers};
 
 pub(super) use openings::Departure;
-use openings::Openings;
+use openings::OpenCounter;
 use processes::Processes;
 
 /// Observes which programs have the logs open.
 pub(super) struct WriterWatch {
     /// `None` if the kernel refuses inotify.
-    openings: Option<Mutex<Openings>>,
+    openings: Option<Mutex<OpenCounter>>,
     /// `None` in tests whose application is the test's own process, which the list leaves out.
     processes: Option<Mutex<Processes>>,
 }
@@ -40,7 +40,7 @@ pub(super) struct WatchedFile {
 impl WriterWatch {
     pub(super) fn new() -> Self {
         Self {
-            openings: Openings::new().map(Mutex::new),
+            openings: OpenCounter::new().map(Mutex::new),
             processes: Some(Mutex::default()),
         }
     }
@@ -54,10 +54,10 @@ impl WriterWatch {
         }
     }
 
-    /// Notices the files that are created in these folders after this call.
-    pub(super) fn watch_folders(&self, folders: &[PathBuf]) {
+    /// Notices the files that are created in these directories after this call.
+    pub(super) fn watch_dirs(&self, dirs: &[PathBuf]) {
         if let Some(openings) = &self.openings {
-            lock(openings).watch_folders(folders);
+            lock(openings).watch_dirs(dirs);
         }
     }
 

@@ -16,10 +16,10 @@ use super::{Captures, add_name, hint};
 /// The namespace, pod, container and so on that a log belongs to, by the name of its kind.
 type Owners = BTreeMap<&'static str, String>;
 
-/// Names of containers and their images, by the paths of their folders.
+/// Names of containers and their images, by the paths of their directories.
 type Containers = Mutex<BTreeMap<Vec<u8>, Owners>>;
 
-/// The file in a container's folder in which Docker records the container's name, image and labels.
+/// The file in a container's directory in which Docker records the container's name, image and labels.
 const CONFIG_OF_CONTAINER: &str = "config.v2.json";
 /// Number of containers whose names are remembered.
 const CACHED_CONTAINERS_MAX: usize = 4096;
@@ -46,15 +46,15 @@ static ROTATED: LazyLock<Regex> = LazyLock::new(|| {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exclude {
     rules: Vec<Rule>,
-    /// A cache of the containers' names if the logs are in Docker's container folders, otherwise `None`.
+    /// A cache of the containers' names if the logs are in Docker's container directories, otherwise `None`.
     docker: Option<Arc<Containers>>,
 }
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// A path below the folder of the logs.
+    /// A path below the directory of the logs.
     Path(Regex),
-    /// The name of a file, of a folder, or of the log's namespace, pod or container.
+    /// The name of a file, of a directory, or of the log's namespace, pod or container.
     Name(Regex),
     /// A value of a name in braces, such as `namespace`.
     Value(String, Regex),
@@ -81,7 +81,7 @@ struct ContainerConfig {
 // === impl Exclude ===
 
 impl Exclude {
-    /// Creates an empty set of rules for logs in the folders of Docker's containers.
+    /// Creates an empty set of rules for logs in the directories of Docker's containers.
     #[must_use]
     pub(crate) fn of_docker() -> Self {
         Self {
@@ -96,7 +96,7 @@ impl Exclude {
         self.rules.is_empty()
     }
 
-    /// Excludes the files or folders that a pattern matches. `base` is the folder that contains the logs.
+    /// Excludes the files or directories that a pattern matches. `base` is the directory that contains the logs.
     ///
     /// # Errors
     /// The pattern is invalid. The error says what was expected.
@@ -129,9 +129,9 @@ impl Exclude {
                 let relative_path = text.strip_prefix(base.trim_end_matches('/'));
                 let relative_path =
                     relative_path.and_then(|relative_path| relative_path.strip_prefix('/'));
-                // Patterns such as /**/archive begin above the folder.
-                let any_folder = text.strip_prefix("/**/").map(|rest| format!("**/{rest}"));
-                relative_path.map(str::to_owned).or(any_folder).ok_or_else(|| {
+                // Patterns such as /**/archive begin above the directory.
+                let any_dir = text.strip_prefix("/**/").map(|rest| format!("**/{rest}"));
+                relative_path.map(str::to_owned).or(any_dir).ok_or_else(|| {
                     format!("a pattern for files below {base}, where these logs are, such as *.gz or {base}/debug*")
                 })?
             }
@@ -150,7 +150,7 @@ impl Exclude {
         Ok(())
     }
 
-    /// Whether a file or a folder below `base` is excluded. An excluded file stays excluded under the names
+    /// Whether a file or a directory below `base` is excluded. An excluded file stays excluded under the names
     /// that rotation gives it.
     pub(super) fn has(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
         if self.is_none() {
@@ -188,19 +188,19 @@ impl Exclude {
         })
     }
 
-    /// Returns the names of the container that owns this folder. The kubelet writes the names of the pod into
+    /// Returns the names of the container that owns this directory. The kubelet writes the names of the pod into
     /// the container's labels.
-    fn owners(&self, folder: &Path) -> Owners {
+    fn owners(&self, dir: &Path) -> Owners {
         let Some(cache) = &self.docker else {
             return Owners::new();
         };
         let mut cache = lock(cache);
-        let key = folder.as_os_str().as_bytes();
+        let key = dir.as_os_str().as_bytes();
         if let Some(owners) = cache.get(key) {
             return owners.clone();
         }
 
-        let Ok(text) = std::fs::read(folder.join(CONFIG_OF_CONTAINER)) else {
+        let Ok(text) = std::fs::read(dir.join(CONFIG_OF_CONTAINER)) else {
             return Owners::new();
         };
         let container: Container = serde_json::from_slice(&text).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Which files match, in a folder of their own.
+//! Which files match, in a directory of their own.
 
 use std::os::unix::ffi::OsStringExt;
 
@@ -9,27 +9,23 @@ fn found(pattern: &str, files: &[&str]) -> Vec<String> {
 }
 
 fn found_without(pattern: &str, excluded: &[&str], files: &[&str]) -> Vec<String> {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for file in files {
-        let path = folder.path().join(file);
+        let path = dir.path().join(file);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "").unwrap();
     }
-    let pattern = Pattern::new(&format!("{}/{pattern}", folder.path().display())).unwrap();
+    let pattern = Pattern::new(&format!("{}/{pattern}", dir.path().display())).unwrap();
     let mut exclude = Exclude::default();
     for text in excluded {
-        let text = text.replace("BASE", &folder.path().display().to_string());
-        exclude.add_files(&text, folder.path()).unwrap();
+        let text = text.replace("BASE", &dir.path().display().to_string());
+        exclude.add_files(&text, dir.path()).unwrap();
     }
     let pattern = pattern.without(exclude);
     let mut found = Vec::new();
     pattern.walk(&mut |place| {
         if let Entry::File(path, captures) = place {
-            let path = path
-                .strip_prefix(folder.path())
-                .unwrap()
-                .display()
-                .to_string();
+            let path = path.strip_prefix(dir.path()).unwrap().display().to_string();
             found.push(
                 captures
                     .values()
@@ -171,10 +167,10 @@ fn names_in_braces_capture_parts_of_the_path() {
 
 #[test]
 fn file_names_may_have_any_bytes() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let name = std::ffi::OsString::from_vec(b"\xff\n.log".to_vec());
-    fs::write(folder.path().join(&name), "").unwrap();
-    let pattern = Pattern::new(&format!("{}/{{app}}.log", folder.path().display())).unwrap();
+    fs::write(dir.path().join(&name), "").unwrap();
+    let pattern = Pattern::new(&format!("{}/{{app}}.log", dir.path().display())).unwrap();
     let mut apps = Vec::new();
     pattern.walk(&mut |place| {
         if let Entry::File(_, captures) = place {

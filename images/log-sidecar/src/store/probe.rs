@@ -16,7 +16,7 @@ impl Remote {
     /// deleting it.
     ///
     /// # Errors
-    /// The store does not answer, or refuses objects.
+    /// The store does not respond, or refuses objects.
     pub(crate) async fn probe(&self) -> Result<Fencing, Failure> {
         let root = self.root();
         let name = format!("{root}/.probe/{}-{}", wall_ms(), std::process::id());
@@ -53,11 +53,12 @@ impl Remote {
 
         // Busy stores answer some of the racers with errors. So the object is created now, if it is missing.
         if created_count == 0 {
-            match self.put_again(key, &empty, PutMode::Create).await {
+            match self.put_with_retries(key, &empty, PutMode::Create).await {
                 Ok(()) | Err(Failure::Exists) => {}
                 Err(failure @ (Failure::NotSupported { .. } | Failure::Refused { .. })) => {
                     // The store may refuse only conditional writes, so an unconditional one is tried.
-                    let overwrite_result = self.put_again(key, &empty, PutMode::Overwrite).await;
+                    let overwrite_result =
+                        self.put_with_retries(key, &empty, PutMode::Overwrite).await;
                     return overwrite_result
                         .map(|()| Fencing::None)
                         .map_err(|_| failure);
@@ -66,7 +67,7 @@ impl Remote {
             }
         }
 
-        match self.put_again(key, &empty, PutMode::Create).await {
+        match self.put_with_retries(key, &empty, PutMode::Create).await {
             Err(Failure::Exists) => Ok(Fencing::Atomic),
             Ok(()) | Err(Failure::NotSupported { .. }) => Ok(Fencing::None),
             Err(failure) => Err(failure),

@@ -1,4 +1,4 @@
-//! Object stores and folders, by the crate `object-storage`.
+//! Object stores and directories, by the crate `object-storage`.
 //!
 //! Objects are created with a single request. Only the code that saves logs knows what a lost response means,
 //! so that code retries these requests itself. Requests that read or delete are retried here.
@@ -21,7 +21,7 @@ use tailing::store::{Failure, Fencing, Listed, Reader, Store, Stored};
 use tokio::runtime::Handle;
 use tracing::info;
 
-use super::hurry::Hurry;
+use super::hedging::Hedging;
 
 /// Delays before each retry of a request. Google Cloud Storage accepts one write per second to the same object.
 const PAUSES_MS: [u64; 4] = [200, 400, 800, 1600];
@@ -38,19 +38,19 @@ pub(crate) struct Remote {
     runtime: Handle,
     /// Whether the store prevents two processes from creating the same object. `None` until it was tested.
     fencing: Mutex<Option<Fencing>>,
-    /// Folder in the store that has the objects of all writers.
+    /// Prefix in the store that has the objects of all writers.
     root: String,
     counters: Arc<Counters>,
-    /// The local folder, if the store is a `file` store.
-    folder: Option<Folder>,
-    rights: Rights,
-    hurry: Hurry,
+    /// The local directory, if the store is a `file` store.
+    dir: Option<StoreDir>,
+    permissions: Permissions,
+    hedging: Hedging,
 }
 
-/// A folder that serves as store.
-struct Folder {
+/// A directory that serves as store.
+struct StoreDir {
     path: PathBuf,
-    /// Device and inode of the folder, which distinguish it from a later folder with the same path.
+    /// Device and inode of the directory, which distinguish it from a later directory with the same path.
     identity: Option<FileId>,
 }
 
@@ -58,7 +58,7 @@ struct Folder {
 type FileId = (u64, u64);
 
 /// The permissions that each kind of request needs, named as the cloud provider names them.
-struct Rights {
+struct Permissions {
     list: &'static str,
     read: &'static str,
     write: String,
@@ -74,24 +74,24 @@ impl Remote {
     /// An option of the store is missing or wrong.
     pub(crate) fn new(config: &StoreConfig, runtime: Handle) -> Result<Self> {
         let (inner, counters) = object_storage::connect(config)?;
-        let folder = (config.scheme == "file").then(|| {
+        let dir = (config.scheme == "file").then(|| {
             let path = PathBuf::from(&config.place);
             let identity = identity(&path);
-            Folder { path, identity }
+            StoreDir { path, identity }
         });
         Ok(Self {
             inner,
             runtime,
             fencing: Mutex::default(),
             root: config.root().to_owned(),
-            hurry: Hurry::new(Arc::clone(&counters)),
+            hedging: Hedging::new(Arc::clone(&counters)),
             counters,
-            folder,
-            rights: Rights::new(config),
+            dir,
+            permissions: Permissions::new(config),
         })
     }
 
-    /// Folder in the store that has the objects of all writers.
+    /// Prefix in the store that has the objects of all writers.
     pub(super) fn root(&self) -> &str {
         &self.root
     }
@@ -109,19 +109,19 @@ impl Remote {
 
     /// Says whether a drain is in progress, during which pauses are short and unanswered requests are repeated.
     pub(crate) fn set_draining(&self, is_draining: bool) {
-        self.hurry.set_draining(is_draining);
+        self.hedging.set_draining(is_draining);
     }
 
     /// Whether the store prevents two processes from creating the same object. Tests the store, unless the
     /// answer is known.
     ///
     /// # Errors
-    /// The store does not answer, or refuses objects.
+    /// The store does not respond, or refuses objects.
     pub(crate) async fn fencing(&self) -> Result<Fencing, Failure> {
         if let Some(fencing) = self.tested_fencing() {
             return Ok(fencing);
         }
-        let fencing = self.hurry.send(&async || self.probe().await).await?;
+        let fencing = self.hedging.send(&async || self.probe().await).await?;
         info!(fencing = fencing.as_str(), "tested the store");
         self.set_fencing(fencing);
         Ok(fencing)
@@ -141,17 +141,17 @@ impl Remote {
     /// Writes an object with a single request. `mode` says whether the object may replace another one.
     ///
     /// # Errors
-    /// The store does not answer, or refuses.
+    /// The store does not respond, or refuses.
     pub(crate) async fn put(
         &self,
         key: &str,
         object: &Bytes,
         mode: PutMode,
     ) -> Result<(), Failure> {
-        // While a file system is not mounted, its folder is empty and would be filled with new objects.
-        if self.folder.as_ref().is_some_and(Folder::was_replaced) {
+        // While a file system is not mounted, its directory is empty and would be filled with new objects.
+        if self.dir.as_ref().is_some_and(StoreDir::was_replaced) {
             return Err(Failure::away(
-                "the folder of the store was removed or replaced; restart log-sidecar if that was intended",
+                "the store's directory was removed or replaced; restart log-sidecar if that was intended",
             ));
         }
 
@@ -167,35 +167,35 @@ impl Remote {
         };
         let put = async { self.inner.put_opts(&path(key)?, payload, options).await };
         let result = put.await.map(drop);
-        if let Some(folder) = &self.folder {
-            folder.remove_leftovers(key);
+        if let Some(dir) = &self.dir {
+            dir.remove_leftovers(key);
         }
-        result.map_err(|error| failure(&error, &self.rights.write))
+        result.map_err(|error| failure(&error, &self.permissions.write))
     }
 
     /// Writes an object as [`Remote::put`] does, and retries while the store is busy.
     ///
     /// # Errors
-    /// The store does not answer, or refuses. [`Failure::Exists`] may mean that an earlier request of
+    /// The store does not respond, or refuses. [`Failure::Exists`] may mean that an earlier request of
     /// this call has created the object.
-    pub(crate) async fn put_again(
+    pub(crate) async fn put_with_retries(
         &self,
         key: &str,
         object: &Bytes,
         mode: PutMode,
     ) -> Result<(), Failure> {
-        self.again(async || self.put(key, object, mode.clone()).await)
+        self.with_retries(async || self.put(key, object, mode.clone()).await)
             .await
     }
 
     /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
-    /// The store does not answer, or refuses.
+    /// The store does not respond, or refuses.
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Failure> {
         let delete = async || self.inner.delete(&path(key)?).await;
         let result = self
-            .again(async || found(delete().await, self.rights.delete))
+            .with_retries(async || found(delete().await, self.permissions.delete))
             .await;
         result.map(drop)
     }
@@ -203,52 +203,55 @@ impl Remote {
     /// Returns the length of an object, or `None` if the key does not exist.
     async fn length(&self, key: &str) -> Result<Option<u64>, Failure> {
         let head = async || self.inner.head(&path(key)?).await;
-        let meta = found(self.hurry.send(&head).await, self.rights.read)?;
+        let meta = found(self.hedging.send(&head).await, self.permissions.read)?;
         Ok(meta.map(|meta| meta.size))
     }
 
     /// Retries a request a few times while the store is busy or unreachable.
-    async fn again<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    async fn with_retries<T>(
+        &self,
+        request: impl AsyncFn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         for pause in PAUSES_MS {
-            match self.hurry.send(&request).await {
+            match self.hedging.send(&request).await {
                 Err(Failure::Away { after, .. }) => {
                     let pause = after.unwrap_or(Duration::from_millis(pause));
                     let longest = management::for_tests::fixed_time("STORE_PAUSE_MAX", PAUSE_MAX);
-                    self.hurry.pause(Pause::new(pause.min(longest))).await;
+                    self.hedging.pause(Pause::new(pause.min(longest))).await;
                 }
                 // A refusal would be repeated, and a request that timed out has waited long enough.
                 result => return result,
             }
         }
-        self.hurry.send(&request).await
+        self.hedging.send(&request).await
     }
 }
 
 impl Reader for Remote {
     async fn list_some(
         &self,
-        folder: &str,
+        prefix: &str,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<Listed>, Failure> {
-        let folder = Path::parse(folder).map_err(|error| Failure::away(error.to_string()))?;
+        let prefix = Path::parse(prefix).map_err(|error| Failure::away(error.to_string()))?;
         let list = async || {
-            let objects = self.inner.list(Some(&folder)).map_ok(|meta| Listed {
+            let objects = self.inner.list(Some(&prefix)).map_ok(|meta| Listed {
                 key: meta.location.to_string(),
                 bytes: meta.size,
                 stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
             });
             let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
             let objects = objects.try_collect::<Vec<_>>().await;
-            objects.map_err(|error| failure(&error, self.rights.list))
+            objects.map_err(|error| failure(&error, self.permissions.list))
         };
-        let mut objects = self.again(list).await?;
+        let mut objects = self.with_retries(list).await?;
         objects.sort();
         Ok(objects)
     }
 
     async fn read(&self, key: &str) -> Result<Option<Bytes>, Failure> {
         let read = async || self.inner.get(&path(key)?).await?.bytes().await;
-        self.again(async || found(read().await, self.rights.read))
+        self.with_retries(async || found(read().await, self.permissions.read))
             .await
     }
 
@@ -260,7 +263,7 @@ impl Reader for Remote {
         let range = bytes.saturating_sub(LABEL_BYTES_MAX)..bytes;
         let read = async || self.inner.get_range(&path(key)?, range.clone()).await;
         let end = self
-            .again(async || found(read().await, self.rights.read))
+            .with_retries(async || found(read().await, self.permissions.read))
             .await?;
         Ok(end.and_then(|end| Label::parse(&end)))
     }
@@ -272,7 +275,7 @@ impl Store for Remote {
             let fencing = self.fencing().await;
             if fencing == Ok(Fencing::Atomic) {
                 let create = async || self.put(key, object, PutMode::Create).await;
-                return self.hurry.send(&create).await;
+                return self.hedging.send(&create).await;
             }
             // The credentials may not allow test objects, and still allow this one.
             let is_untested = matches!(fencing, Err(Failure::Refused { .. }));
@@ -284,7 +287,7 @@ impl Store for Remote {
                 return Err(Failure::Exists);
             }
             let overwrite = async || self.put(key, object, PutMode::Overwrite).await;
-            self.hurry.send(&overwrite).await?;
+            self.hedging.send(&overwrite).await?;
             if is_untested {
                 self.set_fencing(Fencing::None);
             }
@@ -308,16 +311,18 @@ fn path(key: &str) -> object_store::Result<Path> {
 }
 
 /// Converts the response of a store: "not found" becomes `None`, and other errors become a [`Failure`].
-fn found<T>(answer: object_store::Result<T>, right: &str) -> Result<Option<T>, Failure> {
-    match answer {
+fn found<T>(response: object_store::Result<T>, permission: &str) -> Result<Option<T>, Failure> {
+    match response {
         Err(object_store::Error::NotFound { .. }) => Ok(None),
-        answer => answer.map(Some).map_err(|error| failure(&error, right)),
+        response => response
+            .map(Some)
+            .map_err(|error| failure(&error, permission)),
     }
 }
 
 /// Converts an error to a [`Failure`]. If access was denied, the message names `right`, the permission that the
 /// request needs.
-fn failure(error: &object_store::Error, right: &str) -> Failure {
+fn failure(error: &object_store::Error, permission: &str) -> Failure {
     let Problem {
         kind,
         reason,
@@ -326,7 +331,7 @@ fn failure(error: &object_store::Error, right: &str) -> Failure {
     match kind {
         ProblemKind::Exists => Failure::Exists,
         ProblemKind::Forbidden => Failure::Refused {
-            reason: format!("{reason}; the credentials need {right}"),
+            reason: format!("{reason}; the credentials need {permission}"),
         },
         ProblemKind::Refused => Failure::Refused { reason },
         ProblemKind::NotSupported => Failure::NotSupported { reason },
@@ -335,16 +340,16 @@ fn failure(error: &object_store::Error, right: &str) -> Failure {
     }
 }
 
-// === impl Folder ===
+// === impl Directory ===
 
-impl Folder {
-    /// Whether another folder has this path since the store was opened.
+impl StoreDir {
+    /// Whether another directory has this path since the store was opened.
     fn was_replaced(&self) -> bool {
         self.identity.is_some() && identity(&self.path) != self.identity
     }
 
     /// Removes the temporary files `KEY#1`, `KEY#2` and so on, which uploads leave behind if the process is killed.
-    /// A program that reads the whole folder would count their lines twice.
+    /// A program that reads the whole directory would count their lines twice.
     fn remove_leftovers(&self, key: &str) {
         for number in 1.. {
             if std::fs::remove_file(self.path.join(format!("{key}#{number}"))).is_err() {
@@ -361,7 +366,7 @@ fn identity(path: &std::path::Path) -> Option<FileId> {
 
 // === impl Rights ===
 
-impl Rights {
+impl Permissions {
     fn new(config: &StoreConfig) -> Self {
         match config.scheme.as_str() {
             "gs" => Self {
@@ -377,7 +382,7 @@ impl Rights {
                 delete: "the role Storage Blob Data Contributor",
             },
             _ => {
-                let mut write = "the right s3:PutObject".to_owned();
+                let mut write = "the permission s3:PutObject".to_owned();
                 if !config.objects.tags.is_empty() {
                     write.push_str(", and s3:PutObjectTagging for `tags`");
                 }
@@ -385,11 +390,11 @@ impl Rights {
                     write.push_str(", and s3:PutObjectRetention for `retention`");
                 }
                 Self {
-                    list: "the right s3:ListBucket",
+                    list: "the permission s3:ListBucket",
                     // S3 answers 403 for a missing object if the bucket may not be listed.
-                    read: "the rights s3:GetObject and s3:ListBucket",
+                    read: "the permissions s3:GetObject and s3:ListBucket",
                     write,
-                    delete: "the right s3:DeleteObject",
+                    delete: "the permission s3:DeleteObject",
                 }
             }
         }

@@ -1,9 +1,11 @@
 //! Finds the time in a line of JSON: the member whose name and value are those of a timestamp.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use jiff::Timestamp;
-use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::Deserialize;
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
 
 use super::stamp::{Stamp, from_epoch, stamps};
@@ -32,6 +34,10 @@ enum Likelihood {
     /// Logging libraries use this name.
     Usual,
 }
+
+/// The name of a member, which is borrowed from the line unless it has escapes.
+#[derive(Deserialize)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// The members of an object, of which only the likeliest time is kept.
 struct Members(Option<(Likelihood, JsonTime)>);
@@ -82,34 +88,20 @@ fn read_number(text: &str) -> Option<Timestamp> {
     time.checked_add(nanoseconds).ok()
 }
 
-impl<'de> Deserialize<'de> for Likelihood {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Name;
-
-        impl Visitor<'_> for Name {
-            type Value = Likelihood;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the name of a member")
-            }
-
-            fn visit_str<E>(self, name: &str) -> Result<Likelihood, E> {
-                if NAMES.contains(&name) {
-                    return Ok(Likelihood::Usual);
-                }
-                let name = name.to_ascii_lowercase();
-                let has_one_of = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-                if ["t", "@t"].contains(&&*name) || has_one_of(&LIKELY_PARTS) {
-                    return Ok(Likelihood::Likely);
-                }
-                if has_one_of(&POSSIBLE_PARTS) {
-                    return Ok(Likelihood::Possible);
-                }
-                Ok(Likelihood::None)
-            }
+impl Likelihood {
+    fn of(name: &str) -> Self {
+        if NAMES.contains(&name) {
+            return Self::Usual;
         }
-
-        deserializer.deserialize_str(Name)
+        let name = name.to_ascii_lowercase();
+        let has_one_of = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+        if ["t", "@t"].contains(&&*name) || has_one_of(&LIKELY_PARTS) {
+            Self::Likely
+        } else if has_one_of(&POSSIBLE_PARTS) {
+            Self::Possible
+        } else {
+            Self::None
+        }
     }
 }
 
@@ -126,7 +118,8 @@ impl<'de> Deserialize<'de> for Members {
 
             fn visit_map<M: MapAccess<'de>>(self, mut members: M) -> Result<Members, M::Error> {
                 let mut best: Option<(Likelihood, JsonTime)> = None;
-                while let Some(likelihood) = members.next_key::<Likelihood>()? {
+                while let Some(Name(name)) = members.next_key()? {
+                    let likelihood = Likelihood::of(&name);
                     let likelihood_to_beat = best
                         .as_ref()
                         .map_or(Likelihood::None, |(best_likelihood, _)| *best_likelihood);

@@ -8,7 +8,7 @@ use super::stamp::{Context, Stamp, from_epoch, stamps};
 
 /// A time as the user typed it. The zone is known later, when all options have been read.
 #[derive(Clone, Debug)]
-pub(crate) enum Moment {
+pub(crate) enum TimeArg {
     /// A span before the present time, or after it if the span is negative.
     Ago(Span),
     /// Midnight at the start of the day that is this many days after today.
@@ -23,7 +23,7 @@ pub(crate) enum Moment {
 
 // === impl Moment ===
 
-impl Moment {
+impl TimeArg {
     /// Parses the time formats that `docker logs`, `kubectl logs` and `journalctl` accept.
     ///
     /// # Errors
@@ -72,32 +72,32 @@ impl Moment {
     }
 }
 
-fn read(text: &str) -> Option<Moment> {
+fn read(text: &str) -> Option<TimeArg> {
     match text {
-        "now" => return Some(Moment::Ago(Span::new())),
-        "today" => return Some(Moment::Day(0)),
-        "yesterday" => return Some(Moment::Day(-1)),
-        "tomorrow" => return Some(Moment::Day(1)),
+        "now" => return Some(TimeArg::Ago(Span::new())),
+        "today" => return Some(TimeArg::Day(0)),
+        "yesterday" => return Some(TimeArg::Day(-1)),
+        "tomorrow" => return Some(TimeArg::Day(1)),
         _ => {}
     }
     if let Some(span) = read_span(text) {
-        return Some(Moment::Ago(span));
+        return Some(TimeArg::Ago(span));
     }
     if let Some(stamp) = stamps(text.as_bytes()).next()
         && stamp.end == text.len()
         && stamp.start <= "Tue, ".len()
     {
-        return Some(Moment::Stamp(stamp));
+        return Some(TimeArg::Stamp(stamp));
     }
     if let Ok(seconds) = text.strip_prefix('@').unwrap_or(text).parse() {
-        return from_epoch(seconds).map(Moment::Epoch);
+        return from_epoch(seconds).map(TimeArg::Epoch);
     }
 
     // The parsers of dates and times also accept longer texts, so the length decides which one is used.
     if text.len() == "2026-01-31".len() {
-        return text.replace('/', "-").parse().ok().map(Moment::Date);
+        return text.replace('/', "-").parse().ok().map(TimeArg::Date);
     }
-    text.parse().ok().map(Moment::Today)
+    text.parse().ok().map(TimeArg::Today)
 }
 
 /// Reads `2h`, `-2h` and `2 hours ago`, which all mean the same, and `+2h`.

@@ -175,12 +175,7 @@ fn read(found: &Captures<'_>) -> Option<Stamp> {
 
 fn read_epoch(found: &Captures<'_>) -> Option<Timestamp> {
     let time = from_epoch(number(found, "epoch")?)?;
-    let has_fraction = found.name("epoch_fraction").is_some();
-    let nanoseconds = if has_fraction {
-        nanoseconds(found, "epoch_fraction")
-    } else {
-        0
-    };
+    let nanoseconds = nanoseconds(found, "epoch_fraction");
     time.checked_add(SignedDuration::from_nanos(nanoseconds.into()))
         .ok()
 }
@@ -252,12 +247,8 @@ fn read_date(found: &Captures<'_>) -> Option<(Format, Option<i16>, i8, i8)> {
 
     let year = number(found, "short_year")?;
     let month = number(found, "short_month")?;
-    Some((
-        Format::Other,
-        Some(year),
-        month,
-        number(found, "short_day")?,
-    ))
+    let day = number(found, "short_day")?;
+    Some((Format::Other, Some(year), month, day))
 }
 
 fn read_zone(found: &Captures<'_>) -> Option<TimeZone> {

@@ -1,6 +1,6 @@
 use jiff::Timestamp;
 
-use super::{LineTimes, Moment, TimeFormat, parse_zone};
+use super::{LineTimes, TimeArg, TimeFormat, parse_zone};
 
 /// When the files of these tests were written.
 const WRITTEN: &str = "2026-12-22T08:00:00Z";
@@ -509,7 +509,7 @@ fn time_arguments_are_read_as_in_docker_and_journalctl() {
         ("22/Dec/2026:07:00:00 +0000", "2026-12-22T07:00:00Z"),
         ("Tue 2026-12-22 07:00:00 UTC", "2026-12-22T07:00:00Z"),
     ] {
-        let moment = Moment::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let moment = TimeArg::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         assert_eq!(moment.resolve(&now).ok(), time(expected), "{text}");
     }
     for text in [
@@ -522,6 +522,6 @@ fn time_arguments_are_read_as_in_docker_and_journalctl() {
         "-",
         "1x",
     ] {
-        assert!(Moment::parse(text).is_err(), "{text}");
+        assert!(TimeArg::parse(text).is_err(), "{text}");
     }
 }

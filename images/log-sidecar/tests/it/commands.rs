@@ -164,7 +164,7 @@ fn drain_reports_unsaved_bytes_and_unreadable_files() {
     assert_eq!(
         drained.status.code(),
         Some(3),
-        "a link leads out of the folder"
+        "a link leads out of the directory"
     );
     let said = String::from_utf8(drained.stderr).unwrap();
     assert!(
@@ -259,7 +259,7 @@ fn verify_finds_damaged_objects() {
 }
 
 #[test]
-fn forged_objects_are_not_restored_outside_the_folder() {
+fn forged_objects_are_not_restored_outside_the_dir() {
     let rig = Rig::new("");
     for (name, text) in [("a.log", "first\n"), ("b.log", "second\n")] {
         rig.write(name, text);
@@ -323,7 +323,7 @@ fn another_store_gets_generations_of_its_own() {
 }
 
 #[test]
-fn a_store_folder_that_vanishes_is_not_created_again() {
+fn a_store_dir_that_vanishes_is_not_created_again() {
     let rig = Rig::new("cut: {age: 100ms}");
     rig.write("a.log", &lines(0..10));
     let child = rig.start();
@@ -371,13 +371,13 @@ fn a_wrong_configuration_is_refused_with_its_place() {
         (
             right,
             "store: {url: s3://a}\nstate: ''",
-            "3: state: found nothing, expected a folder",
+            "3: state: found nothing, expected a directory",
         ),
         (
             &format!("{{stream: web, path: {logs}}}"),
             "store: {url: s3://a}",
             &format!(
-                "1: logs[0].path: found `{logs}`, expected a pattern for the files in this folder"
+                "1: logs[0].path: found `{logs}`, expected a pattern for the files in this directory"
             ),
         ),
         (

@@ -74,7 +74,7 @@ fn a_lost_journal_is_recovered_from_the_store() {
 }
 
 #[test]
-fn a_second_process_waits_for_the_state_folder() {
+fn a_second_process_waits_for_the_state_dir() {
     let rig = Rig::new("cut: {age: 1s}");
     rig.write("a.log", &lines(0..10));
     let first = rig.start();

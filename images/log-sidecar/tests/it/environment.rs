@@ -48,8 +48,8 @@ fn start(rig: &Rig, variables: &[(&str, &str)]) -> Child {
 
 #[test]
 fn logs_go_to_the_configured_bucket() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let endpoint = format!("http://127.0.0.1:{port}");
@@ -61,7 +61,7 @@ fn logs_go_to_the_configured_bucket() {
 }
 
 #[test]
-fn a_folder_needs_no_certificates() {
+fn a_dir_needs_no_certificates() {
     let rig = Rig::new("cut: {raw: 1KiB, age: 100ms}");
     rig.write("a.log", &lines(0..300));
     let child = start(&rig, &NO_CERTIFICATES);

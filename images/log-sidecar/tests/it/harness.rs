@@ -1,4 +1,4 @@
-//! A folder with logs, a store, and the program between them.
+//! A directory with logs, a store, and the program between them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -22,7 +22,7 @@ const NOBODY: u32 = 65534;
 
 /// Logs that are saved.
 pub(crate) struct Rig {
-    folder: TempDir,
+    dir: TempDir,
     /// `store:` of the configuration.
     store: String,
     /// Further lines of it.
@@ -45,14 +45,14 @@ pub(crate) struct Verified {
 }
 
 impl Rig {
-    /// Objects are files of a folder.
+    /// Objects are files of a directory.
     pub(crate) fn new(more: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let store = format!("{{url: \"file://{}/store\"}}", folder.path().display());
-        Self::with(folder, store, more, Vec::new())
+        let dir = tempfile::tempdir().unwrap();
+        let store = format!("{{url: \"file://{}/store\"}}", dir.path().display());
+        Self::with(dir, store, more, Vec::new())
     }
 
-    /// The program runs as `nobody`, who may write to no folder but those of the store and the state.
+    /// The program runs as `nobody`, who may write to no directory but those of the store and the state.
     /// Returns `None` if the test does not run as root; it is then skipped.
     pub(crate) fn of_nobody(more: &str) -> Option<Self> {
         if fs::metadata("/proc/self").unwrap().uid() != 0 {
@@ -63,11 +63,11 @@ impl Rig {
             user: Some(NOBODY),
             ..Self::new(more)
         };
-        for folder in [rig.state(), rig.path("store")] {
-            fs::create_dir_all(&folder).unwrap();
-            chown(folder, rig.user, rig.user).unwrap();
+        for dir in [rig.state(), rig.path("store")] {
+            fs::create_dir_all(&dir).unwrap();
+            chown(dir, rig.user, rig.user).unwrap();
         }
-        fs::set_permissions(rig.folder.path(), Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(rig.dir.path(), Permissions::from_mode(0o755)).unwrap();
         Some(rig)
     }
 
@@ -84,25 +84,23 @@ impl Rig {
         Self::with(tempfile::tempdir().unwrap(), store, more, env)
     }
 
-    /// Saves below this folder of the store, which may have names in braces.
-    pub(crate) fn with_store_folder(mut self, folder: &str) -> Self {
-        self.store = self
-            .store
-            .replace("/store\"", &format!("/store/{folder}\""));
+    /// Saves below this directory of the store, which may have names in braces.
+    pub(crate) fn with_store_prefix(mut self, dir: &str) -> Self {
+        self.store = self.store.replace("/store\"", &format!("/store/{dir}\""));
         self.configure("*.log*");
         self
     }
 
-    /// The files in a store that is a folder, by their keys.
+    /// The files in a store that is a directory, by their keys.
     pub(crate) fn objects(&self) -> BTreeMap<String, Vec<u8>> {
         let store = self.path("store");
         let mut objects = BTreeMap::new();
-        let mut folders = vec![store.clone()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).unwrap() {
+        let mut dirs = vec![store.clone()];
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(dir).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
-                    folders.push(path);
+                    dirs.push(path);
                 } else {
                     let key = path.strip_prefix(&store).unwrap().display().to_string();
                     objects.insert(key, fs::read(path).unwrap());
@@ -112,14 +110,14 @@ impl Rig {
         objects
     }
 
-    /// The saved lines by the first folder in their keys.
-    pub(crate) fn text_by_folder(&self) -> BTreeMap<String, String> {
+    /// The saved lines by the first directory in their keys.
+    pub(crate) fn text_by_prefix(&self) -> BTreeMap<String, String> {
         let mut texts = BTreeMap::<String, String>::new();
         for (key, object) in self.objects() {
             if key.ends_with(".zst") {
-                let (folder, _) = key.split_once('/').unwrap();
+                let (dir, _) = key.split_once('/').unwrap();
                 let text = String::from_utf8(zstd::decode_all(&object[..]).unwrap()).unwrap();
-                texts.entry(folder.to_owned()).or_default().push_str(&text);
+                texts.entry(dir.to_owned()).or_default().push_str(&text);
             }
         }
         texts
@@ -150,10 +148,10 @@ impl Rig {
         )
     }
 
-    fn with(folder: TempDir, store: String, more: &str, env: Vec<(String, String)>) -> Self {
-        fs::create_dir(folder.path().join("logs")).unwrap();
+    fn with(dir: TempDir, store: String, more: &str, env: Vec<(String, String)>) -> Self {
+        fs::create_dir(dir.path().join("logs")).unwrap();
         let rig = Self {
-            folder,
+            dir,
             store,
             more: more.to_owned(),
             env,
@@ -190,19 +188,19 @@ impl Rig {
     }
 
     pub(crate) fn config(&self) -> PathBuf {
-        self.folder.path().join("log-sidecar.yml")
+        self.dir.path().join("log-sidecar.yml")
     }
 
     pub(crate) fn logs(&self) -> PathBuf {
-        self.folder.path().join("logs")
+        self.dir.path().join("logs")
     }
 
     pub(crate) fn state(&self) -> PathBuf {
-        self.folder.path().join("state")
+        self.dir.path().join("state")
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Adds to a log.
@@ -322,8 +320,8 @@ impl Rig {
     }
 }
 
-fn read_all(folder: &Path) -> BTreeMap<String, Vec<u8>> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn read_all(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let read = |entry: fs::DirEntry| {
         (
             entry.file_name().to_string_lossy().into_owned(),

@@ -27,8 +27,8 @@ fn duckdb_counts_each_record_once_and_counts_the_parts_of_a_split_record() {
     let Some(programs) = python::programs(python::DUCKDB) else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let endpoint = format!("http://127.0.0.1:{port}");
@@ -43,16 +43,16 @@ fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompresso
         format!("layout: lines\ndate-from: lines\ncompression: {compression}\ncut: {{age: 50ms}}");
     let rig = Rig::s3(endpoint, "bucket", &keys);
     rig.configure("*.log*");
-    let folder = format!("s3://bucket/{compression}");
+    let dir = format!("s3://bucket/{compression}");
     let config = fs::read_to_string(rig.config()).unwrap();
-    let config = config.replace("s3://bucket/logs", &format!("{folder}/dt={{date}}"));
+    let config = config.replace("s3://bucket/logs", &format!("{dir}/dt={{date}}"));
     fs::write(rig.config(), config).unwrap();
     let written = save_with_faults(&rig) + &save_split_record(&rig);
 
-    let query = query_of_manual().replace("s3://bucket/logs", &folder);
+    let query = query_of_manual().replace("s3://bucket/logs", &dir);
     let objects = rig.path("objects");
     let mut reader = child::command(programs.join("python"), &["-c", READER]);
-    reader.args([endpoint, &folder, &query]).arg(&objects);
+    reader.args([endpoint, &dir, &query]).arg(&objects);
     reader.env("AWS_EC2_METADATA_DISABLED", "true");
     let output = checked(&mut reader).unwrap_or_else(|error| panic!("{error}"));
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();

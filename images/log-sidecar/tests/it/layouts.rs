@@ -76,7 +76,7 @@ fn a_store_that_cannot_be_written_is_named_before_the_first_upload() {
 
 /// Without a journal the store is asked at each start.
 #[test]
-fn lines_are_saved_once_without_a_writable_state_folder() {
+fn lines_are_saved_once_without_a_writable_state_dir() {
     let Some(rig) = Rig::of_nobody("cut: {age: 100ms}") else {
         return;
     };
@@ -85,7 +85,7 @@ fn lines_are_saved_once_without_a_writable_state_folder() {
         rig.write("a.log", &lines(round * 10..round * 10 + 10));
         let child = rig.start();
         child.logged(
-            "the journal cannot be written; after each start, the store is asked what was saved",
+            "the journal cannot be written; offsets will be recovered from the store on every start",
         );
         assert_eq!(rig.stop(child), 0);
     }
@@ -139,10 +139,10 @@ fn logs_of_the_kubelet_are_saved_by_pod_and_day() {
 #[test]
 fn the_configurations_of_the_manifests_are_valid() {
     let rig = Rig::new("");
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../kubernetes/log-saver");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../kubernetes/log-saver");
     let mut checked = 0;
     for manifest in ["node.yaml", "web.yaml"] {
-        let text = fs::read_to_string(folder.join(manifest)).unwrap();
+        let text = fs::read_to_string(dir.join(manifest)).unwrap();
         for (_, rest) in text
             .match_indices("log-sidecar.yml: |\n")
             .map(|it| text.split_at(it.0))
@@ -196,8 +196,8 @@ fn the_rate_limit_is_lifted_when_uploads_are_overdue() {
     let rig = Rig::new("cut: {raw: 64KiB, age: 100ms}\nspare: {rate: 1KiB, max-lag: 100ms}");
     rig.write("a.log", &lines(0..5_000));
     let child = rig.start();
-    child.logged("checked whether the application gets the processor first");
-    child.logged("starting new upload threads, with the priority that the backlog needs");
+    child.logged("checked whether the application has CPU priority");
+    child.logged("restarting the upload threads to adjust their priority to the backlog");
     rig.until_saved(lines(0..5_000).len() as u64);
     rig.finish(child, 5_000);
 }

@@ -23,8 +23,8 @@ testing::conformance!(Subject {
     misnamed: &[],
 });
 
-fn setup(folder: &Path, host: &str) -> Setup {
-    let (file, logs) = (folder.join("log-sidecar.yml"), folder.join("logs"));
+fn setup(dir: &Path, host: &str) -> Setup {
+    let (file, logs) = (dir.join("log-sidecar.yml"), dir.join("logs"));
     std::fs::create_dir(&logs).unwrap();
     let text = format!(
         "logs: [{{stream: web, path: \"{}/*.log\"}}]\n\

@@ -24,8 +24,8 @@ fn answers_offered_by_released_versions() {
         &["healthcheck", "--probe-addr", "127.0.0.1:1"],
     );
 
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).display().to_string();
     std::fs::create_dir(path("logs")).unwrap();
     std::fs::write(path("logs/app.log"), "one\ntwo\n").unwrap();
     let file = path("log-sidecar.yml");

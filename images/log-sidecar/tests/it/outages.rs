@@ -14,7 +14,7 @@ use crate::harness::{Rig, lines};
 /// How the store fails.
 #[derive(Clone, Copy)]
 enum Failure {
-    /// The store asks for a pause that is longer than the grace.
+    /// The store asks for a pause that is longer than the grace period.
     Busy,
     /// Requests never get an answer, not even when the store is back.
     Silent,
@@ -50,10 +50,10 @@ impl Outage {
         }
     }
 
-    fn rig(&self, folder: &str) -> Rig {
+    fn rig(&self, dir: &str) -> Rig {
         let endpoint = format!("http://{}", self.proxy.address);
         let settings = "cut: {age: 100ms}\ngrace: 20s";
-        Rig::s3(&endpoint, &format!("bucket/{folder}"), settings).with_store_keys("timeout: 10m")
+        Rig::s3(&endpoint, &format!("bucket/{dir}"), settings).with_store_keys("timeout: 10m")
     }
 
     fn begin(&self, failure: Failure) {
@@ -70,8 +70,8 @@ impl Outage {
 
 #[test]
 fn no_line_is_lost_at_a_start_or_a_stop_around_an_outage() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let store = SocketAddr::from(([127, 0, 0, 1], port));

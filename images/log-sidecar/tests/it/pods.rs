@@ -7,36 +7,36 @@ use serde_json::{Value, json};
 use crate::harness::Rig;
 use crate::reading::{errors, printed};
 
-/// The folder in the store of `kubernetes/log-saver/node.yaml`.
+/// The directory in the store of `kubernetes/log-saver/node.yaml`.
 const NODE_AGENT: &str = "nodes/{host}/{namespace}/{pod}";
 
-fn configure(rig: &Rig, logs: &str, folder: &str) {
+fn configure(rig: &Rig, logs: &str, dir: &str) {
     let state = rig.state();
     let store = rig.path("store");
     let text = format!(
-        "logs: [{logs}]\nstate: {}\nstore: {{url: \"file://{}/{folder}\"}}\n",
+        "logs: [{logs}]\nstate: {}\nstore: {{url: \"file://{}/{dir}\"}}\n",
         state.display(),
         store.display()
     );
     fs::write(rig.config(), text).unwrap();
 }
 
-fn write(rig: &Rig, folder: &str, file: &str, text: &str) {
-    fs::create_dir_all(rig.logs().join(folder)).unwrap();
-    rig.write(&format!("{folder}/{file}"), text);
+fn write(rig: &Rig, dir: &str, file: &str, text: &str) {
+    fs::create_dir_all(rig.logs().join(dir)).unwrap();
+    rig.write(&format!("{dir}/{file}"), text);
 }
 
 /// Saves a line of each of four containers, and removes the logs and the journal, which a reader does not have.
 fn saved_by_node_agent(tag: &str) -> Rig {
     let rig = Rig::new("").with_variable("NODE_NAME", "node-1");
-    for (folder, message) in [
+    for (dir, message) in [
         ("shop_web-1_0a/nginx", "a"),
         ("shop_web-1_0a/proxy", "b"),
         ("shop_web-10_0b/nginx", "c"),
         ("test_web-1_0c/nginx", "d"),
     ] {
         let line = format!("2026-12-22T07:00:00Z stdout {tag} {message}\n");
-        write(&rig, folder, "0.log", &line);
+        write(&rig, dir, "0.log", &line);
     }
     let path = rig
         .logs()
@@ -119,13 +119,13 @@ fn a_selection_without_logs_is_an_error_that_lists_the_names() {
 #[test]
 fn another_store_url_than_that_of_the_writer_is_reported() {
     let rig = saved_by_node_agent("F");
-    for (folder, expected) in [
+    for (dir, expected) in [
         ("nodes", "neither store.url nor a stream has {pod}"),
-        ("{pod}", "do not fit store.url, such as nodes/node-1/"),
+        ("{pod}", "do not match store.url, such as nodes/node-1/"),
     ] {
-        configure(&rig, "{stream: web, path: /nowhere/*.log}", folder);
+        configure(&rig, "{stream: web, path: /nowhere/*.log}", dir);
         let output = rig.run(&["cat", "--pod", "web-1"]);
-        assert_eq!(output.status.code(), Some(2), "{folder}");
+        assert_eq!(output.status.code(), Some(2), "{dir}");
         assert!(errors(&output).contains(expected), "{}", errors(&output));
     }
 }

@@ -160,15 +160,15 @@ fn a_line_that_was_split_when_its_log_was_rotated_is_joined() {
 #[test]
 fn a_stream_that_does_not_exist_is_an_error() {
     let rig = saved(&[("app.log", "hello\n")]);
-    let folder = rig.path("restored").display().to_string();
+    let dir = rig.path("restored").display().to_string();
     for command in [
         &["ls"][..],
         &["cat"],
         &["verify"],
         &["status"],
         &["prune", "--keep", "1d"],
-        &["restore", &folder],
-        &["export", &folder],
+        &["restore", &dir],
+        &["export", &dir],
     ] {
         let output = rig.run(&[command, &["--stream", "wbe"]].concat());
         let error = errors(&output);
@@ -185,12 +185,12 @@ fn a_stream_that_does_not_exist_is_an_error() {
 fn reading_does_not_create_a_store() {
     let rig = Rig::new("");
     rig.write("app.log", "hello\n");
-    let folder = rig.path("restored").display().to_string();
+    let dir = rig.path("restored").display().to_string();
     for command in [
         &["ls"][..],
         &["cat"],
         &["verify"],
-        &["restore", &folder],
+        &["restore", &dir],
         &["prune", "--keep", "1d"],
     ] {
         let output = rig.run(command);
@@ -247,7 +247,7 @@ fn long_names_are_restored_with_their_extension() {
 }
 
 #[test]
-fn a_wrong_folder_is_named() {
+fn a_wrong_dir_is_named() {
     let rig = saved(&[("app.log", "hello\n")]);
     let output = rig.run(&["verify", "--against", "/nowhere"]);
     assert_eq!(output.status.code(), Some(1));

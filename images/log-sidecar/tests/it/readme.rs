@@ -6,12 +6,12 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_log-sidecar");
 
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut count = 0;
     for example in examples(PROGRAM) {
         if !example.needs_container() {
             example
-                .run(PROGRAM, folder.path())
+                .run(PROGRAM, dir.path())
                 .unwrap_or_else(|error| panic!("{error}"));
             count += 1;
         }

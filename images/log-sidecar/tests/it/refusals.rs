@@ -1,4 +1,4 @@
-//! Stores that do not answer, refuse something, or lack a function.
+//! Stores that do not respond, refuse something, or lack a function.
 //!
 //! Most of them are a real server behind a proxy that changes answers, because no real server can be
 //! told to be a certain one of another company.
@@ -59,7 +59,7 @@ fn commands_end_when_the_store_is_silent() {
         let error = error(&output);
         let waiting = format!("waiting for the store {}", endpoint(&store));
         assert!(error.contains(&waiting), "{command:?}: {error}");
-        let end = format!("{} has not answered for 0.6 s\n", endpoint(&store));
+        let end = format!("{} has not responded for 0.6 s\n", endpoint(&store));
         assert!(error.ends_with(&end), "{command:?}: {error}");
     }
 }
@@ -85,7 +85,7 @@ fn a_missing_right_is_named() {
 
     rig.write("a.log", &lines(0..10));
     let child = rig.start();
-    let message = "the store does not say what was saved before; nothing is uploaded until it does";
+    let message = "failed to list existing objects; uploads are paused until the store responds";
     let warning = child.logged(message);
     let reason = warning["error"].as_str().unwrap();
     assert!(reason.contains("s3:ListBucket"), "{reason}");
@@ -94,8 +94,8 @@ fn a_missing_right_is_named() {
 /// Stores of Alibaba and Backblaze answer 501 to a condition, and others may answer 400.
 #[test]
 fn a_store_without_conditional_writes_is_used() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     for (status, code) in [(400, "InvalidArgument"), (501, "NotImplemented")] {
@@ -116,8 +116,8 @@ fn a_store_without_conditional_writes_is_used() {
 /// Google answers 429 if the same object is written more often than once a second.
 #[test]
 fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let written = Mutex::new(BTreeMap::<String, Instant>::new());
@@ -141,8 +141,8 @@ fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
 /// As when all containers of a group start at the same time.
 #[test]
 fn a_store_that_starts_later_is_tested_then() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let is_up = Arc::new(AtomicBool::new(false));
@@ -172,8 +172,8 @@ fn a_store_that_starts_later_is_tested_then() {
 /// Some stores cannot delete several objects with one request.
 #[test]
 fn objects_are_deleted_one_by_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let way = behind(port, |request| {

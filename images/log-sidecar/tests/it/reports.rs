@@ -49,7 +49,7 @@ fn quick_rotations_behind_a_link_lose_no_line() {
     assert_eq!(all, expected);
 }
 
-/// logback#921: a crash while a log is packed leaves it under a name that nobody expects.
+/// logback#921: a crash while a log is compressed leaves it under a name that nobody expects.
 #[test]
 fn a_log_whose_compression_was_interrupted_is_saved_once() {
     let rig = Rig::new(QUICK);
@@ -70,7 +70,7 @@ fn a_log_whose_compression_was_interrupted_is_saved_once() {
     assert_same(&rig.text(), &lines(0..30), "");
 }
 
-/// kubernetes#91765: a container in a crash loop has logs of earlier lives, packed by the kubelet.
+/// kubernetes#91765: a container in a crash loop has logs of earlier lives, compressed by the kubelet.
 #[test]
 fn logs_of_all_restarts_of_a_container_are_saved() {
     let rig = Rig::new(QUICK);

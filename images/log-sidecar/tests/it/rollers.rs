@@ -58,7 +58,7 @@ fn saved_text(rig: &Rig) -> String {
 }
 
 /// Tests a program that writes the lines of its standard input to logs, and rotates them by itself.
-/// `program` gets the folder for the logs.
+/// `program` gets the directory for the logs.
 fn compare_program(pattern: &str, program: impl FnOnce(&Path) -> Command) {
     let rig = Rig::new("cut: {age: 100ms}");
     rig.configure(pattern);
@@ -77,9 +77,9 @@ fn compare_program(pattern: &str, program: impl FnOnce(&Path) -> Command) {
     });
 }
 
-/// Whether a log in this folder, or in one below it, begins with the first line.
-fn has_first_line(folder: &Path) -> bool {
-    fs::read_dir(folder).unwrap().flatten().any(|entry| {
+/// Whether a log in this directory, or in one below it, begins with the first line.
+fn has_first_line(dir: &Path) -> bool {
+    fs::read_dir(dir).unwrap().flatten().any(|entry| {
         let path = entry.path();
         if path.is_dir() {
             has_first_line(&path)
@@ -120,7 +120,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // Both calls fail if the program has ended.
+        // Both calls fail if the program has exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

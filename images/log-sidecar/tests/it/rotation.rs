@@ -1,4 +1,4 @@
-//! Files that are renamed, copied, emptied, packed and deleted, by hand and by `logrotate`.
+//! Files that are renamed, copied, emptied, compressed and deleted, by hand and by `logrotate`.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -137,7 +137,7 @@ fn logs_rotated_and_compressed_between_two_starts_are_saved() {
     assert!(packed.success());
     rig.write("a.log", &lines(6..9));
     let child = rig.start();
-    // A file that is being packed is left alone for a moment.
+    // A file that is being compressed is left alone for a moment.
     rig.until_saved(lines(0..9).len() as u64);
     assert_eq!(rig.stop(child), 0);
     assert_same(&rig.text(), &lines(0..9), "");

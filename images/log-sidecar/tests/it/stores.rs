@@ -18,8 +18,8 @@ const AWAY_S: u64 = 2;
 
 #[test]
 fn lines_are_saved_once_despite_network_faults() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let rig = Rig::s3(&format!("http://127.0.0.1:{port}"), "bucket", "");
@@ -31,8 +31,8 @@ fn lines_are_saved_once_despite_network_faults() {
 /// A log goes on and is rotated while no object can be saved.
 #[test]
 fn rotations_during_an_outage_lose_no_line() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let way = FaultProxy::start(([127, 0, 0, 1], port).into(), |_, _| Fault::Close);
@@ -66,8 +66,8 @@ fn rotations_during_an_outage_lose_no_line() {
 /// Nothing tells at the start which files are copies.
 #[test]
 fn lines_are_saved_once_after_a_start_without_journal_and_store() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let way = FaultProxy::start(([127, 0, 0, 1], port).into(), |_, _| Fault::Close);
@@ -177,8 +177,8 @@ fn two_processes_with_the_same_files_save_each_line_once() {
 /// first object of a file, for others, and for seals.
 #[test]
 fn a_kill_at_any_step_of_an_upload_loses_no_line() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let store = ([127, 0, 0, 1], port).into();
@@ -240,8 +240,8 @@ fn refused_uploads_are_retried() {
             "TemporaryRedirect",
         ),
     ];
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let refused = Mutex::new(BTreeSet::new());
@@ -279,8 +279,8 @@ fn refused_uploads_are_retried() {
 /// An administrator who has ended one fault must hear of the next, but not of each try.
 #[test]
 fn each_reason_of_failing_uploads_is_logged_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let uploads = Mutex::new(0);

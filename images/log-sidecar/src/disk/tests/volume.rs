@@ -1,4 +1,4 @@
-//! A real folder with logs, followed by a core whose clock the test advances.
+//! A real directory with logs, followed by a core whose clock the test advances.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,13 +20,13 @@ use super::objects::Objects;
 use crate::clock::wall_ms;
 use crate::config::Config;
 use crate::disk::local::Local;
-use crate::journal::Folder;
+use crate::journal::StateDir;
 
 const DAY_MS: u64 = 86_400_000;
 
 /// The test plays the application, whose process the core cannot see.
 pub(super) struct Volume {
-    folder: TempDir,
+    dir: TempDir,
     config: Config,
     /// `None` while log-sidecar is stopped.
     process: Option<Process>,
@@ -42,24 +42,24 @@ struct Process {
 }
 
 impl Volume {
-    /// Creates an empty folder. `settings` are further lines of the configuration.
+    /// Creates an empty directory. `settings` are further lines of the configuration.
     pub(super) fn new(pattern: &str, settings: &str) -> Self {
         Self::with_config(pattern, &format!("cut: {{age: 1s}}\n{settings}"))
     }
 
     /// The same with the default of `cut.age`.
     pub(super) fn with_config(pattern: &str, settings: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let top = folder.path().display();
+        let dir = tempfile::tempdir().unwrap();
+        let top = dir.path().display();
         let text = format!(
             "logs: [{{stream: web, path: '{top}/logs/{pattern}'}}]\nstore: {{url: 'file://{top}/store'}}\n{settings}"
         );
-        let config_path = folder.path().join("config.yml");
+        let config_path = dir.path().join("config.yml");
         fs::write(&config_path, text).unwrap();
-        fs::create_dir(folder.path().join("logs")).unwrap();
+        fs::create_dir(dir.path().join("logs")).unwrap();
         Self {
             config: Config::load(Some(&config_path)).unwrap(),
-            folder,
+            dir,
             process: None,
             store: Objects::default(),
             passed_ms: 0,
@@ -67,7 +67,7 @@ impl Volume {
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join("logs").join(name)
+        self.dir.path().join("logs").join(name)
     }
 
     /// Opens a log, adds text, and leaves the file open.
@@ -105,7 +105,7 @@ impl Volume {
     fn await_file_clock(&self) {
         let later = SystemTime::now() + Duration::from_millis(5);
         testing::wait::until("the clock of files advances", || {
-            let file = tempfile::tempfile_in(self.folder.path()).unwrap();
+            let file = tempfile::tempfile_in(self.dir.path()).unwrap();
             file.metadata().unwrap().modified().unwrap() > later
         });
     }
@@ -138,9 +138,9 @@ impl Volume {
 
     fn start(&self) -> Process {
         let disk = Local::new(self.config.logs.clone()).with_hidden_writers();
-        let state_path = self.folder.path().join("state");
-        let (folder, recorded) = Folder::open(&state_path).unwrap().unwrap();
-        let journal = Arc::new(Journal::new(Box::new(folder), recorded.entries()));
+        let state_path = self.dir.path().join("state");
+        let (dir, recorded) = StateDir::open(&state_path).unwrap().unwrap();
+        let journal = Arc::new(Journal::new(Box::new(dir), recorded.entries()));
         let tail = Tail::new(
             disk,
             self.config.policy,
@@ -177,12 +177,12 @@ impl Volume {
     /// Stops log-sidecar, and lets its journal name another device than the files have.
     pub(super) fn change_device_number(&mut self) {
         self.stop();
-        let state_path = self.folder.path().join("state");
-        let (folder, mut recorded) = Folder::open(&state_path).unwrap().unwrap();
+        let state_path = self.dir.path().join("state");
+        let (dir, mut recorded) = StateDir::open(&state_path).unwrap().unwrap();
         for generation in recorded.generations.values_mut() {
             generation.inode.device += 1;
         }
-        drop(Journal::new(Box::new(folder), recorded.entries()));
+        drop(Journal::new(Box::new(dir), recorded.entries()));
     }
 
     /// How often the running process has reported an incident.

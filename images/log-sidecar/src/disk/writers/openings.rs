@@ -1,7 +1,7 @@
 //! Counts with inotify how often a file is opened and closed.
 //!
 //! Each log has a watch of its own, which follows the file when it is renamed or deleted. The time before that watch
-//! is covered by the watch of the folder, which reports files by their names. Writes are not watched, because a busy
+//! is covered by the watch of the directory, which reports files by their names. Writes are not watched, because a busy
 //! application would fill the kernel's queue with them.
 
 use std::collections::BTreeMap;
@@ -15,42 +15,43 @@ use std::path::{Path, PathBuf};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags};
 use tailing::disk::{Writers, has_packed_ending};
 
-/// Most files with a watch. All processes of a user share the kernel's limit, which may be as low as 8,192.
+/// Maximum number of files with a watch. All processes of a user share the kernel's limit, which may be as low as
+/// 8,192.
 const WATCHES_MAX: usize = 4096;
-/// Most new files that are remembered by their names.
+/// Maximum number of new files that are remembered by their names.
 const NAMES_MAX: usize = 20_000;
-/// Most events that are read in one call. The kernel's queue holds half as many by default.
+/// Maximum number of events that are read in one call. The kernel's queue holds half as many by default.
 const EVENTS_MAX: usize = 32_768;
 
 const FILE_EVENTS: WatchFlags = WatchFlags::OPEN.union(WatchFlags::CLOSE);
 /// Without `EXCL_UNLINK`, the events of a deleted file would count for the next file of its name.
-const FOLDER_EVENTS: WatchFlags = FILE_EVENTS
+const DIR_EVENTS: WatchFlags = FILE_EVENTS
     .union(WatchFlags::CREATE)
     .union(WatchFlags::MOVE)
     .union(WatchFlags::DELETE)
     .union(WatchFlags::EXCL_UNLINK);
 
 /// The inotify instance, and what its events have said so far.
-pub(super) struct Openings {
+pub(super) struct OpenCounter {
     events: OwnedFd,
-    /// The watches of folders.
-    folders: BTreeMap<PathBuf, i32>,
+    /// The watches of directories.
+    dirs: BTreeMap<PathBuf, i32>,
     counts: Counts,
 }
 
 /// A file that was renamed or deleted before this process had opened it.
 pub(in crate::disk) struct Departure {
     pub(in crate::disk) from: PathBuf,
-    /// The new path, unless the file was deleted or has left the watched folders.
+    /// The new path, unless the file was deleted or has left the watched directories.
     pub(in crate::disk) to: Option<PathBuf>,
 }
 
-/// The watch of a folder, and the name of a file in it.
+/// The watch of a directory, and the name of a file in it.
 type Name = (i32, OsString);
 
 #[derive(Default)]
 struct Counts {
-    /// Files that were created in a watched folder, by the folder's watch and their current names.
+    /// Files that were created in a watched directory, by the directory's watch and their current names.
     created: BTreeMap<Name, Count>,
     /// The old and the new name of each file that was renamed or deleted before this process had opened it.
     departures: Vec<(Name, Option<Name>)>,
@@ -79,21 +80,21 @@ struct Count {
 
 // === impl Openings ===
 
-impl Openings {
+impl OpenCounter {
     /// Returns `None` if the kernel refuses inotify.
     pub(super) fn new() -> Option<Self> {
         Some(Self {
             events: inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok()?,
-            folders: BTreeMap::new(),
+            dirs: BTreeMap::new(),
             counts: Counts::default(),
         })
     }
 
-    pub(super) fn watch_folders(&mut self, folders: &[PathBuf]) {
-        self.folders.clear();
-        for folder in folders {
-            if let Ok(number) = inotify::add_watch(&self.events, folder, FOLDER_EVENTS) {
-                self.folders.insert(folder.clone(), number);
+    pub(super) fn watch_dirs(&mut self, dirs: &[PathBuf]) {
+        self.dirs.clear();
+        for dir in dirs {
+            if let Ok(number) = inotify::add_watch(&self.events, dir, DIR_EVENTS) {
+                self.dirs.insert(dir.clone(), number);
             }
         }
     }
@@ -122,8 +123,8 @@ impl Openings {
     }
 
     fn name(&self, path: &Path) -> Option<Name> {
-        let folder = *self.folders.get(path.parent()?)?;
-        Some((folder, path.file_name()?.to_owned()))
+        let dir = *self.dirs.get(path.parent()?)?;
+        Some((dir, path.file_name()?.to_owned()))
     }
 
     pub(super) fn take_departures(&mut self) -> Vec<Departure> {
@@ -133,8 +134,8 @@ impl Openings {
             return Vec::new();
         }
 
-        let folders: BTreeMap<_, _> = self.folders.iter().map(|(path, wd)| (*wd, path)).collect();
-        let path = |(folder, name): Name| Some(folders.get(&folder)?.join(name));
+        let dirs: BTreeMap<_, _> = self.dirs.iter().map(|(path, wd)| (*wd, path)).collect();
+        let path = |(dir, name): Name| Some(dirs.get(&dir)?.join(name));
         let departure = |(from, to): (Name, Option<Name>)| {
             Some(Departure {
                 from: path(from)?,
@@ -144,7 +145,7 @@ impl Openings {
         departures.into_iter().filter_map(departure).collect()
     }
 
-    /// Undoes one call of [`Openings::watch_file`].
+    /// Undoes one call of [`OpenCounter::watch_file`].
     pub(super) fn release(&mut self, number: i32) {
         let Some(count) = self.counts.files.get_mut(&number) else {
             return;

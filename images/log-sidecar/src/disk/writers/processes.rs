@@ -12,7 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tailing::disk::{Stat, Writers};
 
 use crate::clock::wall_ms;
-use crate::disk::local::device;
+use crate::disk::metadata::device;
 
 /// A list is used for at least this long.
 const LIFETIME_MIN: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ impl Processes {
         self.listed_ms = wall_ms();
         self.written_files.clear();
 
-        // With the mount option `hidepid`, process 1 and those of other users are missing.
+        // With the mount option `hidepid`, PID 1 and those of other users are missing.
         let first_namespace = fs::read_link("/proc/1/ns/pid");
         self.is_complete = first_namespace.is_ok_and(|link| link == Path::new(HOST_NAMESPACE));
         let own = rustix::process::getpid();
@@ -101,11 +101,11 @@ impl Processes {
 
 /// Returns device and inode number of the file behind a descriptor, if the descriptor allows writing.
 fn written_file(descriptor: &Path) -> io::Result<Option<(u64, u64)>> {
-    // The rights of the link say how the file was opened.
+    // The permissions of the link say how the file was opened.
     if fs::symlink_metadata(descriptor)?.mode() & 0o200 == 0 {
         return Ok(None);
     }
-    // The file may be on a network file system whose server does not answer.
+    // The file may be on a network file system whose server does not respond.
     let raw = statx(CWD, descriptor, AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
     Ok(Some((device(&raw), raw.stx_ino)))
 }
@@ -115,7 +115,7 @@ fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
-/// Whether a process has ended, or has closed a descriptor, while it was listed.
+/// Whether a process has exited, or has closed a descriptor, while it was listed.
 fn has_vanished(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
         || error.raw_os_error() == Some(rustix::io::Errno::SRCH.raw_os_error())

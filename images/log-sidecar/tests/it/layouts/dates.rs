@@ -1,19 +1,19 @@
-//! Tests folders by the time of the lines.
+//! Tests directories by the time of the lines.
 
 use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::harness::Rig;
 
-fn rig(folder: &str, more: &str) -> Rig {
+fn rig(dir: &str, more: &str) -> Rig {
     let rig = Rig::new(&format!("date-from: lines\n{more}"));
-    rig.with_store_folder(folder).with_variable("TZ", "UTC")
+    rig.with_store_prefix(dir).with_variable("TZ", "UTC")
 }
 
 #[track_caller]
-fn assert_folders(rig: &Rig, expected: &[(&str, &str)]) {
-    let texts = rig.text_by_folder();
-    let texts = texts.iter().map(|(folder, text)| (&**folder, &**text));
+fn assert_dirs(rig: &Rig, expected: &[(&str, &str)]) {
+    let texts = rig.text_by_prefix();
+    let texts = texts.iter().map(|(dir, text)| (&**dir, &**text));
     assert_eq!(texts.collect::<Vec<_>>(), expected);
     assert_eq!(rig.verify(&["--deep"]).code, 0);
 }
@@ -35,12 +35,12 @@ fn a_late_upload_lands_in_the_days_of_its_lines() {
         ("dt=2024-02-29", second),
         ("dt=2024-03-01", third),
     ];
-    assert_folders(&rig, &expected);
+    assert_dirs(&rig, &expected);
     assert_eq!(rig.text(), [first, second, third, late].concat());
 
     std::fs::remove_dir_all(rig.state()).unwrap();
     rig.drain();
-    assert_folders(&rig, &expected);
+    assert_dirs(&rig, &expected);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn hours_are_in_utc_and_timestamps_without_a_zone_are_local() {
     let second = "2024-02-28 12:30:00,000 INFO two\n";
     rig.write("app.log", &[first, second].concat());
     rig.drain();
-    assert_folders(&rig, &[("2024-02-28T06", first), ("2024-02-28T07", second)]);
+    assert_dirs(&rig, &[("2024-02-28T06", first), ("2024-02-28T07", second)]);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_log_without_timestamps_lands_in_the_day_of_its_last_write() {
     file.set_modified(UNIX_EPOCH + Duration::from_secs(1_700_000_000))
         .unwrap();
     rig.drain();
-    assert_folders(&rig, &[("2023-11-14", "no time\n")]);
+    assert_dirs(&rig, &[("2023-11-14", "no time\n")]);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_line_that_the_runtime_has_split_at_midnight_stays_whole() {
     let next = "2024-02-29T00:00:01.0Z stdout F three\n";
     rig.write("app.log", &[split, next].concat());
     rig.drain();
-    assert_folders(&rig, &[("2024-02-28", split), ("2024-02-29", next)]);
+    assert_dirs(&rig, &[("2024-02-28", split), ("2024-02-29", next)]);
 }
 
 #[test]

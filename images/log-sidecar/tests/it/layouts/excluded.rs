@@ -77,7 +77,7 @@ fn namespaces_pods_and_containers_are_excluded() {
     }
 }
 
-/// The folder of a container has a file that names it.
+/// The directory of a container has a file that names it.
 #[test]
 fn containers_of_docker_are_excluded_by_name() {
     let rig = Rig::new("");

@@ -91,7 +91,7 @@ fn a_configuration_in_utf_16_is_read() {
 
 /// Athena and people look for logs by time and by name. Archives of an earlier `store.url` stay readable.
 #[test]
-fn the_folder_in_the_store_has_the_hour_and_the_name_of_the_file() {
+fn the_dir_in_the_store_has_the_hour_and_the_name_of_the_file() {
     let rig = Rig::new("compression: gzip");
     let text = fs::read_to_string(rig.config()).unwrap();
     let store = rig.path("store").display().to_string();

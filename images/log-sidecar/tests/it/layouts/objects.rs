@@ -74,8 +74,8 @@ fn the_temporary_file_of_a_killed_upload_is_removed() {
     rig.write("app.log", &lines(0..10));
     rig.drain();
     let (key, object) = rig.objects().pop_first().unwrap();
-    let (folder, _) = key.rsplit_once('/').unwrap();
-    let next_key = format!("{folder}/{:020}.zst", lines(0..10).len());
+    let (dir, _) = key.rsplit_once('/').unwrap();
+    let next_key = format!("{dir}/{:020}.zst", lines(0..10).len());
     fs::write(rig.path(&format!("store/{next_key}#1")), object).unwrap();
 
     rig.write("app.log", &lines(10..20));

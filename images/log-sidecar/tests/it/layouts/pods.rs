@@ -1,4 +1,4 @@
-//! Tests a volume that outlives its pods, while each pod has its own folder in the store.
+//! Tests a volume that outlives its pods, while each pod has its own directory in the store.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,10 +7,10 @@ use std::process::Command;
 use crate::harness::{Rig, lines};
 
 #[test]
-fn each_pod_saves_only_the_new_lines_into_its_own_folder() {
-    for folder in ["{pod}", "{pod}/dt={date}"] {
+fn each_pod_saves_only_the_new_lines_into_its_own_dir() {
+    for dir in ["{pod}", "{pod}/dt={date}"] {
         for keeps_journal in [true, false] {
-            let mut rig = Rig::new("").with_store_folder(folder);
+            let mut rig = Rig::new("").with_store_prefix(dir);
             let mut expected = BTreeMap::new();
             for number in 0..3 {
                 let pod = format!("web-{number}");
@@ -24,7 +24,7 @@ fn each_pod_saves_only_the_new_lines_into_its_own_folder() {
                 }
             }
 
-            assert_eq!(rig.text_by_folder(), expected, "{folder} {keeps_journal}");
+            assert_eq!(rig.text_by_prefix(), expected, "{dir} {keeps_journal}");
             assert_eq!(rig.text(), lines(0..30));
             assert_eq!(rig.verify(&["--deep"]).code, 0);
         }
@@ -34,7 +34,7 @@ fn each_pod_saves_only_the_new_lines_into_its_own_folder() {
 #[test]
 fn logs_that_were_rotated_between_two_pods_are_not_saved_again() {
     let rig = Rig::new("")
-        .with_store_folder("{pod}")
+        .with_store_prefix("{pod}")
         .with_variable("POD_NAME", "old");
     rig.write("app.log.2", &lines(0..50));
     rig.write("app.log", &lines(50..100));
@@ -50,20 +50,20 @@ fn logs_that_were_rotated_between_two_pods_are_not_saved_again() {
     let rig = rig.with_variable("POD_NAME", "new");
     rig.drain();
 
-    assert_eq!(rig.text_by_folder()["new"], lines(100..110));
+    assert_eq!(rig.text_by_prefix()["new"], lines(100..110));
     assert_eq!(rig.text(), lines(0..110));
 }
 
 #[test]
 fn pods_with_their_own_volumes_both_save_equal_lines() {
     let first = Rig::new("")
-        .with_store_folder("{pod}")
+        .with_store_prefix("{pod}")
         .with_variable("POD_NAME", "first");
     let second = first.beside().with_variable("POD_NAME", "second");
     for rig in [&first, &second] {
         rig.write("app.log", &lines(0..100));
         rig.drain();
     }
-    let texts: Vec<String> = first.text_by_folder().into_values().collect();
+    let texts: Vec<String> = first.text_by_prefix().into_values().collect();
     assert_eq!(texts, [lines(0..100), lines(0..100)]);
 }

@@ -16,7 +16,7 @@ const JVM: [&str; 6] = [
     "--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED",
 ];
 
-/// Tests an appender of log4j2, which is given in XML. Relative paths begin at the folder of the logs.
+/// Tests an appender of log4j2, which is given in XML. Relative paths begin at the directory of the logs.
 fn compare_log4j(pattern: &str, appender: &str) {
     if !is_installed("liblog4j2-java", "/usr/share/java/log4j-core.jar") {
         return;
@@ -57,8 +57,8 @@ fn compare_logback(pattern: &str, appender: &str) {
     });
 }
 
-/// Runs the main class of a source file of this folder.
-fn java(class: &str, jars: &[&str], folder: &Path) -> Command {
+/// Runs the main class of a source file of this directory.
+fn java(class: &str, jars: &[&str], dir: &Path) -> Command {
     let jars: Vec<String> = jars
         .iter()
         .map(|jar| format!("/usr/share/java/{jar}.jar"))
@@ -74,7 +74,7 @@ fn java(class: &str, jars: &[&str], folder: &Path) -> Command {
     let classes = testing::java::classes(javac, &[source.into()], cache);
 
     let mut java = Command::new("java");
-    java.current_dir(folder).args(JVM).args([
+    java.current_dir(dir).args(JVM).args([
         "-cp",
         &format!("{}:{class_path}", classes.display()),
         class,

@@ -180,7 +180,7 @@ fn mariadb() {
     );
 }
 
-/// The log is packed as soon as the application has opened a new one.
+/// The log is compressed as soon as the application has opened a new one.
 #[test]
 fn mosquitto() {
     compare(
@@ -235,7 +235,7 @@ fn copytruncate_without_compress() {
 }
 
 #[test]
-fn copytruncate_into_another_folder() {
+fn copytruncate_into_another_dir() {
     compare(
         "**/*.log*",
         Writer::Waits,
@@ -244,7 +244,7 @@ fn copytruncate_into_another_folder() {
 }
 
 #[test]
-fn another_folder() {
+fn another_dir() {
     compare(
         "**/*.log*",
         Writer::Reopens,

@@ -6,29 +6,29 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A watched folder.
-struct Folder {
-    folder: TempDir,
-    openings: Openings,
+/// A watched directory.
+struct Dir {
+    dir: TempDir,
+    openings: OpenCounter,
 }
 
 /// A file as log-sidecar has it open, with its watch.
 struct Followed(fs::File, i32);
 
-impl Folder {
+impl Dir {
     fn new() -> Self {
         Self {
-            folder: tempfile::tempdir().unwrap(),
-            openings: Openings::new().unwrap(),
+            dir: tempfile::tempdir().unwrap(),
+            openings: OpenCounter::new().unwrap(),
         }
     }
 
     fn watch(&mut self) {
-        self.openings.watch_folders(&[self.folder.path().into()]);
+        self.openings.watch_dirs(&[self.dir.path().into()]);
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Opens a log as an application does, and writes a line.
@@ -56,65 +56,65 @@ impl Folder {
 
 #[test]
 fn a_file_is_in_use_until_its_last_writer_closes_it() {
-    let mut folder = Folder::new();
-    folder.watch();
-    let first = folder.writer("a.log");
-    let log = folder.follow("a.log");
-    let second = folder.writer("a.log");
-    assert_eq!(folder.writers(&log), Writers::Likely);
+    let mut dir = Dir::new();
+    dir.watch();
+    let first = dir.writer("a.log");
+    let log = dir.follow("a.log");
+    let second = dir.writer("a.log");
+    assert_eq!(dir.writers(&log), Writers::Likely);
 
     drop(second);
-    fs::remove_file(folder.path("a.log")).unwrap();
-    drop(folder.writer("a.log"));
-    assert_eq!(folder.writers(&log), Writers::Likely);
+    fs::remove_file(dir.path("a.log")).unwrap();
+    drop(dir.writer("a.log"));
+    assert_eq!(dir.writers(&log), Writers::Likely);
 
     drop(first);
-    assert_eq!(folder.writers(&log), Writers::Closed);
+    assert_eq!(dir.writers(&log), Writers::Closed);
 }
 
 #[test]
 fn a_rotation_before_the_first_look_is_followed() {
-    let mut folder = Folder::new();
-    folder.watch();
-    drop(folder.writer("a.log"));
-    fs::rename(folder.path("a.log"), folder.path("a.log.1")).unwrap();
-    let _application = folder.writer("a.log");
+    let mut dir = Dir::new();
+    dir.watch();
+    drop(dir.writer("a.log"));
+    fs::rename(dir.path("a.log"), dir.path("a.log.1")).unwrap();
+    let _application = dir.writer("a.log");
 
-    let rotated = folder.follow("a.log.1");
-    let live = folder.follow("a.log");
-    assert_eq!(folder.writers(&rotated), Writers::Closed);
-    assert_eq!(folder.writers(&live), Writers::Likely);
+    let rotated = dir.follow("a.log.1");
+    let live = dir.follow("a.log");
+    assert_eq!(dir.writers(&rotated), Writers::Closed);
+    assert_eq!(dir.writers(&live), Writers::Likely);
 }
 
 #[test]
 fn a_writer_from_before_the_start_is_known_by_its_writes() {
-    let mut folder = Folder::new();
-    let mut application = folder.writer("a.log");
-    folder.watch();
-    let log = folder.follow("a.log");
-    assert_eq!(folder.writers(&log), Writers::Unknown);
+    let mut dir = Dir::new();
+    let mut application = dir.writer("a.log");
+    dir.watch();
+    let log = dir.follow("a.log");
+    assert_eq!(dir.writers(&log), Writers::Unknown);
 
     // Other programs that come and go say nothing about the application.
-    drop(folder.writer("a.log"));
-    fs::read(folder.path("a.log")).unwrap();
-    assert_eq!(folder.writers(&log), Writers::Unknown);
+    drop(dir.writer("a.log"));
+    fs::read(dir.path("a.log")).unwrap();
+    assert_eq!(dir.writers(&log), Writers::Unknown);
 
     application.write_all(b"another line\n").unwrap();
-    assert_eq!(folder.writers(&log), Writers::Likely);
+    assert_eq!(dir.writers(&log), Writers::Likely);
 
     // Further writers from before the start may exist.
     drop(application);
-    assert_eq!(folder.writers(&log), Writers::Unknown);
+    assert_eq!(dir.writers(&log), Writers::Unknown);
 }
 
 #[test]
 fn nothing_is_known_after_events_were_dropped() {
-    let mut folder = Folder::new();
-    folder.watch();
-    drop(folder.writer("a.log"));
-    let log = folder.follow("a.log");
-    assert_eq!(folder.writers(&log), Writers::Closed);
+    let mut dir = Dir::new();
+    dir.watch();
+    drop(dir.writer("a.log"));
+    let log = dir.follow("a.log");
+    assert_eq!(dir.writers(&log), Writers::Closed);
 
-    folder.openings.counts.begin_again();
-    assert_eq!(folder.writers(&log), Writers::Unknown);
+    dir.openings.counts.begin_again();
+    assert_eq!(dir.writers(&log), Writers::Unknown);
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// The pauses of the process. All times are milliseconds of the monotonic clock.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pauses {
+pub(crate) struct Pauses {
     /// When the current pause began; `None` if uploads are not paused.
     since_ms: Option<u64>,
     /// Pauses that have ended. Each one is kept until the lines that it has delayed are saved.
@@ -12,22 +12,22 @@ pub(super) struct Pauses {
 }
 
 impl Pauses {
-    pub(super) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.since_ms.is_some()
     }
 
-    pub(super) fn begin(&mut self, now_ms: u64) {
+    pub(crate) fn begin(&mut self, now_ms: u64) {
         self.since_ms.get_or_insert(now_ms);
     }
 
-    pub(super) fn end(&mut self, now_ms: u64) {
+    pub(crate) fn end(&mut self, now_ms: u64) {
         if let Some(since_ms) = self.since_ms.take() {
             self.ended.push(since_ms..now_ms);
         }
     }
 
     /// Returns how much of the last `overdue_ms` was outside of pauses. Forgets the pauses before that time.
-    pub(super) fn subtract_from(&mut self, overdue_ms: u64, now_ms: u64) -> u64 {
+    pub(crate) fn subtract_from(&mut self, overdue_ms: u64, now_ms: u64) -> u64 {
         let due_ms = now_ms.saturating_sub(overdue_ms);
         self.ended.retain(|pause| pause.end > due_ms);
 

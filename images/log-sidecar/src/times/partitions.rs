@@ -9,16 +9,16 @@ use tailing::period::{LineClock, Timestamps};
 use super::{LineTimes, TimeFormat};
 use crate::container::Entry;
 
-/// The last day that the name of a folder can have, 9999-12-30, in milliseconds since the epoch.
+/// The last day that the name of a prefix can have, 9999-12-30, in milliseconds since the epoch.
 const LATEST_MS: u64 = 253_402_128_000_000;
 
 /// Reads timestamps as `cat --times auto` does.
-pub(crate) struct FolderTimes {
+pub(crate) struct PartitionTimes {
     /// The time zone of timestamps that name none.
     pub(crate) zone: TimeZone,
 }
 
-impl Timestamps for FolderTimes {
+impl Timestamps for PartitionTimes {
     fn clock(&self, first_lines: &[u8], modified_ns: u64) -> LineClock {
         let written = Timestamp::from_nanosecond(modified_ns.into()).ok();
         let written = written.filter(|_| (1..u64::MAX).contains(&modified_ns));

@@ -1,4 +1,4 @@
-//! Keeps requests from waiting out the grace of a process that was asked to stop.
+//! Hedges requests during shutdown, so that one stalled request does not use up the grace period.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,16 +15,16 @@ use tokio::time::{Instant, sleep, timeout};
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// During a drain, a request is sent again when nothing was sent or received for this long.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// Most copies of a request that wait at the same time. So many are sent within the default grace.
+/// Maximum number of copies of a request that wait at the same time. So many are sent within the default grace period.
 const REQUESTS_MAX: usize = 12;
 
 /// Shortens the waits for a store during a drain.
-pub(super) struct Hurry {
+pub(super) struct Hedging {
     is_draining: AtomicBool,
     counters: Arc<Counters>,
 }
 
-impl Hurry {
+impl Hedging {
     pub(super) fn new(counters: Arc<Counters>) -> Self {
         Self {
             is_draining: AtomicBool::new(false),
@@ -48,7 +48,7 @@ impl Hurry {
     }
 
     /// Sends a request, and returns the first result. During a drain, the request is repeated while the store is
-    /// silent: its connection may be dead although the store is back, and the timeout is longer than the grace.
+    /// silent: its connection may be dead although the store is back, and the timeout is longer than the grace period.
     /// Earlier requests go on, because the store may only be slow.
     pub(super) async fn send<T>(&self, request: &impl AsyncFn() -> T) -> T {
         let mut requests = FuturesUnordered::new();

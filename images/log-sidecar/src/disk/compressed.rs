@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -22,7 +21,7 @@ const COMPLETE_AFTER: Duration = Duration::from_secs(2);
 const REMEMBERED: Duration = Duration::from_mins(10);
 
 /// An open compressed file.
-pub(super) struct Packed {
+pub(super) struct Compressed {
     file: Arc<fs::File>,
     format: Format,
     contents: Arc<Contents>,
@@ -74,9 +73,6 @@ struct Reading {
     end: u64,
 }
 
-/// Reads a file from a position, independently of other readers.
-pub(super) struct At(pub(super) Arc<fs::File>, pub(super) u64);
-
 /// Whether a file was written so recently that the program that compresses it may not have finished.
 pub(super) fn may_be_incomplete(stat: &Stat) -> bool {
     let modified = UNIX_EPOCH + Duration::from_nanos(stat.modified_ns);
@@ -91,7 +87,7 @@ fn last_write(file: &fs::File) -> io::Result<(u64, SystemTime)> {
 
 // === impl Packed ===
 
-impl Packed {
+impl Compressed {
     /// Recognises a compressed file by its first bytes.
     pub(super) fn new(
         magic: [u8; 4],
@@ -111,8 +107,8 @@ impl Packed {
     ///
     /// # Errors
     /// `InvalidData` for a damaged file.
-    pub(super) fn stat(&self, packed: Stat) -> io::Result<Stat> {
-        let content = self.content(&packed);
+    pub(super) fn stat(&self, compressed: Stat) -> io::Result<Stat> {
+        let content = self.content(&compressed);
         if content.is_some_and(|content| content.is_damaged) {
             let message = self.format.damage();
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
@@ -121,22 +117,22 @@ impl Packed {
             size: content.map_or(0, |content| content.size),
             unclear: content.is_none(),
             is_packed: true,
-            ..packed
+            ..compressed
         })
     }
 
     /// Facts about the uncompressed content; `None` until the file was read.
-    fn content(&self, packed: &Stat) -> Option<Content> {
-        if may_be_incomplete(packed) {
+    fn content(&self, compressed: &Stat) -> Option<Content> {
+        if may_be_incomplete(compressed) {
             return None;
         }
-        let version = (packed.inode, packed.size, packed.modified_ns);
+        let version = (compressed.inode, compressed.size, compressed.modified_ns);
         self.contents.find(version, &self.file, self.format)
     }
 
     /// The window at `end`, if it is known without reading the file.
-    pub(super) fn window(&self, packed: &Stat, end: u64) -> Option<Window> {
-        let content = self.content(packed)?;
+    pub(super) fn window(&self, compressed: &Stat, end: u64) -> Option<Window> {
+        let content = self.content(compressed)?;
         [content.head, content.edge]
             .into_iter()
             .find(|window| end > 0 && window.end == end)
@@ -205,7 +201,7 @@ impl Contents {
 
     /// Reads all files of the queue.
     fn read_queued(&self) {
-        spare::be_idle();
+        spare::set_idle_priority();
         loop {
             let mut state = lock(&self.0);
             let Some((version, file, format)) = state.queue.pop_front() else {
@@ -290,14 +286,6 @@ impl Reading {
         self.recent.truncate(old_length + read_bytes);
         self.end += read_bytes as u64;
         result
-    }
-}
-
-impl Read for At {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.0.read_at(buffer, self.1)?;
-        self.1 += length as u64;
-        Ok(length)
     }
 }
 
